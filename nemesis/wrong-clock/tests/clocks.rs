@@ -1,4 +1,4 @@
-//! Static and dynamic programs with a wrong clock, started directly and by scripts.
+//! Tests clock skew on statically and dynamically linked programs, started directly and through scripts.
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "this is a test with a `main` of its own")]
 
 use std::ffi::OsString;
@@ -16,7 +16,7 @@ use wrong_clock::{Clock, HELPER, Scope};
 const SECOND: i64 = 1_000_000_000;
 const DAY: i64 = 86_400 * SECOND;
 
-/// Scripts that start the program `$0`.
+/// Shell scripts that start the program `$0`, with `exec` or as a child process.
 const EXECS: &str = r#"exec "$0" "$@""#;
 const FORKS: &str = r#""$0" "$@"; exit $?"#;
 
@@ -120,7 +120,8 @@ impl Reader {
         let times: Vec<i64> = line.split_whitespace().map(|word| word.parse().unwrap()).collect();
         assert_eq!(times.len(), 6, "{line}");
 
-        // How far each may be behind. The coarse clocks advance only with the kernel's ticks.
+        // The allowed lag of each wall clock, in nanoseconds. It is generous for the coarse clocks, which
+        // only advance on kernel ticks.
         let resolutions = [0, 1000, 60 * SECOND, 60 * SECOND, 60 * SECOND];
         for (time, resolution) in times[1..].iter().zip(resolutions) {
             assert!(

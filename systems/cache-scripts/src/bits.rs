@@ -1,4 +1,4 @@
-//! `bit`: operations on the low 32 bits of numbers.
+//! The Lua `bit` library, which operates on the low 32 bits of numbers.
 
 use mlua::{Lua, Result, Table, Variadic};
 
@@ -7,7 +7,7 @@ fn low(number: f64) -> i32 {
     number.round_ties_even() as i64 as i32
 }
 
-/// An operation on all arguments, from left to right.
+/// A binary operation that is folded over a function's arguments, from left to right.
 type Fold = fn(i32, i32) -> i32;
 
 pub(crate) fn functions(lua: &Lua) -> Result<Table> {

@@ -22,7 +22,7 @@ pub(crate) struct Pace {
     last_call: Instant,
     /// The number of instructions left to single-step.
     watched: u32,
-    /// Whether the hook has to be reset for the next script.
+    /// True if any interval was slow. The hook's interval must then be restored before the next script.
     pub(crate) has_been_slow: bool,
 }
 
@@ -44,12 +44,14 @@ impl Pace {
     }
 }
 
-/// Sets the hook of the running coroutine, and of those that it will create.
+/// Installs the hook that checks the time limit every `instructions` instructions. It applies to the running
+/// coroutine and to those that it creates.
 pub(crate) fn set(lua: &Lua, instructions: u32) -> Result<()> {
     lua.set_global_hook(HookTriggers::new().every_nth_instruction(instructions), move |lua, _| {
         library::may_go_on()?;
         let next = library::with(|_, state| state.pace.next_stretch());
-        // Each coroutine has its own hook count, so this coroutine may have missed another's change.
+        // Reinstall the hook if the interval changes. Always do so while single-stepping, because each
+        // coroutine has its own instruction count, and this one may still use the long interval.
         if next != instructions || next == 1 {
             set(lua, next)?;
         }

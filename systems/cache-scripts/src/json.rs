@@ -1,4 +1,4 @@
-//! `cjson`, with the settings that it has in Redis.
+//! The Lua `cjson` library for encoding and decoding JSON, configured as in Redis.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -13,7 +13,7 @@ use crate::values::{DEEPEST, number, with_digits};
 /// The maximum input size for decoding. The parsed values use many times more memory, outside the
 /// interpreter's limit.
 const MAX_INPUT: usize = MEMORY / 16;
-/// How many bytes of a string are encoded in one [`step`].
+/// The number of bytes of a string to encode between calls to [`step`], which enforces the time limit.
 const STEP_BYTES: usize = 4096;
 /// The base code point for escaping the bytes of a string that isn't UTF-8.
 const ESCAPED: u32 = 0x10_fe00;
@@ -117,7 +117,8 @@ fn encode(value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
     Ok(())
 }
 
-/// A table is an array if it has keys, and all are positive integers.
+/// Encodes a table as a JSON array if it is non-empty and all of its keys are positive integers, and
+/// otherwise as an object.
 fn encode_table(table: &Table, depth: usize, out: &mut Vec<u8>) -> Result<()> {
     let mut indexes =
         table.pairs::<Value, Value>().map(|pair| pair.ok()?.0.as_usize().filter(|index| *index > 0));

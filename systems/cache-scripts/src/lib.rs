@@ -37,7 +37,7 @@ const MEMORY: usize = 256 << 20;
 /// The maximum count and total size of cached script sources. Some clients send a new script with each
 /// `EVAL`.
 const MOST_KEPT: (usize, usize) = (500, 16 << 20);
-/// The name of scripts in messages.
+/// The chunk name that identifies a user's script in Lua error messages.
 const CHUNK: &str = "@user_script";
 
 /// The interface through which a running script uses the server.
@@ -54,14 +54,14 @@ pub trait Host {
     /// Called periodically while the script runs. An error aborts the script, which can't catch it.
     fn may_go_on(&mut self) -> Result<(), &'static str>;
 
-    /// Logs a line of the script.
+    /// Logs a message that the script passed to `redis.log`.
     fn log(&mut self, line: &str);
 }
 
 /// A compiled script.
 #[derive(Debug)]
 pub struct Script {
-    /// The SHA-1 of its text, in hexadecimal.
+    /// The SHA-1 of the script's source, in hexadecimal.
     pub sha: String,
     /// The flags from the shebang line, if there is one.
     pub flags: Option<Flags>,
@@ -71,11 +71,11 @@ pub struct Script {
 /// The flags of a script.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Flags {
-    /// `no-writes`
+    /// The script may not run write commands (`no-writes`).
     pub never_writes: bool,
-    /// `allow-oom`
+    /// The script may write even if the server is over its memory limit (`allow-oom`).
     pub ignores_memory_limit: bool,
-    /// `no-cluster`
+    /// The script must not run in a sharded cluster (`no-cluster`).
     pub refuses_clusters: bool,
 }
 
@@ -90,7 +90,7 @@ pub struct Scripts {
     by_text: HashMap<Arc<[u8]>, Arc<Script>>,
     /// The keys of `by_text`, the oldest first.
     texts: VecDeque<Arc<[u8]>>,
-    /// The SHA-1 hashes of the scripts that survive eviction from `by_text`.
+    /// The SHA-1 hashes of the scripts from `SCRIPT LOAD`, which are never evicted from `by_sha`.
     loaded: HashSet<String>,
 }
 
@@ -185,7 +185,7 @@ impl Scripts {
         self.lua.expire_registry_values();
     }
 
-    /// Runs a script with its keys and its arguments, and adds its reply to `out`.
+    /// Runs a script, and appends its reply to `out`. `words` holds the script's `KEYS` and `ARGV`.
     pub fn run(
         &self,
         script: &Script,
@@ -194,13 +194,15 @@ impl Scripts {
         speaks_resp3: bool,
         out: &mut Vec<u8>,
     ) {
-        let (from, mut running) = (out.len(), Running::new(host));
+        let from = out.len();
+        let mut running = Running::new(host);
         let failure = RUNNING.set(&mut running as &mut dyn library::Current, || {
             let (has_succeeded, value) = self.call(script, words)?;
             if !has_succeeded {
                 return Ok(Some(library::reply_to(&value)));
             }
-            // The time limit still applies: a few tables that share their elements make a huge reply.
+            // Encode the reply while the time limit still applies, because a few tables that share their
+            // elements can expand into a huge reply.
             let has_booleans = library::with(|_, state| state.speaks_resp3);
             values::Writer { out, speaks_resp3, has_booleans, most: from + MEMORY }.write(&value, 0)?;
             Ok(None)
@@ -212,15 +214,16 @@ impl Scripts {
             reply::error(out, &(failure + &place.unwrap_or_default()));
         }
         if running.state.pace.has_been_slow {
-            hook::set(&self.lua, INSTRUCTIONS).expect("it was set in the same way before");
+            hook::set(&self.lua, INSTRUCTIONS).expect("the same hook was installed before");
         }
-        // Lua 5.1 does not collect its garbage when it reaches the limit.
+        // Collect garbage early, because Lua 5.1 fails an allocation at the memory limit without collecting
+        // first.
         if self.lua.used_memory() > MEMORY / 4 {
             let _ = self.lua.gc_collect();
         }
     }
 
-    /// Returns whether the script has succeeded, and its result or its error.
+    /// Calls a script. Returns `(true, result)`, or `(false, error)` if the script raised an error.
     fn call(&self, script: &Script, words: [&[&[u8]]; 2]) -> mlua::Result<(bool, Value)> {
         let bytes = words.iter().copied().flatten().map(|word| word.len() + 1).sum();
         let list = |words: &[&[u8]]| self.lua.create_sequence_from(words.iter().map(mlua::LuaString::wrap));
@@ -246,7 +249,8 @@ fn flags(text: &[u8]) -> Result<(Option<Flags>, &[u8]), String> {
     }
     let (line, code) =
         text.split_at(text.iter().position(|byte| *byte == b'\n').ok_or("ERR Invalid script shebang")?);
-    let (line, mut flags) = (String::from_utf8_lossy(line), Flags::default());
+    let line = String::from_utf8_lossy(line);
+    let mut flags = Flags::default();
     let mut words = line.split_whitespace();
     if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
         return Err(format!("ERR Unexpected engine in script shebang: {engine}"));

@@ -73,7 +73,7 @@ impl fmt::Display for Reply {
 
 impl std::error::Error for Reply {}
 
-/// The functions that `sandbox.lua` needs.
+/// Returns a table of the Rust functions that `sandbox.lua` builds a script's environment from.
 pub(crate) fn functions(lua: &Lua) -> Result<Table> {
     let sha1hex = |_: &Lua, text: Option<LuaString>| {
         Ok(sha1(&text.ok_or(Error::runtime("wrong number of arguments"))?.as_bytes()))
@@ -118,7 +118,8 @@ pub(crate) fn may_go_on() -> Result<()> {
     })
 }
 
-/// Counts one iteration of a Rust loop as a script instruction.
+/// Counts one iteration of a Rust loop like a script instruction, and periodically checks whether the script
+/// must be aborted.
 pub(crate) fn step() -> Result<()> {
     let steps = with(|_, state| {
         state.steps = state.steps.wrapping_add(1);
@@ -127,7 +128,8 @@ pub(crate) fn step() -> Result<()> {
     if steps.is_multiple_of(INSTRUCTIONS) { may_go_on() } else { Ok(()) }
 }
 
-/// `redis.call`, which `raises` an error reply, and `redis.pcall`, which returns it.
+/// Implements `redis.call` and `redis.pcall`. An error reply is raised as a Lua error if `raises` is true,
+/// and returned otherwise.
 fn call(lua: &Lua, words: &MultiValue, raises: bool) -> Result<Value> {
     enum Word {
         Text(BorrowedBytes),
@@ -219,7 +221,8 @@ pub(crate) fn reply_to(error: &Value) -> String {
         Value::Error(error) if is_reply(error) => message(error),
         Value::Error(error) => format!("ERR {}", message(error)),
         Value::Table(table) if let Ok(text) = table.raw_get("err") => text,
-        // Converting a table to a string could run script code through `__tostring`.
+        // Use a fixed message, because converting a table to a string could run script code through
+        // `__tostring`.
         Value::Table(_) => "ERR unknown error".to_owned(),
         Value::String(text) => format!("ERR {}", text.to_string_lossy()),
         other => format!("ERR {}", other.to_string().unwrap_or_default()),

@@ -23,7 +23,7 @@ const STEPS: usize = 10_000;
 enum Class<'a> {
     Any,
     Byte(u8),
-    /// The byte after a `%`.
+    /// The byte after a `%`: either a named class such as `%d`, or an escaped literal.
     Escaped(u8),
     /// The bytes between `[` and `]`.
     Set(&'a [u8]),
@@ -32,28 +32,28 @@ enum Class<'a> {
 #[derive(Clone, Copy)]
 enum Item<'a> {
     One(Class<'a>),
-    /// `?`, `*` and `+`: as many as possible, within these bounds.
+    /// `?`, `*` or `+`: matches the class as often as possible, within these bounds.
     Greedy {
         class: Class<'a>,
         least: usize,
         most: usize,
     },
-    /// `-`: as few as possible.
+    /// `-`: matches the class as few times as possible.
     Lazy(Class<'a>),
     /// The start and the end of the capture with this index.
     Open(usize),
     Close(usize),
-    /// `()`
+    /// `()`: captures the current position.
     Position(usize),
-    /// `%1` to `%9`
+    /// `%1` to `%9`: a backreference to an earlier capture.
     Repeat(usize),
-    /// `%b`
+    /// `%bxy`: a balanced run from the opening byte `x` to the closing byte `y`.
     Balanced(u8, u8),
-    /// `%f`
+    /// `%f[set]`: matches where the previous byte isn't in the set and the next byte is.
     Frontier(Class<'a>),
-    /// `$`
+    /// `$`: matches at the end of the string.
     End,
-    /// The rest is malformed. Lua reports that only if a match gets this far.
+    /// The rest of the pattern is malformed. As in Lua, the error is only raised if matching gets this far.
     Invalid(&'static str),
 }
 
@@ -112,7 +112,8 @@ fn is_in_set(mut set: &[u8], byte: u8) -> bool {
         let (is_in, rest) = match set {
             [] => return false,
             [b'%', name, rest @ ..] => (is_in_named(*name, byte), rest),
-            // After a range that ends with `%`, Lua takes the closing bracket for the escaped byte.
+            // Match a Lua quirk: in a set such as `[!-%%]`, the range consumes the first `%`, and the second
+            // escapes the closing `]`.
             [b'%'] => return byte == b']',
             [low, b'-', high, rest @ ..] => ((*low..=*high).contains(&byte), rest),
             [single, rest @ ..] => (byte == *single, rest),
@@ -253,7 +254,7 @@ impl<'a> Matcher<'a> {
         (self.may_go_on)()
     }
 
-    /// The end of the match that begins at this offset.
+    /// Tries to match the whole pattern at `start`, and returns the end of the match.
     fn match_at(&mut self, start: usize) -> Result<Option<usize>> {
         self.choices.clear();
         let (mut index, mut at) = (0, start);

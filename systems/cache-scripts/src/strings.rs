@@ -1,4 +1,5 @@
-//! The functions of `string` that take a [pattern](crate::pattern). `interruptible.lua` completes them.
+//! Interruptible versions of the Lua `string` functions that take a [pattern](crate::pattern).
+//! `interruptible.lua` builds `gmatch` and `gsub` on top of them.
 
 use std::ops::Range;
 
@@ -31,10 +32,10 @@ fn offset(position: Option<f64>, text: &[u8]) -> usize {
 }
 
 fn integer(number: usize) -> Value {
-    Value::Integer(i64::try_from(number).expect("memory holds fewer bytes than that"))
+    Value::Integer(i64::try_from(number).expect("a string offset fits in an i64"))
 }
 
-/// The first and the last position of a match.
+/// Converts a match's range to Lua's start and end positions, which are 1-based and inclusive.
 fn positions(found: &Range<usize>) -> MultiValue {
     [integer(found.start + 1), integer(found.end)].into_iter().collect()
 }
@@ -61,7 +62,7 @@ fn with_captures(
     Ok(values)
 }
 
-/// `string.find`
+/// Implements `string.find`.
 fn find(
     lua: &Lua,
     (text, pattern, from, is_plain): (LuaString, LuaString, Option<f64>, bool),
@@ -69,7 +70,7 @@ fn find(
     let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
     let from = offset(from, &text);
     if is_plain || !until_zero(&pattern).iter().any(|byte| SPECIAL.contains(byte)) {
-        // Unlike Lua's search, this one takes linear time.
+        // This search needs no interruption checks, because it takes linear time, unlike Lua's.
         let start = memchr::memmem::find(&text[from..], &pattern).map(|skipped| from + skipped);
         return Ok(start.map_or_else(no_match, |start| positions(&(start..start + pattern.len()))));
     }
@@ -78,7 +79,7 @@ fn find(
     with_captures(lua, &text, &matcher, None, positions(&found))
 }
 
-/// `string.match`
+/// Implements `string.match`.
 fn first_match(lua: &Lua, (text, pattern, from): (LuaString, LuaString, Option<f64>)) -> Result<MultiValue> {
     let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
     let mut matcher = Matcher::new(&text, &pattern, true, may_go_on)?;
@@ -86,7 +87,8 @@ fn first_match(lua: &Lua, (text, pattern, from): (LuaString, LuaString, Option<f
     with_captures(lua, &text, &matcher, Some(found), MultiValue::new())
 }
 
-/// The positions and the captures of the first match at an offset or later, which may be beyond the end.
+/// Returns the positions and captures of the first match at or after offset `from`. An offset beyond the end
+/// of the string finds nothing.
 fn next_match(
     lua: &Lua,
     (text, pattern, from, may_anchor): (LuaString, LuaString, usize, bool),
@@ -153,7 +155,8 @@ fn expand(
     check_length(out)
 }
 
-/// The result is built outside of the interpreter, where its memory limit does not apply.
+/// Limits the size of a `gsub` result. It is built in Rust, where the interpreter's memory limit doesn't
+/// apply.
 fn check_length(out: &[u8]) -> Result<()> {
     if out.len() > MEMORY { Err(Error::runtime("not enough memory")) } else { Ok(()) }
 }

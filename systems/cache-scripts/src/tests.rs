@@ -98,10 +98,11 @@ fn only_loaded_scripts_stay_for_ever() {
         .collect();
     assert_eq!([0, 1, 999].map(|n| scripts.get(shas[n].as_bytes()).is_some()), [true, false, true]);
     assert_eq!(scripts.count(), 1 + MOST_KEPT.0);
-    assert_eq!(scripts.by_text.len(), MOST_KEPT.0, "their texts do not stay");
+    assert_eq!(scripts.by_text.len(), MOST_KEPT.0, "script sources are evicted");
 }
 
-/// Each script has too few instructions for the hook to end it, or runs them in short coroutines.
+/// The instruction hook alone can't abort these scripts, because they spend their time in library functions
+/// or in very short coroutines.
 #[test]
 fn slow_library_function_is_ended() {
     let scripts = &mut Scripts::new(1);
@@ -135,7 +136,8 @@ fn slow_library_function_is_ended() {
     }
 }
 
-/// Any of these rounds takes a tenth of a second if its string or its table is large.
+/// The time limit must be checked within 20 iterations, because each of these statements can take 100 ms on a
+/// large string or table.
 #[test]
 fn loop_is_ended_within_a_few_rounds() {
     let scripts = &mut Scripts::new(1);
@@ -173,7 +175,8 @@ fn every_instruction_is_checked_after_a_slow_one() {
     }
 }
 
-/// The same script runs in the sandbox and in a plain interpreter, which has the matcher of Lua.
+/// Compares our pattern matcher with Lua's own, by running the same script in the sandbox and in a plain
+/// interpreter.
 #[test]
 fn patterns_match_as_in_lua() {
     let script = include_str!("random_patterns.lua");

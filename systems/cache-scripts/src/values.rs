@@ -11,7 +11,8 @@ pub(crate) const DEEPEST: usize = 100;
 /// Consumes one reply from the start of `bytes`, and converts it to a Lua value.
 pub(crate) fn read(lua: &Lua, bytes: &mut &[u8]) -> Result<Value> {
     let (number, rest) = reply::header(bytes);
-    let (kind, line) = (bytes[0], &bytes[1..bytes.len() - rest.len() - 2]);
+    let kind = bytes[0];
+    let line = &bytes[1..bytes.len() - rest.len() - 2];
     *bytes = rest;
     let tagged = |tag: &str, value: Value| lua.create_table_from([(tag, value)]).map(Value::Table);
     match (kind, usize::try_from(number)) {
@@ -52,7 +53,8 @@ pub(crate) struct Writer<'a> {
     pub(crate) out: &'a mut Vec<u8>,
     /// True if the client uses RESP3.
     pub(crate) speaks_resp3: bool,
-    /// Whether the script has chosen RESP3, in which `false` is not the null value.
+    /// True if the script has called `redis.setresp(3)`. A Lua `false` then becomes a boolean reply instead
+    /// of null.
     pub(crate) has_booleans: bool,
     /// The maximum length of `out`.
     pub(crate) most: usize,
@@ -124,7 +126,8 @@ impl Writer<'_> {
         }
     }
 
-    /// A string with a format of three bytes, such as `txt`. RESP2 has only the string.
+    /// Writes a RESP3 verbatim string with a three-byte format such as `txt`. In RESP2, writes a plain bulk
+    /// string.
     fn verbatim(&mut self, format: &[u8], text: &[u8]) {
         if !self.speaks_resp3 {
             return reply::text(self.out, text);

@@ -21,9 +21,10 @@ use node::{Password, Security};
 use crate::tls::TlsFlags;
 use crate::{acl, admin};
 
-/// The port of Redis.
+/// The standard Redis port.
 pub(crate) const DEFAULT_PORT: u16 = 6379;
-/// The name in Redis's example configuration, which many clients also use by default.
+/// The default name under which Sentinel clients look up the primary. Redis's example configuration and many
+/// clients use it.
 pub(crate) const DEFAULT_SENTINEL_NAME: &str = "mymaster";
 
 /// An in-memory cache that speaks the Redis protocol.
@@ -161,7 +162,7 @@ pub(crate) struct Flags {
     tls: TlsFlags,
 }
 
-/// What else the program does.
+/// The subcommands. Without one, the program runs a server.
 #[derive(Subcommand, Clone, Debug)]
 pub(crate) enum Action {
     /// Run a cluster on this machine, and kill, pause, add or remove its nodes
@@ -213,7 +214,7 @@ enum ClusterState {
     Existing,
 }
 
-/// When answers leave.
+/// The values of `--replication`, which decides when a write is acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Replication {
     /// Acknowledge a write once all copies have it
@@ -241,21 +242,21 @@ Examples:
   cache-server status --node 127.0.0.1:7001
   cache-server plan --node 127.0.0.1:7001 --add 1";
 
-/// The checked flags.
+/// The server's validated configuration, built from the flags.
 #[derive(Clone)]
 pub(crate) struct Plan {
-    /// The address to which clients are sent: the one with TLS, if there are two.
+    /// The main listen address for clients. If there is both a plain and a TLS port, this is the TLS port.
     pub(crate) clients: SocketAddr,
     /// The listen address for clients without TLS.
     pub(crate) plain: Option<SocketAddr>,
     /// The listen address for Sentinel clients.
     pub(crate) sentinel: Option<SocketAddr>,
     pub(crate) sentinel_name: String,
-    /// The TLS at `clients` and at `sentinel`.
+    /// The TLS settings for the `clients` and `sentinel` ports.
     pub(crate) tls: Option<Tls>,
     /// The memory limit.
     pub(crate) limit: Limit,
-    /// The folder through which a testbed makes the clocks of a node without a cluster wrong.
+    /// The directory through which a test harness injects clock faults into a standalone server.
     pub(crate) fault_dir: Option<PathBuf>,
     /// The cluster that this node belongs to, if any.
     pub(crate) cluster: Option<ClusterPlan>,
@@ -263,9 +264,9 @@ pub(crate) struct Plan {
     pub(crate) password: Option<String>,
     pub(crate) acl_file: Option<PathBuf>,
     pub(crate) max_clients: Option<NonZero<usize>>,
-    /// The limit for the backlogs of all clients, in bytes.
+    /// The memory limit in bytes for all clients' buffered requests (`--client-query-buffer-limit`).
     pub(crate) backlog: Option<usize>,
-    /// The listen address for the metrics of a node without a cluster, and its TLS.
+    /// The listen address and TLS settings for a standalone server's metrics.
     pub(crate) metrics: Option<(SocketAddr, Option<Tls>)>,
 }
 
@@ -294,18 +295,18 @@ impl fmt::Debug for Plan {
 pub(crate) struct ClusterPlan {
     pub(crate) place: Cluster,
     pub(crate) data_dir: PathBuf,
-    /// The host and the port to which clients are sent, if they differ from those of the listener.
+    /// The host and port to advertise to clients, if they differ from the listen address.
     pub(crate) announced: (Option<String>, Option<u16>),
     pub(crate) traits: Traits,
-    /// The placement that this node requires. Without one, it accepts the cluster's.
+    /// The value of `--placement`. If `None`, the node accepts the cluster's strategy.
     pub(crate) strategy: Option<Strategy>,
     /// True if this node requires an unsharded cluster. Otherwise it accepts the cluster's mode.
     pub(crate) unsharded: bool,
-    /// The window of async mode, if this node wants it.
+    /// The maximum replication lag (`--async-window`), or `None` for synchronous replication.
     pub(crate) window: Option<Duration>,
     pub(crate) bugs: Bugs,
     pub(crate) security: Security,
-    /// The hash that an ACL user would have if its password were the password between nodes.
+    /// The peer password, hashed like an ACL password so that it can be compared with the users' passwords.
     pub(crate) peer_password: Option<acl::Password>,
 }
 
@@ -419,7 +420,7 @@ impl Flags {
     }
 }
 
-/// Checks a host name or an IP address. Clients get it without the brackets of IPv6.
+/// Validates a host name or IP address, and strips the brackets from an IPv6 address.
 fn host(text: &str) -> Result<String, &'static str> {
     let plain = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
     if plain.parse::<IpAddr>().is_ok() || is_name(text) {
@@ -429,7 +430,8 @@ fn host(text: &str) -> Result<String, &'static str> {
     }
 }
 
-/// Checks `--sentinel-name`. Clients split Sentinel's events at spaces, and its `INFO` at commas.
+/// Validates `--sentinel-name`. It can't contain spaces or commas, because clients split Sentinel's events
+/// and `INFO` at them.
 fn sentinel_name(text: &str) -> Result<String, &'static str> {
     if is_name(text) { Ok(text.to_owned()) } else { Err("expected letters, digits, `.`, `-` and `_`") }
 }

@@ -1,9 +1,10 @@
-//! The requests of a client that is still sending while its replies wait.
+//! Buffers the requests of a client that keeps sending without reading its replies.
 //!
-//! Many clients send a whole pipeline before they read a reply. If the server stopped reading until they take
-//! their replies, both would wait for ever. So it reads on, and keeps the requests here. All clients share
-//! one limit. At that limit the server stops reading, which only slows a client that reads, too. One that
-//! does not is disconnected.
+//! Many clients send a whole pipeline before they read any reply. If the server stopped reading until they
+//! did, both sides would deadlock. The server therefore keeps reading into a *backlog*.
+//!
+//! All backlogs share one memory limit, at which the server stops reading. A client that reads its replies is
+//! then only slowed down. A client that doesn't is disconnected.
 
 use std::collections::VecDeque;
 use std::io::Read as _;
@@ -12,7 +13,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// At the limit, a client is disconnected once it has taken no reply for this long.
+/// While the backlog memory is exhausted, a client that has read no reply for this long may be disconnected.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The memory for the backlogs of all clients.
@@ -23,7 +24,8 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    /// Without a limit, it is 512 MiB or an eighth of the memory, whichever is less.
+    /// Creates a budget of `limit` bytes. The default is 512 MiB or an eighth of the machine's memory,
+    /// whichever is less.
     pub(crate) fn new(limit: Option<usize>) -> Arc<Budget> {
         let default = || usize::try_from(node::memory() / 8).unwrap_or(usize::MAX).min(512 << 20);
         Arc::new(Budget { limit: limit.unwrap_or_else(default), used: AtomicUsize::new(0) })
@@ -34,7 +36,7 @@ impl Budget {
     }
 }
 
-/// What was read from a client, and is yet to be parsed.
+/// The bytes that were read from one client but haven't been parsed yet.
 #[derive(Debug)]
 pub(crate) struct Backlog {
     bytes: VecDeque<u8>,
@@ -67,7 +69,7 @@ impl Backlog {
     pub(crate) fn pop(&mut self, piece: &mut [u8]) -> usize {
         let length = self.bytes.read(piece).expect("memory can be read");
         self.budget.used.fetch_sub(length, Relaxed);
-        // The budget counts only the bytes, so a connection must not keep much more.
+        // Release spare capacity, because the budget only counts the bytes in use.
         if self.bytes.len() < self.bytes.capacity() / 4 {
             self.bytes.shrink_to_fit();
         }

@@ -1,4 +1,5 @@
-//! A process of a cluster: its replicated data, and the streams to and from the other processes.
+//! The cluster side of the event loop: this node's replicated data, and its replication streams to and from
+//! peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -35,26 +36,27 @@ use crate::status::{self, Observer};
 use crate::strategy::{self, PlacementError};
 use crate::topology::first_slot;
 
-/// The first `mio` token of outgoing streams. Those of incoming streams follow behind them.
+/// The first `mio` token for outgoing replication streams. The tokens for incoming streams start at
+/// `INCOMING`.
 pub(crate) const STREAMS: usize = 1 << 32;
 const INCOMING: usize = STREAMS + (1 << 16);
-/// No client is read from while more than this many bytes wait for acknowledgement by nodes that replies
-/// depend on.
+/// The backpressure limit. Client requests are paused while the in-sync replicas have more than this many
+/// unacknowledged bytes.
 const UNACKNOWLEDGED: usize = 64 << 20;
-/// How many pieces are read from one stream in a pass.
+/// The maximum number of reads from one peer stream per event loop pass.
 const PIECES: usize = 16;
-/// How long one pass may process the messages of one stream. Acknowledgments are only sent at the end of a
-/// pass.
+/// The time limit for one stream's messages in an event loop pass. It keeps a busy stream from delaying
+/// acknowledgments, which are sent at the end of the pass.
 const STREAM_BUDGET: Duration = Duration::from_millis(20);
-/// How long commands about keys wait in a process that has just started, until it knows the cluster.
+/// How long after startup commands wait for this process to register in the cluster map.
 const UNKNOWN: Duration = Duration::from_secs(5);
-/// How long a node that has handed over everything is still listed for clients, with one slot. It
-/// [ends](cache::timers) a little later.
+/// How long a node stays in `CLUSTER SLOTS`, with one slot, after it has handed over its last shard. Some
+/// clients abort their pending requests as soon as a node is unlisted.
 const LISTED: Duration = Duration::from_secs(1);
 /// How long a new stream may take to send its handshake.
 const SILENCE: Duration = Duration::from_secs(10);
 
-/// A process of a cluster.
+/// The state of this node as a member of a cluster.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) node: Node,
@@ -62,10 +64,10 @@ pub(crate) struct Cluster {
     /// The name of the cluster.
     name: String,
     pub(crate) security: Security,
-    /// Whether the port to which clients are sent has TLS.
+    /// True if the port that is advertised to clients uses TLS.
     pub(crate) announces_tls: bool,
-    /// Whether the log already says that a stream had a wrong password. Its sender tries again ten times a
-    /// second.
+    /// True once a peer's wrong password has been logged. It is only logged once, because the peer retries
+    /// ten times per second.
     has_refused_password: bool,
     clock: Clock,
     started: Mono,
@@ -78,7 +80,7 @@ pub(crate) struct Cluster {
     /// Events that arrived before the Raft node had started.
     early: Vec<Event>,
     timers: Timers,
-    /// The window of async mode that the flags ask for.
+    /// The `--async-window` that this node requested, or `None` for synchronous replication.
     window: Option<Duration>,
     /// The placement that the flags require.
     strategy: Option<Strategy>,
@@ -86,24 +88,24 @@ pub(crate) struct Cluster {
     pub(crate) requires_unsharded: bool,
     pub(crate) members: Members,
     map_log: MapLog,
-    /// The log of a shutdown, once it has begun.
+    /// Logs the progress of a shutdown. `None` until the shutdown starts.
     shutdown_log: Option<ProgressLog>,
     activations: [Activation; Feature::ALL.len()],
-    /// The nodes that have handed over everything, each with the last shard that it served, and when that
-    /// was.
+    /// The nodes that have stopped being the primary of any shard, each with a shard that it served last and
+    /// the time when it stopped.
     drained: BTreeMap<NodeId, (usize, Duration)>,
 }
 
-/// Why the process ends.
+/// The reason that a cluster node exits.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Stop {
-    /// It was asked to stop, and the policy allows it to exit.
+    /// The node was asked to stop, and its shutdown is complete.
     #[error("stopped")]
     Left,
-    /// Its copies cannot be used any more.
+    /// The node's copies of the data can no longer be trusted.
     #[error("{0}")]
     Fault(#[from] Fault),
-    /// `--placement` contradicts the cluster.
+    /// `--placement` or `--unsharded` contradicts the existing cluster.
     #[error("{0}")]
     Placement(#[from] PlacementError),
     /// The Raft node has ended: the reason and the exit code.
@@ -111,13 +113,14 @@ pub(crate) enum Stop {
     Raft(String, u8),
 }
 
-/// What has happened between two passes and concerns clients.
+/// The cluster events since the previous event loop pass that affect client connections.
 #[derive(Debug, Default)]
 pub(crate) struct News {
-    /// Whether commands that wait for the end of a handover can be retried.
+    /// True if commands that are waiting for the cluster, for example for a shard handover, should be
+    /// retried.
     pub(crate) may_go_on: bool,
     pub(crate) answers: Vec<(Asker, Result<String, String>)>,
-    /// The shards that this process no longer serves, or that it serves anew.
+    /// The shards whose primary term on this node has ended, even if the node has become their primary again.
     pub(crate) moved: Vec<usize>,
     pub(crate) has_new_map: bool,
     /// The clients that other nodes want to relay to this node.
@@ -176,12 +179,12 @@ impl Cluster {
         })
     }
 
-    /// Whether answers may leave before other nodes have them.
+    /// True if replies may be sent before the replicas have acknowledged the write.
     pub(crate) fn is_async(&self) -> bool {
         self.node.map().async_mode.window.is_some()
     }
 
-    /// The time since the start.
+    /// Returns the monotonic time since this node started.
     pub(crate) fn now(&self) -> Duration {
         self.clock.now().mono.since(self.started)
     }
@@ -191,7 +194,7 @@ impl Cluster {
         &self.clock
     }
 
-    /// Requests the state on which all nodes have agreed. Returns whether the request was accepted.
+    /// Asks the Raft thread for a linearizable `CACHE STATUS`. Returns false if the request can't be queued.
     pub(crate) fn ask_status(&self, asker: Asker) -> bool {
         self.control.requests.try_send(Request::Status(asker, self.observer())).is_ok()
     }
@@ -206,7 +209,8 @@ impl Cluster {
         Observer { node: self.node.id(), incarnation: self.node.incarnation(), down }
     }
 
-    /// Requests the removal of the node with this id or name. Returns whether the request was accepted.
+    /// Asks the Raft thread to remove the node with this ID or name. Returns false if the request can't be
+    /// queued.
     pub(crate) fn ask_to_forget(&self, asker: Asker, id: &Bytes) -> bool {
         let others = self.node.map().nodes.keys().copied();
         let gone = others.filter(|node| self.policy.is_gone(*node, self.now())).collect();
@@ -216,7 +220,7 @@ impl Cluster {
             .is_ok()
     }
 
-    /// Proposes what an operator has asked for. Returns whether the request was accepted.
+    /// Asks the Raft thread to propose an operator's change. Returns false if the request can't be queued.
     pub(crate) fn ask_for(&self, asker: Asker, proposal: Proposal) -> bool {
         self.control.requests.try_send(Request::Decide(asker, proposal)).is_ok()
     }
@@ -245,18 +249,19 @@ impl Cluster {
         }
     }
 
-    /// Whether this process hears another node.
+    /// True if a peer is acknowledging this node's messages in time.
     pub(crate) fn hears(&self, node: NodeId) -> bool {
         self.policy.hears(node, self.now())
     }
 
-    /// Returns the nodes that have been silent for so long that commands no longer wait for them.
+    /// Returns the peers that have been unresponsive for so long that commands which depend on them are
+    /// rejected.
     pub(crate) fn stalled(&self) -> BTreeSet<NodeId> {
         self.policy.stalled(self.now())
     }
 
-    /// The running nodes that have handed over everything a moment ago, by the last shard that each of them
-    /// served.
+    /// Returns the live nodes that have just handed over their last shard, keyed by that shard.
+    /// `CLUSTER SLOTS` still lists each of them with one slot.
     pub(crate) fn drained(&self) -> BTreeMap<usize, NodeId> {
         let is_recent = |since: Duration| self.now().saturating_sub(since) < LISTED;
         let is_there = |node: NodeId| node == self.node.id() || self.hears(node);
@@ -264,9 +269,9 @@ impl Cluster {
         listed.map(|(node, (shard, _))| (*shard, *node)).collect()
     }
 
-    /// Changes the reply at `from` if it sends the client to another node for good (`MOVED`), for the slot
-    /// with which this node is still listed: the client would look up the slots, and come back. `ASK`
-    /// concerns one command.
+    /// Turns a `MOVED` error at offset `from` into `ASK`, if it concerns the one slot for which this node is
+    /// still listed after handing over its shards. After `MOVED`, the client would reload the slot map and
+    /// come straight back here.
     pub(crate) fn redirect(&self, replies: &mut Vec<u8>, from: usize) {
         if !self.drained.contains_key(&self.node.id()) {
             return;
@@ -279,26 +284,29 @@ impl Cluster {
         }
     }
 
-    /// Takes over the shards whose other members are silent.
+    /// Handles `CACHE TAKEOVER`: makes this node take over the shards whose other members are unresponsive.
     pub(crate) fn take_over(&mut self) {
         self.policy.take_over(self.now());
     }
 
-    /// Whether this process has just started, and does not know yet where to send its clients.
+    /// True if this process has just started and isn't in the cluster map yet, so that it can't route
+    /// clients.
     pub(crate) fn is_starting(&self) -> bool {
         !self.node.is_registered() && self.now() < UNKNOWN
     }
 
-    /// Whether so many bytes are not acknowledged that clients have to wait.
+    /// True if so much replicated data is unacknowledged that client requests must be paused.
     pub(crate) fn is_behind(&self) -> bool {
-        // Stalled peers do not count: commands whose replies would wait for them are refused.
+        // Ignore unresponsive peers. Commands that depend on them are rejected, so they shouldn't pause other
+        // clients.
         let stalled = self.policy.stalled(self.now());
         let is_awaited = |peer: &NodeId| self.node.waits_for(*peer) && !stalled.contains(peer);
         let waited_for = self.outgoing.iter().filter(|(peer, _)| is_awaited(peer));
         waited_for.map(|(_, stream)| stream.size()).sum::<usize>() > UNACKNOWLEDGED
     }
 
-    /// Whether there is a new reason to doubt that this process still serves its shards.
+    /// True if there is a new sign that this node may have been replaced as primary, such as a pause or an
+    /// overdue acknowledgment. Clients must then drop their cached values.
     pub(crate) fn begins_to_doubt(&mut self) -> bool {
         let now = self.now();
         self.timers.begin_pass(&mut self.node, &self.policy, now)
@@ -320,7 +328,7 @@ impl Cluster {
         self.clock.true_wait(self.timers.rest(&self.node, self.now()))
     }
 
-    /// Handles an event of the kernel for a stream.
+    /// Handles a readiness event for the peer stream with this `mio` token.
     pub(crate) fn event(&mut self, token: usize) {
         if token >= INCOMING {
             if let Some(Some(incoming)) = self.incoming.get_mut(token - INCOMING) {
@@ -333,8 +341,8 @@ impl Cluster {
         }
     }
 
-    /// Begins a pass: handles the events of the Raft thread, and then the messages of other processes.
-    /// Returns whether more messages are left.
+    /// Starts an event loop pass by handling the Raft thread's events and the peers' messages. Returns true
+    /// if unprocessed messages remain.
     pub(crate) fn listen(&mut self, registry: &Registry, news: &mut News) -> Result<bool, Stop> {
         let mut newest = None;
         let mut events = mem::take(&mut self.early);
@@ -379,7 +387,8 @@ impl Cluster {
                 Heard::All => {}
                 Heard::Some => is_left = true,
                 Heard::End => self.incoming[place] = None,
-                // This releases the permit, so that clients can't use up the descriptors for peers.
+                // Hand the stream over as a client connection. This drops its permit, so that relayed clients
+                // don't count toward the limit on peer connections.
                 Heard::Link(header) => {
                     news.links.extend(self.incoming[place].take().map(|link| (link.stream, header)));
                 }
@@ -389,8 +398,8 @@ impl Cluster {
         Ok(is_left)
     }
 
-    /// Closes streams that are superseded, or that sent no handshake in time. Each process has one stream to
-    /// this one: when it opens another, the one before is closed.
+    /// Closes the incoming stream at index `place` if its handshake has timed out. If its handshake has just
+    /// arrived, closes any older stream from the same peer.
     fn tidy(&mut self, place: usize) {
         let now = self.now();
         let Some(incoming) = &mut self.incoming[place] else { return };
@@ -414,7 +423,8 @@ impl Cluster {
 
     fn learn(&mut self, map: &Arc<Map>) -> Result<(), Stop> {
         strategy::check(self.strategy, self.requires_unsharded, map)?;
-        // Before it has registered, a process replays old changes from its log.
+        // Log map changes only after registering. Before that, the process is replaying old entries from its
+        // Raft log.
         if self.node.is_registered() {
             let down = self.observer().down;
             self.map_log.record(&self.node, map, &self.members, &down);
@@ -452,7 +462,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Logs lost writes, and a flag that has no effect.
+    /// Warns if async replication has lost writes, or if this node's replication flags differ from the
+    /// cluster's settings.
     fn report_async_mode(&self, map: &Map) {
         let (was, now) = (&self.node.map().async_mode, &map.async_mode);
         if !self.node.map().is_founded() {
@@ -474,7 +485,7 @@ impl Cluster {
     fn accept(&mut self, registry: &Registry, other: node::Other) {
         let free = self.incoming.iter().position(Option::is_none);
         let place = free.unwrap_or(self.incoming.len());
-        // A connection that cannot be used is closed. The other process connects again.
+        // On error, drop the connection. The peer will reconnect.
         let Ok(mut incoming) = Incoming::new(other, self.now()) else { return };
         let token = Token(INCOMING + place);
         if registry.register(incoming.stream.socket_mut(), token, Interest::READABLE).is_err() {
@@ -486,7 +497,8 @@ impl Cluster {
         self.incoming[place] = Some(incoming);
     }
 
-    /// Processes the messages of a stream, up to one that has to wait for a newer map.
+    /// Processes the messages of the incoming stream at index `place`. Stops early at a message that needs a
+    /// newer cluster map, or when the stream has used up its share of this pass.
     fn hear(&mut self, place: usize) -> Result<Heard, Fault> {
         let Some(incoming) = &mut self.incoming[place] else { return Ok(Heard::All) };
         let mut pieces = 0;
@@ -504,7 +516,8 @@ impl Cluster {
                             return Ok(Heard::End);
                         }
                         let message = Frame::Ack { number: hello.taken, map: hello.map };
-                        (incoming.hello, incoming.is_new) = (Some(hello), true);
+                        incoming.hello = Some(hello);
+                        incoming.is_new = true;
                         message
                     }
                     Ok(None) if !incoming.is_readable => return Ok(Heard::All),
@@ -553,7 +566,8 @@ impl Cluster {
         }
     }
 
-    /// Ends a pass: runs the policy if it is time, and sends messages and proposals.
+    /// Ends an event loop pass. Runs the periodic failover and rebalancing checks if they are due, and sends
+    /// the pending peer messages and Raft proposals.
     pub(crate) fn finish(
         &mut self,
         registry: &Registry,
@@ -564,7 +578,7 @@ impl Cluster {
         let now = self.now();
         let sent = self.timers.finish_pass(&mut self.node, &mut self.policy, now, time);
         for proposal in sent.proposals {
-            // If the queue is full, the proposal is dropped: the policy repeats it.
+            // Drop the proposal if the queue is full. `Policy` will propose it again.
             let _ = self.control.requests.try_send(Request::Propose(proposal));
         }
         if sent.may_end {
@@ -592,7 +606,8 @@ impl Cluster {
             let Some(stream) = self.outgoing.get_mut(&peer) else { continue };
             stream.acked(acked);
             if stream.is_due(now) {
-                // The result is for the next attempt: a process can restart at another address.
+                // Resolve the peer's address again for the next attempt, because the peer may have restarted
+                // at a different address.
                 let _ = self.control.requests.try_send(Request::Find(peer));
                 let hello = Hello {
                     cluster: self.name.clone(),
@@ -628,11 +643,11 @@ impl Cluster {
     }
 }
 
-/// The address to which clients are sent. As in Redis, an IPv6 address has no brackets: clients look for the
-/// last colon.
+/// Returns the address to advertise to clients. As in Redis, an IPv6 address has no brackets, because clients
+/// split at the last colon.
 fn announced(plan: &ClusterPlan, clients: SocketAddr) -> String {
     let (host, port) = &plan.announced;
-    // If this node listens at every address, it is the host at which the peers reach it.
+    // A wildcard address such as 0.0.0.0 can't be advertised, so use the host from this node's peer URL.
     let own = plan.place.members.named(&plan.place.name).filter(|_| clients.ip().is_unspecified());
     let own = own.and_then(|own| node::urls::host_and_port(&own.peer_urls[0]).ok()?.rsplit_once(':'));
     let own = own.map(|(host, _)| host.trim_matches(['[', ']']).to_owned());
@@ -640,9 +655,9 @@ fn announced(plan: &ClusterPlan, clients: SocketAddr) -> String {
     format!("{host}:{}", port.unwrap_or(clients.port()))
 }
 
-/// How much of a stream was processed.
+/// The state of an incoming peer stream after its messages were processed.
 enum Heard {
-    /// All that is possible now.
+    /// No more messages can be processed for now.
     All,
     /// There is more to read.
     Some,

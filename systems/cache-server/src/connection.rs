@@ -22,15 +22,16 @@ use crate::commands::Transaction;
 use crate::relay::{Origin, Route};
 use crate::replicas::Waiting;
 
-/// The maximum number of bytes to read per turn. The rest waits until other clients have had their turns.
+/// The maximum number of bytes to read from one client before the other clients are served.
 pub(crate) const PIECE: usize = 64 << 10;
-/// A client's requests are paused while its unsent replies exceed its backlog by this many bytes. The server
-/// therefore buffers at most about twice the smaller of a pipeline's requests and replies.
+/// A client's requests are paused once its unsent replies exceed its buffered requests (`backlog`) by this
+/// many bytes. For a long pipeline, memory use is thus at most about twice the size of its requests or its
+/// replies, whichever is smaller.
 const MAX_UNSENT: usize = 1 << 20;
 
 /// A client connection.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is true at another time")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Connection {
     pub(crate) stream: Stream<TcpStream>,
     pub(crate) route: Route,
@@ -38,16 +39,17 @@ pub(crate) struct Connection {
     pub(crate) origin: Option<Box<Origin>>,
     /// True if the client has connected to the Sentinel port.
     pub(crate) is_sentinel: bool,
-    /// The number of the connection, which is unique in this process.
+    /// The connection's `CLIENT ID`, which is unique in this process.
     pub(crate) number: u64,
     /// The name that the client gave the connection.
     pub(crate) name: Bytes,
     /// True if the client uses RESP3 rather than RESP2.
     pub(crate) speaks_resp3: bool,
     pub(crate) opened: Millis,
-    /// The name of its last command, and its time.
+    /// The name and time of the client's last command.
     pub(crate) last_command: (&'static str, Millis),
-    /// The received bytes that follow `input`.
+    /// The requests that were read ahead while the client wasn't reading its replies. They come after
+    /// `input`.
     pub(crate) backlog: Backlog,
     /// The time at which the server noticed that the client had stopped reading replies.
     pub(crate) stalled_since: Option<Instant>,
@@ -67,15 +69,16 @@ pub(crate) struct Connection {
     /// The time of the last `SELECT`, if it was rejected.
     pub(crate) refused_select: Option<Instant>,
     pub(crate) transaction: Transaction,
-    /// Whether there are invalidations among the replies that were not sent yet.
+    /// True if the unsent replies include a client-side cache invalidation.
     pub(crate) is_told: bool,
-    /// True if it has subscribed to a channel or a pattern.
+    /// True if the client has subscribed to a channel or pattern.
     pub(crate) is_subscribed: bool,
-    /// True if it has received a pub/sub message since it last wrote to its socket.
+    /// True if a pub/sub message has already added this connection to `Server::woken`.
     pub(crate) is_woken: bool,
-    /// True if it has missed a pub/sub message because its buffer was full. It must be closed.
+    /// True if a pub/sub message was dropped because the output buffer was full. The connection must be
+    /// closed.
     pub(crate) has_overflowed: bool,
-    /// The replies that may not be sent yet, in order.
+    /// The groups of replies that are waiting for replica acknowledgments, oldest first.
     held: VecDeque<Held>,
     /// The number of `held` entries released so far. `repeated` is its value when invalidations were last
     /// resent.
@@ -83,11 +86,12 @@ pub(crate) struct Connection {
     repeated: u64,
     /// The invalidations to resend after the held replies.
     repeats: Repeats,
-    /// The state that this client's replies have depended on, for `WAIT` in async mode.
+    /// For each shard, the last batch that this client's replies depend on. In async mode, `WAIT` counts the
+    /// replicas that have those batches.
     pub(crate) asked: Asked,
     /// Why the next request cannot be executed yet.
     pub(crate) blocked: Option<Blocked>,
-    /// Whether there are requests that can be executed as soon as nothing blocks them.
+    /// True if `input` may hold complete requests that haven't been executed yet.
     pub(crate) left: bool,
     /// True if the socket may have unread data. Readiness events are edge-triggered.
     pub(crate) readable: bool,
@@ -107,30 +111,30 @@ pub(crate) enum Blocked {
     Handover(Duration),
     /// `WAIT` is waiting for replicas to acknowledge the client's earlier commands.
     Replicas(Waiting),
-    /// The Raft thread has not answered the last `CACHE STATUS` yet.
+    /// The client is waiting for the Raft thread, after a command such as `CACHE STATUS` or `CLUSTER FORGET`.
     Status,
     /// A blocking command waits for an element.
     Keys(Ticket),
-    /// The client has just given a wrong password.
+    /// The client is paused briefly after a failed login.
     FailedLogin,
 }
 
 #[derive(Debug)]
 struct Held {
-    /// The position of the first of these replies.
+    /// The offset in `replies` at which this group of held replies starts.
     from: usize,
     wait: Wait,
     since: Duration,
 }
 
-/// What to do with a connection after its turn.
+/// The event loop's next step for a connection that it has just served.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Next {
     /// Wait for an event.
     Wait,
-    /// Give it another turn, after the other connections.
+    /// Serve the connection again in the next pass, without waiting for an event.
     Again,
-    /// Close it.
+    /// Close the connection.
     Close,
 }
 
@@ -199,7 +203,7 @@ impl Connection {
     /// True if requests must be buffered to avoid a deadlock, because a client may send its whole pipeline
     /// before it reads any reply.
     pub(crate) fn needs_backlog(&self) -> bool {
-        // A client that has closed its side has sent everything.
+        // A client that has closed its side can't be blocked in a write, so it needs no backlog.
         let is_sending = self.readable && !self.closing && !self.hung_up && !self.stream.has_ended();
         self.is_behind() && is_sending && self.route.parses_requests()
     }
@@ -209,17 +213,18 @@ impl Connection {
         (self.readable || !self.backlog.is_empty()) && !self.closing
     }
 
-    /// Reads into the backlog, through `piece`.
+    /// Reads from the socket into the backlog, using `piece` as a scratch buffer.
     pub(crate) fn read_ahead(&mut self, piece: &mut [u8]) -> io::Result<()> {
         match self.receive(piece)? {
             Some(length) => self.backlog.push(&piece[..length]),
-            // EOF is read again once the backlog is empty.
+            // Don't start closing yet. `read` sees the EOF again once the backlog is empty.
             None => self.hung_up = true,
         }
         Ok(())
     }
 
-    /// True for a RESP2 subscriber, whose replies would be indistinguishable from messages.
+    /// True for a RESP2 subscriber. It may only run a few commands, because it couldn't tell replies from
+    /// pub/sub messages.
     pub(crate) fn only_listens(&self) -> bool {
         self.is_subscribed && !self.speaks_resp3
     }
@@ -233,7 +238,8 @@ impl Connection {
         match self.stream.read(piece) {
             Ok(0) => Ok(None),
             Ok(length) => {
-                // A partly filled buffer means that nothing is left. The kernel reports what arrives later.
+                // A short read has drained the socket, so wait for the next readiness event, unless an EOF is
+                // still to be read.
                 self.readable = length == piece.len() || self.hung_up || self.stream.has_ended();
                 Ok(Some(length))
             }
@@ -253,18 +259,19 @@ impl Connection {
 
     /// Stops executing requests, and closes the connection when all replies are sent.
     pub(crate) fn quit(&mut self) {
-        (self.closing, self.has_quit) = (true, true);
+        self.closing = true;
+        self.has_quit = true;
     }
 
     /// Stops executing requests, but keeps reading so that all replies reach a client that is still sending.
     pub(crate) fn drain(&mut self) {
         self.route = Route::Draining;
         self.has_quit = true;
-        // The Raft thread is already executing its request, and will respond.
+        // Unblock the client, unless it is waiting for the Raft thread, whose response is still coming.
         self.blocked.take_if(|blocked| !matches!(blocked, Blocked::Status));
     }
 
-    /// Writes a reply that differs between the versions of the protocol.
+    /// Calls `write` with an encoder for the client's protocol version, RESP2 or RESP3.
     pub(crate) fn sink(&mut self, write: impl FnOnce(&mut dyn Sink)) {
         if self.speaks_resp3 { write(&mut Resp3(&mut self.replies)) } else { write(&mut self.replies) }
     }
@@ -274,7 +281,7 @@ impl Connection {
         self.replies.extend_from_slice(if self.speaks_resp3 { b"_\r\n" } else { b"*-1\r\n" });
     }
 
-    /// Returns the ticket of its blocking command, if it is waiting in one.
+    /// Returns the ID of the client's wait, if it is blocked in a command such as `BLPOP`.
     pub(crate) fn ticket(&self) -> Option<Ticket> {
         if let Some(Blocked::Keys(ticket)) = self.blocked { Some(ticket) } else { None }
     }
@@ -284,12 +291,14 @@ impl Connection {
         self.held.iter().map(|held| &held.wait)
     }
 
-    /// Holds back the replies from position `from` on until `wait` is over.
+    /// Holds back the replies from offset `from` onward, until the replicas have sent the acknowledgments in
+    /// `wait`.
     pub(crate) fn hold(&mut self, from: usize, wait: Wait, since: Duration) {
         self.held.push_back(Held { from, wait, since });
     }
 
-    /// Releases the replies that need not wait any more. Returns false if one of them must never be sent.
+    /// Releases the held replies whose acknowledgments have arrived. Returns false if a reply can never be
+    /// confirmed, so that the connection must be closed.
     pub(crate) fn release(&mut self, mut progress: impl FnMut(&Wait) -> Progress) -> bool {
         while let Some(held) = self.held.front() {
             match progress(&held.wait) {
@@ -340,7 +349,7 @@ impl Connection {
         }
     }
 
-    /// Whether there are notices to send again.
+    /// True if there are invalidations to resend after the held replies.
     pub(crate) fn has_repeats(&self) -> bool {
         !self.repeats.is_empty()
     }
@@ -380,14 +389,14 @@ impl Connection {
         }
     }
 
-    /// Takes the buffer for replies, if it is empty.
+    /// Takes the reply buffer if it is empty, so that another connection can reuse it.
     pub(crate) fn spare(&mut self) -> Option<Vec<u8>> {
         (self.replies.is_empty() && self.replies.capacity() > 0).then(|| mem::take(&mut self.replies))
     }
 
     /// Sends as many replies as the socket accepts.
     pub(crate) fn write(&mut self) -> io::Result<()> {
-        // TLS may hold the rest of an earlier write.
+        // First flush any data that the TLS layer has buffered from an earlier write.
         match self.stream.flush() {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
             flushed => flushed?,
@@ -406,7 +415,9 @@ impl Connection {
             }
         }
         if self.taken == self.replies.len() {
-            (self.taken, self.discards, self.is_told) = (0, 0, false);
+            self.taken = 0;
+            self.discards = 0;
+            self.is_told = false;
             self.replies.clear();
             // Release the memory that a large reply needed.
             self.replies.shrink_to(PIECE);
@@ -454,8 +465,8 @@ mod tests {
         }
     }
 
-    /// The first of two replies is sent, and the other still waits. The client must not keep the value in the
-    /// first.
+    /// An invalidation overtakes two held replies, which may contain the stale value. It must be repeated
+    /// after each reply is released, so that the client doesn't cache that value.
     #[test]
     fn notice_is_sent_before_waiting_replies_and_behind_each() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

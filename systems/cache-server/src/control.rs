@@ -28,7 +28,8 @@ use crate::outgoing::Address;
 use crate::status::{self, Observer};
 use crate::{features, housekeeping, readiness, sentinel, strategy, topology};
 
-/// The capacity of the request queue. Proposals that do not fit are repeated anyway.
+/// The capacity of the queue to the Raft thread. A proposal that doesn't fit is dropped, and proposed again
+/// later.
 const QUEUE: usize = 1024;
 /// The timeout of a status request.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -54,11 +55,11 @@ pub(crate) enum Event {
     Map(Arc<Map>),
     /// Another process has connected.
     Connected(node::Other),
-    /// The response to [`Request::Status`], or an error if there is no leader.
+    /// The response to an operator's request, such as [`Request::Status`] or [`Request::Forget`].
     Status(Asker, Result<String, String>),
     /// The outcome of [`Request::Enable`].
     Enabled(Feature, Result<(), String>),
-    /// The address for streams to another node.
+    /// A peer's resolved address, in response to [`Request::Find`].
     Found(NodeId, Address),
     /// This process was asked to stop.
     Leave,
@@ -77,7 +78,7 @@ pub(crate) enum Request {
     Propose(Proposal),
     /// Read the committed cluster state, and report it from this observer's point of view.
     Status(Asker, Observer),
-    /// Propose this for an operator, and report the outcome.
+    /// Propose an operator's change to the cluster map, and report the outcome.
     Decide(Asker, Proposal),
     /// Remove the node with this ID or name, and report the outcome. The set lists the nodes that this
     /// process believes are down.
@@ -108,7 +109,7 @@ pub(crate) struct Notify {
 
 impl Notify {
     pub(crate) fn send(&self, event: Event) {
-        // If the event loop has ended, the process is about to exit.
+        // Ignore errors. If the event loop has ended, the process is about to exit.
         let _ = self.events.send(event);
         let _ = self.waker.wake();
     }
@@ -169,7 +170,8 @@ async fn run(
     }
     let _housekeeping =
         AbortOnDropHandle::new(tokio::spawn(housekeeping::run(handle.clone(), own, map.clone())));
-    // Nodes only accept peers with the same password, so a node with one has no unprotected peers.
+    // Warn if an unprotected peer port on another node could bypass the ACLs. This can't happen with a peer
+    // password, which all nodes must share.
     if has_users && plan.peer_password.is_none() {
         tokio::spawn(housekeeping::warn_of_open_peer_ports(handle.clone()));
     }
@@ -183,7 +185,7 @@ async fn run(
         match request {
             None | Some(Request::Stop) => return Ok(handle.stop().await),
             Some(Request::Propose(proposal)) => {
-                // The result is ignored: an accepted proposal shows in the map, and any other is proposed
+                // Ignore the result. A successful proposal shows up in the map, and a failed one is proposed
                 // again.
                 let command = map.borrow().encode(&proposal);
                 tokio::spawn(async move { drop(handle.write(command, None).await) });
@@ -248,7 +250,8 @@ async fn forget(
         return forget_unregistered(&Members(handle.clone()), &asked, map).await;
     };
     if let (None, Some(name), true) = (named, handle.name(node), asked == node.to_string()) {
-        // Node numbers look like names, but a replacement node gets a new number, so the two can differ.
+        // Reject an ambiguous argument such as `n4`, if it is the number of a node that has a different name.
+        // This happens because a replacement node gets a new number.
         return Err(format!(
             "ERR number {} was started with --name {name}: use that name, or the id",
             node.0
@@ -257,7 +260,8 @@ async fn forget(
     if node == own {
         return Err("ERR a node cannot forget itself: send this to another one".to_owned());
     }
-    // A node that is down holds nothing that could be lost by its removal.
+    // For a node that is down, propose `Leave`, which skips the check that enough copies remain. Its copies
+    // are unavailable anyway.
     let is_gone = gone.contains(&node);
     decide(handle, &if is_gone { Proposal::Leave { node } } else { Proposal::Remove { node } }).await
 }

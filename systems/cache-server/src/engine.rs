@@ -28,7 +28,7 @@ impl Engine {
         if self.is_sharded() { 1 } else { DATABASES }
     }
 
-    /// The longest key or value.
+    /// Returns the maximum length of a key or value, in bytes.
     pub(crate) fn longest(&self) -> usize {
         if let Engine::Alone(_) = self { request::LONGEST } else { request::LONGEST_IN_CLUSTER }
     }

@@ -1,8 +1,8 @@
 //! Removes expired keys in the background, under a time budget.
 //!
-//! Clients could outrun any fixed number of keys per pass. Instead, expiry may take as long as the rest of
-//! the pass took. Removing a key is no slower than writing it, so expiry keeps up, and clients keep half of a
-//! busy node's time.
+//! With a fixed number of removals per event loop pass, clients could create expiring keys faster than they
+//! are removed. Instead, expiry may take as long as the rest of the pass took. Removing a key is no slower
+//! than writing it, so expiry keeps up, and clients keep half of a busy node's time.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use cache::effect::Changes;
 use crate::engine::Engine;
 use crate::server::Server;
 
-/// The smallest and the largest budget of one pass.
+/// The minimum and maximum time budget for removing expired keys in one event loop pass.
 const BUDGET: [Duration; 2] = [Duration::from_micros(500), Duration::from_millis(50)];
 /// The number of keys that are removed between two readings of the clock.
 const STEP: usize = 64;
@@ -58,7 +58,8 @@ impl Server {
                 changes.gone.len() == STEP
             }
             Engine::Alone(store) => store.expire(now, STEP),
-            // Each removal can add a keyspace notification to the outbox.
+            // Pause while the pub/sub outbox is full, because each removal can add a keyspace notification to
+            // it.
             Engine::Cluster(cluster) => !self.outbox.is_full() && cluster.node.expire_backlog(now, STEP),
         }
     }

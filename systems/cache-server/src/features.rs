@@ -17,13 +17,16 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::invalidation;
 use crate::strategy::have_all_started;
 
-/// How long the Raft thread tries to enable a feature. It is shorter than the time for which a request waits.
+/// How long the Raft thread tries to enable a feature. It is shorter than a waiting request's timeout, so
+/// that the client gets the specific error.
 const TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// How long requests get the last error before the next attempt.
+/// After a failed attempt to enable a feature, requests get its error for this long before another attempt is
+/// made.
 const ERROR_LIFETIME: Duration = Duration::from_millis(250);
 
-/// A group of commands that changes the messages between nodes.
+/// A group of commands that needs a newer replication protocol, and must therefore be enabled for the whole
+/// cluster.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Feature {
     Collections,
@@ -67,7 +70,8 @@ impl Feature {
 
     /// True if a request can't be executed without this feature.
     pub(crate) fn is_needed(self, spec: &Spec, words: &[&[u8]]) -> bool {
-        // Client-side caching uses this channel without any messages between nodes.
+        // Subscribing to the invalidation channel doesn't need the feature, because invalidations aren't sent
+        // between nodes.
         let is_tracking = |channel: &&[u8]| *channel == invalidation::CHANNEL.as_bytes();
         self.includes(spec) && !(spec.name == "subscribe" && words[1..].iter().all(is_tracking))
     }
@@ -78,7 +82,7 @@ impl Feature {
         let (("eval", [_, source, ..]) | ("script", [_, _, source])) = (spec.name, words) else {
             return false;
         };
-        // Command names are string literals.
+        // Split at quotes to find command names in string literals, as in `redis.call('lpush', …)`.
         source
             .split(|byte| matches!(byte, b'"' | b'\''))
             .filter_map(table::named)
@@ -99,8 +103,8 @@ pub(crate) enum Activation {
 }
 
 impl Activation {
-    /// Returns the refusal for a request that needs the feature. Calls `propose` if a new attempt is due,
-    /// which returns true if the attempt has started.
+    /// Returns the response to a request that needs the disabled feature: a recent error, or `Later` to make
+    /// the request wait. If a new attempt is due, calls `propose`, which returns true if it started one.
     pub(crate) fn refusal(&mut self, now: Duration, propose: impl FnOnce() -> bool) -> Refusal {
         match self {
             Activation::Failed { error, at } if now.saturating_sub(*at) < ERROR_LIFETIME => {
@@ -113,7 +117,7 @@ impl Activation {
     }
 }
 
-/// Proposes a feature. The error is the reply for clients.
+/// Enables a feature through Raft. On failure, returns the error reply for clients.
 pub(crate) async fn enable(handle: &Handle<Machine>, feature: Feature) -> Result<(), String> {
     let deadline = Instant::now() + TIMEOUT;
     let name = feature.name();
@@ -124,7 +128,8 @@ pub(crate) async fn enable(handle: &Handle<Machine>, feature: Feature) -> Result
         }
         if let Some(advice) = handle.needs_upgrade(&outcome) {
             error = format!("ERR {name} are not enabled: {advice}");
-            // A member of a new cluster looks outdated until it has started.
+            // Give up only if all members have started. Until then, a member may just appear to run an old
+            // version.
             if have_all_started(handle) {
                 break;
             }

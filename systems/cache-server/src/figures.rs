@@ -9,7 +9,7 @@ use cache::reply::Counts;
 use node::{Figure, More};
 use raft::NodeId;
 
-/// The names and the meanings of the metrics, in the order of [`Figures`].
+/// The name and help string of each metric, in the same order as the values in [`Figures`].
 const NAMES: [(&str, &str); 15] = [
     ("cache_registered", "Whether the cluster knows this process"),
     ("cache_shards_missing", "Shards assigned to this node that are not in sync here"),
@@ -110,7 +110,7 @@ impl Figures {
 pub(crate) fn missing(map: &Map, own: NodeId) -> usize {
     let should = |shard: usize| map.homes(shard).any(|home| home == own);
     let lacks = |shard: usize| !map.shards[shard].members.contains(&own);
-    // Before the first shards are assigned, no node holds any.
+    // Until the cluster has assigned its shards, count them all as missing.
     if map.copies == 0 {
         map.shards.len()
     } else {

@@ -18,7 +18,7 @@ const VOTERS: usize = 5;
 /// The interval between checks.
 const PAUSE: Duration = Duration::from_millis(300);
 
-/// Runs until the node ends.
+/// Periodically reconciles the Raft membership with the cluster map. Never returns.
 pub(crate) async fn run(handle: Handle<Machine>, own: NodeId, map: watch::Receiver<Arc<Map>>) {
     loop {
         sleep(PAUSE).await;
@@ -35,8 +35,8 @@ pub(crate) async fn run(handle: Handle<Machine>, own: NodeId, map: watch::Receiv
                 drop(handle.change(removes).await);
             }
         }
-        // A node that exits while it joins, for example because of a wrong `--placement`, must not count for
-        // the quorum.
+        // Promote this node to voter only after it has registered. A node that exits while joining, for
+        // example because of a wrong `--placement`, must not count toward the quorum.
         let is_registered = map.borrow().nodes.contains_key(&own);
         if is_registered && may_vote(&members, own) {
             let votes =
@@ -46,8 +46,8 @@ pub(crate) async fn run(handle: Handle<Machine>, own: NodeId, map: watch::Receiv
     }
 }
 
-/// Logs a warning if another member has a peer port through which clients could bypass this node's users.
-/// That member has no users itself, or it would not have started.
+/// Polls until some member has an unprotected peer port, and then logs a warning. Clients could bypass this
+/// node's ACLs by joining the cluster through that port.
 pub(crate) async fn warn_of_open_peer_ports(handle: Handle<Machine>) {
     loop {
         sleep(PAUSE).await;

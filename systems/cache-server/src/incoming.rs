@@ -16,7 +16,7 @@ use crate::relay;
 
 /// The maximum number of bytes per read.
 pub(crate) const PIECE: usize = 256 << 10;
-/// The longest handshake. Only after a valid one may a stream send longer messages.
+/// The maximum size of a handshake, in bytes. Longer messages are only accepted after a valid handshake.
 const MAX_HELLO: usize = 4 << 10;
 
 /// A connection that another process has opened.
@@ -31,9 +31,9 @@ pub(crate) struct Incoming {
     pub(crate) since: Duration,
     /// The handshake, which names the sender.
     pub(crate) hello: Option<Hello>,
-    /// Whether the handshake arrived since the last check.
+    /// True if the handshake has just arrived, so that older streams from the same peer must still be closed.
     pub(crate) is_new: bool,
-    /// The next message, if it has to wait for a newer map or for the next pass.
+    /// A decoded message that is waiting for a newer cluster map, or for the next event loop pass.
     pub(crate) held: Option<Frame>,
     /// Whether there may be something to read.
     pub(crate) is_readable: bool,
@@ -130,6 +130,6 @@ impl Incoming {
 pub(crate) enum Said {
     Hello(Hello),
     Message(Frame),
-    /// The stream relays a client. Nothing follows until this node has accepted it.
+    /// The peer wants to relay a client over this stream. It sends nothing more until this node accepts.
     Link(relay::Header),
 }

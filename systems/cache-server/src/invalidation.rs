@@ -15,10 +15,10 @@ use cache::tracking::{ClientId, Notice, Tracking};
 
 use crate::connection::Connection;
 
-/// The channel for clients that do not speak RESP3.
+/// The pub/sub channel on which RESP2 clients receive invalidations.
 pub(crate) const CHANNEL: &str = "__redis__:invalidate";
 
-/// Sends all notices. Returns the connections that got any.
+/// Queues all pending invalidations on their connections. Returns the indexes of those connections.
 pub(crate) fn send(
     tracking: &mut Tracking,
     connections: &mut [Option<Connection>],
@@ -46,7 +46,8 @@ pub(crate) fn tell(
     let known = tracking.client(client)?;
     let target = known.redirect.unwrap_or(client);
     let login_of = |client| Some(&connections[*places.get(&client)?].as_ref()?.login);
-    // Either connection may have logged in as a different user since the redirect was set up.
+    // Treat a redirect to another user's connection as broken. Either side may have switched users since it
+    // was set up.
     let is_foreign =
         login_of(client).zip(login_of(target)).is_some_and(|(own, other)| !own.is_same_user(other));
     let place = if is_foreign { None } else { places.get(&target).copied() };
@@ -55,7 +56,10 @@ pub(crate) fn tell(
         // Tell the client that it will no longer receive invalidations.
         let is_known = known.is_broken;
         tracking.break_redirect(client);
-        let own = places.get(&client).copied().filter(|_| !is_known)?;
+        if is_known {
+            return None;
+        }
+        let own = *places.get(&client)?;
         say_broken(connections[own].as_mut()?, target);
         return Some(own);
     };
@@ -67,8 +71,8 @@ pub(crate) fn tell(
     Some(place)
 }
 
-/// Sends invalidations to the client being served. This turn's replies start at `from`. If they may be held,
-/// the invalidations go both before and after them.
+/// Sends invalidations to the client that is being served. Its newest replies start at offset `from`. If they
+/// may be held for replication (`may_wait`), the invalidations go both before and after them.
 pub(crate) fn tell_in_turn(
     connection: &mut Connection,
     notices: &[Notice],
@@ -98,8 +102,8 @@ fn add(connection: &mut Connection, notices: &[Notice], prefixes: &[Bytes], upto
     connection.insert(&message, notices.contains(&Notice::Everything), upto);
 }
 
-/// Encodes notices for a connection. `prefixes` are those of a client in broadcast mode, and empty in any
-/// other mode.
+/// Encodes invalidation messages for a connection. `prefixes` is empty unless the client is in broadcast
+/// mode.
 fn messages(connection: &Connection, notices: &[Notice], prefixes: &[Bytes]) -> Vec<u8> {
     let mut out = Vec::new();
     // In RESP2, only a client that has subscribed to the channel can receive invalidations.
@@ -111,14 +115,15 @@ fn messages(connection: &Connection, notices: &[Notice], prefixes: &[Bytes]) -> 
     for notice in notices {
         match notice {
             Notice::Key(key) if prefixes.iter().any(|prefix| key.starts_with(prefix)) => {
-                // Broadcasts cover keys that the client has never read, and perhaps may not read.
+                // Check the ACL, because a broadcast prefix can match keys that the user isn't allowed to
+                // read.
                 if connection.login.may_read(key) {
                     batched.insert(key);
                 }
             }
             Notice::Key(key) if connection.login.may_read(key) => write(connection, Some(&[key]), &mut out),
-            // The notice may date from before the client changed its user or left broadcast mode. It must not
-            // reveal the key, but the client may have cached the value.
+            // For a key that the user may not read, invalidate everything instead of revealing its name. The
+            // client may have cached the key before it switched users.
             Notice::Key(_) | Notice::Everything => write(connection, None, &mut out),
         }
     }

@@ -61,7 +61,8 @@ impl Turn<'_> {
     /// request, so blocked clients never see its intermediate states.
     #[cold]
     pub(crate) fn dispatch(&mut self) {
-        // This request has run in the middle of a slow script, whose events aren't complete.
+        // Do nothing while another client's slow script is running. Its events must not be dispatched until
+        // it ends.
         if self.server.busy_script.is_some() {
             return;
         }
@@ -74,15 +75,16 @@ impl Turn<'_> {
         self.server.select_events();
     }
 
-    /// Moves the request's messages to the outbox. A message may announce any earlier write of its publisher,
-    /// so it waits for all of them.
+    /// Moves the request's pub/sub messages to the outbox. They wait there until all of the publisher's
+    /// earlier writes are replicated, because a message may refer to any of them.
     fn post_published(&mut self) {
         let published = mem::take(&mut self.server.published);
         self.server.published_bytes = 0;
         let mut wait = None;
         if let Engine::Cluster(cluster) = &self.server.engine {
             for earlier in self.connection.held_waits().chain(&self.wait) {
-                // Joining this wait with a later one would hide that its write may be lost.
+                // Drop the messages if an earlier write may have been lost. Check this before merging the
+                // waits, which would hide the loss.
                 if cluster.node.progress(earlier) == Progress::Void {
                     return;
                 }

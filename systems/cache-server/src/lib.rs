@@ -69,7 +69,7 @@ use crate::server::{End, Server};
 
 /// The exit code for wrong flags, or a port in use.
 const WRONG: u8 = 254;
-/// The exit code when the copies of this process cannot be used any more.
+/// The exit code when this node's copies of the data can no longer be trusted.
 const FENCED: u8 = 3;
 /// The exit code for any other error.
 const ELSE: u8 = 1;
@@ -77,7 +77,7 @@ const ELSE: u8 = 1;
 /// Runs the program with these arguments, of which the first is the program's name. Blocks until it ends, and
 /// returns its exit code.
 pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    // Not generic, or the whole server would be compiled again in the crate that calls this.
+    // Delegate to a non-generic function, so that the server isn't compiled again in the calling crate.
     start(arguments.into_iter().collect())
 }
 
@@ -90,8 +90,8 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     let flags = match Flags::try_parse_from(&configuration.arguments) {
         Ok(flags) => flags,
         Err(said) => {
-            // Help goes to standard output, and errors to standard error. If that fails, the exit code still
-            // tells the result.
+            // Print the help or the usage error. Ignore write errors, because the exit code still reports the
+            // result.
             let _ = said.print();
             return ExitCode::from(if said.use_stderr() { WRONG } else { 0 });
         }
@@ -120,7 +120,7 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     if plan.acl_file.is_some() {
         blocked.add(Signal::SIGHUP);
     }
-    // Threads that are started from now on inherit this mask.
+    // Block the signals before starting any thread, so that all threads inherit the mask.
     if let Err(error) = blocked.thread_block() {
         return complain(&format!("signals: {error}"), ELSE);
     }
@@ -173,7 +173,8 @@ fn load_users(plan: &Plan, users: Users, protected_mode: Option<ConfigError>) ->
         forbids_anonymous: protected_mode.is_some() && plan.is_exposed(),
     };
     let acl = match (Acl::new(users, options), protected_mode) {
-        // Without users, the simplest fix is `requirepass`, which this error suggests.
+        // If no users are configured, prefer the configuration's error, which suggests the simpler fix of
+        // setting `requirepass`.
         (Err(LoadError::ProtectedMode), Some(error)) if !has_users => return Err(error.into()),
         (loaded, _) => loaded?,
     };
@@ -213,8 +214,8 @@ fn listen(plan: &Plan) -> Result<Server, String> {
     Ok(server)
 }
 
-/// Logs each port that is open to other hosts, or at which a node with a certificate admits callers that have
-/// none.
+/// Warns about insecure ports. Without TLS, those are the ports that other hosts can use without a password.
+/// With TLS, they are the ports that don't require a certificate.
 fn warn_of_open_ports(plan: &Plan, acl: &Acl) {
     let has_peer_tls = plan.cluster.as_ref().is_some_and(|cluster| cluster.security.peers.is_some());
     if plan.tls.is_none() && !has_peer_tls {

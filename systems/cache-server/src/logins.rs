@@ -31,7 +31,7 @@ pub(crate) struct Pause {
 
 impl Turn<'_> {
     pub(crate) fn pause_after_failed_login(&mut self) {
-        // A transaction can contain several failed logins.
+        // Pause only once, even if a transaction contains several failed logins.
         if self.connection.blocked.is_none() {
             self.connection.blocked = Some(Blocked::FailedLogin);
             let until = Instant::now() + FAILED_LOGIN_PAUSE;
@@ -66,7 +66,7 @@ impl Server {
         thread::spawn(move || {
             while SigSet::from(Signal::SIGHUP).wait().is_ok() {
                 is_requested.store(true, Ordering::SeqCst);
-                // If the event loop has ended, the process is about to exit.
+                // Ignore errors. If the event loop has ended, the process is about to exit.
                 let _ = waker.wake();
             }
         });
@@ -88,7 +88,7 @@ impl Server {
         }
         for place in 0..self.connections.len() {
             let Some(connection) = self.connection(place) else { continue };
-            // The login of a relayed connection belongs to the primary.
+            // Skip relayed and draining connections. A relayed client's login is checked by the primary.
             if !connection.route.parses_requests() {
                 continue;
             }
@@ -112,8 +112,8 @@ impl Server {
     fn renewed_login(&self, connection: &Connection) -> Option<Login> {
         let login = connection.login.renew(self.acl.users())?;
 
-        // The client may have cached keys whose invalidations it may no longer see. A disconnect makes it
-        // drop its cache.
+        // Disconnect a client that uses client-side caching if its permissions changed, so that it drops its
+        // cache. It might no longer get invalidations for some cached keys.
         if self.tracking.client(connection.number).is_some() && !login.has_same_permissions(&connection.login)
         {
             return None;
@@ -138,7 +138,7 @@ impl Server {
         self.pauses.front().map(|pause| pause.until.saturating_duration_since(Instant::now()))
     }
 
-    /// Ends the pauses that are over, and adds the places of their connections to `turns`.
+    /// Unblocks the connections whose pause after a failed login is over, and adds their indexes to `turns`.
     pub(crate) fn end_pauses(&mut self, turns: &mut Vec<usize>) {
         while let Some(pause) = self.pauses.pop_front_if(|pause| pause.until <= Instant::now()) {
             let Some(&place) = self.places.get(&pause.client) else { continue };
@@ -146,7 +146,8 @@ impl Server {
                 connection.blocked.take_if(|blocked| matches!(blocked, Blocked::FailedLogin));
                 turns.push(place);
             } else {
-                // The connection's transaction went on to a slow script, which is still running.
+                // The connection is taken out because it is still running a slow script in the same
+                // transaction. Try again later.
                 self.pauses.push_back(Pause { until: Instant::now() + FAILED_LOGIN_PAUSE, ..pause });
             }
         }

@@ -11,7 +11,7 @@ use raft::NodeId;
 use crate::members::Members;
 use crate::status::unplaced;
 
-/// The log of one process.
+/// Logs changes to the cluster map, and remembers a rebalancing until it finishes.
 #[derive(Debug, Default)]
 pub(crate) struct MapLog {
     /// The rebalancing that is in progress.
@@ -19,12 +19,12 @@ pub(crate) struct MapLog {
 }
 
 impl MapLog {
-    /// Logs the differences between this process's map and a new map. `down` are the peers that this process
-    /// doesn't hear.
+    /// Logs the differences between this node's current map and a new map. `down` lists the unresponsive
+    /// peers.
     pub(crate) fn record(&mut self, own: &Node, new: &Map, members: &Members, down: &BTreeSet<NodeId>) {
         let old = own.map();
         let name = |node| members.name(node).escape_debug().to_string();
-        // A node that has announced its shutdown is expected to go silent.
+        // Don't count a node as down if it has announced its shutdown.
         let down = down.iter().copied().filter(|node| !own.is_stopping(*node)).collect();
         for (failed, successors) in failovers(old, new, &down) {
             let has_restarted =
@@ -60,8 +60,8 @@ impl MapLog {
 /// Logs the shards that a new map has reset to empty.
 pub(crate) fn log_losses(own: &Node, new: &Map) {
     let old = own.map();
-    // Earlier losses are only being replayed from the Raft log. The registration itself can reveal a loss,
-    // though.
+    // Ignore maps from before this process registered, whose losses are just being replayed from the Raft
+    // log. The map that registers it does count, because a restart can lose a shard.
     let Some(process) = new.nodes.get(&own.id()) else { return };
     if process.incarnation != own.incarnation() || new.losses == old.losses {
         return;
@@ -83,9 +83,9 @@ fn failovers(old: &Map, new: &Map, down: &BTreeSet<NodeId>) -> BTreeMap<NodeId, 
     let mut failovers: BTreeMap<NodeId, BTreeMap<NodeId, usize>> = BTreeMap::new();
     for (before, after) in old.shards.iter().zip(&new.shards) {
         let (Some(from), Some(to)) = (before.primary, after.primary) else { continue };
-        // A failover removes the primary in the log entry that replaces it (rule C4). A stopping node needs
-        // two entries: it hands the shard over, and then leaves. If this process has skipped a map, only the
-        // node's silence tells.
+        // Distinguish a failover from a planned handover. A failover replaces and removes the primary in one
+        // log entry (`since == epoch`), while a handover takes two. Later entries can hide that difference,
+        // so an unresponsive old primary also counts as failed.
         let is_removed =
             !after.members.contains(&from) && (after.since == after.epoch || down.contains(&from));
         let has_restarted = new.nodes.get(&from).is_some_and(|process| process.since == after.since);

@@ -1,4 +1,4 @@
-//! Read-only access to the Raft membership, for both threads.
+//! Read-only access to the Raft membership, for both the event loop and the Raft thread.
 
 use std::fmt;
 

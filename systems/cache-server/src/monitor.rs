@@ -8,7 +8,7 @@ use node::tls::Tls;
 
 use crate::figures::Figures;
 
-/// Serves these figures on a thread of its own.
+/// Starts a thread that serves `/health` and `/metrics` at `address`.
 pub(crate) fn start(address: SocketAddr, tls: Option<&Tls>, figures: Arc<Figures>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let served = {

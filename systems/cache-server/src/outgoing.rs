@@ -32,7 +32,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub(crate) struct Address {
     pub(crate) socket: SocketAddr,
-    /// The host that its certificate must name.
+    /// The host name that the peer's TLS certificate must match.
     pub(crate) host: String,
 }
 
@@ -59,14 +59,14 @@ impl Address {
     }
 }
 
-/// The stream to one process.
+/// The outgoing replication stream to one peer.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     token: Token,
     pub(crate) incarnation: Incarnation,
     address: Option<Address>,
     connection: Option<Connection>,
-    /// The encoded batches, with their numbers.
+    /// The encoded batches that haven't been acknowledged, each with its sequence number.
     batches: VecDeque<(u64, Vec<u8>)>,
     /// The size of all `batches`, in bytes.
     size: usize,
@@ -75,8 +75,8 @@ pub(crate) struct Outgoing {
     /// The latest acknowledgement, if it was not written yet.
     ack: Option<Vec<u8>>,
     dialled: Duration,
-    /// The oldest batch, and when it became the oldest, or when the kernel last accepted more of a batch that
-    /// was partly written.
+    /// The number of the oldest unacknowledged batch, and the last time that the stream made progress. Used
+    /// to detect a stalled connection.
     oldest: Option<(u64, Duration)>,
     /// True if the kernel accepted more of a partly written batch. This shows that the peer is still
     /// receiving, because the send buffer of a broken connection stays full.
@@ -137,7 +137,8 @@ impl Outgoing {
 
     /// Drops the batches up to this number, which the other process has acknowledged.
     pub(crate) fn acked(&mut self, number: u64) {
-        // On a new connection, a batch can be acknowledged while it is being sent again.
+        // Keep a partly written batch even if it is acknowledged, which can happen after a reconnect.
+        // Dropping it would corrupt the stream.
         let is_begun = self.connection.as_ref().is_some_and(|connection| connection.begun > 0);
         while !(is_begun && self.given == 0)
             && let Some((_, bytes)) = self.batches.pop_front_if(|(batch, _)| *batch <= number)
@@ -154,8 +155,8 @@ impl Outgoing {
             self.oldest = oldest.map(|number| (number, now));
         }
         let waits_since = self.oldest.map_or(now, |(_, since)| since.max(self.dialled));
-        // A proxy may have accepted a large batch that it is still delivering. Sending it again would never
-        // help.
+        // Allow extra time for a large batch, which a proxy may still be delivering. Reconnecting would only
+        // restart the transfer.
         let size = self.batches.front().map_or(0, |(_, bytes)| bytes.len());
         if now.saturating_sub(waits_since) > STALL_TIMEOUT + transfer_allowance(size) {
             self.connection = None;
@@ -188,7 +189,7 @@ impl Outgoing {
             match connection.stream.socket().peer_addr() {
                 Ok(_) => {
                     connection.is_open = true;
-                    // Without this option the connection is only slower.
+                    // Ignore errors, because `TCP_NODELAY` only affects latency.
                     let _ = connection.stream.socket().set_nodelay(true);
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotConnected => return,
@@ -215,8 +216,8 @@ impl Outgoing {
             }
             let mut slices = [IoSlice::new(&[]); MAX_SLICES];
             slices[0] = IoSlice::new(&connection.first);
-            // A waiting acknowledgement is sent right after the batch that is partly written, and before all
-            // others.
+            // If an acknowledgement is pending, write at most one batch, so that the acknowledgement goes out
+            // next.
             let most = if self.ack.is_some() { 1 } else { MAX_SLICES };
             for (slice, (_, batch)) in slices[1..].iter_mut().zip(self.batches.range(self.given..)).take(most)
             {
@@ -224,7 +225,8 @@ impl Outgoing {
             }
             slices[1].advance(connection.begun);
             if slices.iter().all(|slice| slice.is_empty()) {
-                // TLS may hold the rest of the last write. An error shows again at the next read.
+                // Flush any data that the TLS layer has buffered. Ignore errors, because the next read
+                // reports them again.
                 let _ = connection.stream.flush();
                 return;
             }

@@ -15,7 +15,7 @@ const HANGUP_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Waiting {
     replicas: usize,
     since: Duration,
-    /// `None` if there is no limit.
+    /// The timeout, or `None` to wait forever.
     limit: Option<Duration>,
 }
 
@@ -38,7 +38,8 @@ impl Waiting {
             }
             Some(replicas) => replicas,
             None => {
-                // Some writes may have been lost. The next `WAIT` covers only later commands.
+                // Some of the client's writes may have been lost, so report zero replicas. The next `WAIT`
+                // covers only later commands.
                 connection.asked = cache::replication::Asked::default();
                 0
             }

@@ -54,16 +54,17 @@ use crate::turn;
 
 const LISTENER: Token = Token(usize::MAX);
 const WAKER: Token = Token(usize::MAX - 1);
-/// How long a pass waits for events. After that, expired keys are removed.
+/// The longest time that a standalone server waits for events, so that it removes expired keys even when
+/// idle.
 const REST: Duration = Duration::from_millis(100);
 /// The number of hash table partitions in a standalone server.
 const PARTS: usize = 256;
-/// How many empty buffers for replies are kept.
+/// The maximum number of empty reply buffers that are kept for reuse.
 const SPARE: usize = 64;
-/// When a pass has changed this many bytes, the remaining requests wait for the next pass.
+/// Once an event loop pass has produced this many bytes to replicate, the remaining requests wait for the
+/// next pass.
 const FULL: usize = 64 << 20;
-/// The connection of a client is closed when its oldest reply has waited for this long: the acknowledgement
-/// may never come.
+/// How long a reply may wait for replica acknowledgments before its connection is closed.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 /// The largest number of unfinished TLS handshakes.
 const MAX_HANDSHAKES: usize = 2048;
@@ -73,13 +74,14 @@ const MAX_HANDSHAKES: usize = 2048;
 pub struct Server {
     pub(crate) poll: Poll,
     waker: Arc<Waker>,
-    /// The ports for clients, each with whether it is the Sentinel port.
+    /// The listeners for clients. The flag is true for the Sentinel port.
     listeners: Vec<(Listener, bool)>,
     pub(crate) connections: Vec<Option<Connection>>,
     free: Vec<usize>,
     /// The maximum number of open connections.
     most: usize,
-    /// The number of file descriptors for connections and their links to the primary.
+    /// The number of file descriptors available for client connections, including those needed to relay them
+    /// to the primary.
     descriptors: usize,
     /// The state of the cluster, if it is unsharded.
     pub(crate) view: Option<View>,
@@ -88,17 +90,18 @@ pub struct Server {
     pub(crate) protection: Protection,
     /// How many connections were accepted so far.
     count: u64,
-    /// Connections that have something left to do.
+    /// The connections to serve in the next pass, even without a readiness event.
     busy: Vec<usize>,
-    /// Connections whose requests wait until the other processes have caught up.
+    /// The connections that are paused until replication has caught up.
     deferred: Vec<usize>,
-    /// Connections with replies that may not be sent yet.
+    /// The connections with replies that are waiting for replica acknowledgments.
     pub(crate) holding: BTreeSet<usize>,
-    /// Connections that have received a message or a reply outside of their own turn.
+    /// The connections that got output while they weren't being served, such as a pub/sub message, and must
+    /// be flushed.
     pub(crate) woken: Vec<usize>,
     /// Connections with a command that waits for other nodes.
     blocked: BTreeSet<usize>,
-    /// The memory for backlogs, and the connections that wait for some of it.
+    /// The shared memory budget for buffered requests. `starved` lists the connections that need more of it.
     backlogs: Arc<Budget>,
     starved: BTreeSet<usize>,
     /// The metrics of a process without a cluster, and when they were updated.
@@ -121,11 +124,12 @@ pub struct Server {
     pub(crate) outbox: Outbox,
     /// True if the current request may have caused keyspace events or published messages.
     pub(crate) needs_dispatch: bool,
-    /// True if the current request has executed `SWAPDB`, which causes no events.
+    /// True if the current request has executed `SWAPDB`. It emits no keyspace events, so all blocked clients
+    /// must be rechecked.
     pub(crate) has_swapped_databases: bool,
     /// The Lua interpreter, created on first use.
     pub(crate) scripts: Option<Box<Scripts>>,
-    /// Set while other clients have their turns during a script.
+    /// The state of a slow script, set while it is paused to let other clients be served.
     pub(crate) busy_script: Option<Busy>,
     pub(crate) sentinel: Sentinel,
     pub(crate) acl: Acl,
@@ -138,7 +142,7 @@ pub struct Server {
     pub(crate) counts: Counts,
     pub(crate) started: Instant,
     pub(crate) clock: Clock,
-    /// Empty buffers for replies. An idle connection has none.
+    /// A pool of empty reply buffers, so that idle connections don't each keep one.
     spare: Vec<Vec<u8>>,
     /// The buffer for reading, shared by all connections. `words` has the positions of the words of the
     /// current request.
@@ -155,7 +159,8 @@ impl Server {
         Server::new(Some(address), node::raise_descriptor_limit())
     }
 
-    /// A server that may use this many descriptors, and listens at `plain` for clients without TLS.
+    /// Creates a server that may use this many file descriptors. If `plain` is set, it listens there for
+    /// clients without TLS.
     pub(crate) fn new(plain: Option<SocketAddr>, descriptors: usize) -> io::Result<Server> {
         let poll = Poll::new()?;
         let mut server = Server {
@@ -225,7 +230,8 @@ impl Server {
     fn open_port(&mut self, address: SocketAddr, tls: Option<&Tls>, is_sentinel: bool) -> io::Result<()> {
         let socket = node::listen(address)?;
         let listener = if let Some(tls) = tls {
-            // Unfinished handshakes have descriptors of their own, so they never take the place of a client.
+            // Reserve file descriptors for pending TLS handshakes, so that they can't crowd out established
+            // clients.
             let handshakes = MAX_HANDSHAKES.min(self.descriptors / 4);
             self.descriptors -= handshakes;
             Listener::Tls(tls::admit(socket, tls, handshakes, self.waker())?)
@@ -239,7 +245,7 @@ impl Server {
         Ok(())
     }
 
-    /// Wakes the event loop from another thread.
+    /// Returns a handle that wakes the event loop from another thread.
     pub(crate) fn waker(&self) -> Arc<Waker> {
         Arc::clone(&self.waker)
     }
@@ -273,7 +279,7 @@ impl Server {
         Arc::clone(&self.figures.insert((Arc::default(), Instant::now())).0)
     }
 
-    /// Returns the connection at index `place`. A connection is absent during its own turn.
+    /// Returns the connection at index `place`, or `None` if it is closed or currently being served.
     pub(crate) fn connection(&self, place: usize) -> Option<&Connection> {
         self.connections[place].as_ref()
     }
@@ -335,18 +341,19 @@ impl Server {
             self.end_pauses(&mut turns);
             turns.sort_unstable();
             turns.dedup();
-            // Commands use the clock to decide which keys have expired.
+            // Count these connections as uses of the wall clock, since commands check key expiry. Tests use
+            // the count to confirm that a clock fault had an effect.
             self.clock.used(turns.len() as u64, 0);
             if let Engine::Cluster(cluster) = &self.engine
                 && (cluster.is_behind() || self.outbox.is_full())
             {
-                // The other processes have to catch up first.
+                // Apply backpressure: serve no clients until replication has caught up.
                 self.deferred.append(&mut turns);
             } else if !self.deferred.is_empty() {
                 self.busy.append(&mut self.deferred);
             }
-            // Continue where a full pass stopped, so that a series of full passes can't starve the last
-            // connections.
+            // If the previous pass hit its size limit, start with the first connection that it skipped, so
+            // that no connection starves.
             if let Some(first) = first_skipped.take() {
                 let start = turns.partition_point(|place| *place < first);
                 turns.rotate_left(start);
@@ -367,7 +374,7 @@ impl Server {
                     |place: &usize| self.connections[*place].as_ref().is_some_and(|known| known.is_told);
                 turns.sort_by_key(|place| !is_told(place));
             }
-            // Subscribers get a message no later than its publisher gets the reply.
+            // Flush subscribers first, so that they get a message no later than its publisher gets the reply.
             self.write_woken();
             // Send all replies together. A client that got its reply early would immediately send its next
             // request and cause an extra pass.
@@ -378,31 +385,32 @@ impl Server {
             if self.waiting {
                 self.accept();
             }
-            // Released messages are forwarded with the batch of this pass.
+            // Release pub/sub messages before `finish`, so that they are forwarded to the peers in this pass.
             self.release_messages(None);
             self.finish(started, self.now())?;
             if self.needs_dispatch {
-                // Keys may have expired or been evicted.
+                // Send notifications for the keys that `finish` expired or evicted.
                 self.dispatch_events();
                 self.release_messages(None);
             }
             self.write_woken();
             self.relieve_starved();
             self.update_figures();
-            // Keys may have expired.
+            // Send invalidations for the keys that expired in this pass.
             for place in self.invalidate() {
                 self.write(place);
             }
         }
     }
 
-    /// Records an event of the kernel. If it concerns a connection, adds that connection to `turns`.
+    /// Records a readiness event. If it is for a client connection, adds the connection's index to `turns`.
     fn handle_event(&mut self, event: &Event, turns: &mut Vec<usize>) {
         let Token(place) = event.token();
         if event.token() == LISTENER {
             self.waiting = true;
         } else if event.token() == WAKER {
-            // Every pass handles the events of the Raft thread.
+            // The wakeup may come from a finished TLS handshake or from SIGHUP. The Raft thread's events need
+            // no action here, because every pass handles them.
             self.waiting |= self.listeners.iter().any(|(listener, _)| matches!(listener, Listener::Tls(_)));
             self.load_users_if_requested();
         } else if place >= STREAMS {
@@ -421,7 +429,7 @@ impl Server {
         }
     }
 
-    /// Writes to the connections that have received something outside of their own turn.
+    /// Flushes the connections that got output while they weren't being served, such as a pub/sub message.
     fn write_woken(&mut self) {
         for place in mem::take(&mut self.woken) {
             if let Some(connection) = &mut self.connections[place] {
@@ -487,12 +495,14 @@ impl Server {
         matches!(&self.engine, Engine::Cluster(cluster) if cluster.node.changed() > FULL || self.outbox.is_full())
     }
 
-    /// Processes the messages of the other processes of the cluster. Returns whether more are left.
+    /// Processes peer messages and Raft events, and applies their effects to client connections. Returns true
+    /// if unprocessed messages remain.
     fn hear(&mut self, turns: &mut Vec<usize>) -> Result<bool, End> {
         let Engine::Cluster(cluster) = &mut self.engine else { return Ok(false) };
         let mut news = News::default();
         let is_left = cluster.listen(self.poll.registry(), &mut news)?;
-        // In async mode, clients may wait for acknowledgements, which come in any pass.
+        // In async mode, retry blocked clients in every pass, because any acknowledgement may complete a
+        // `WAIT`.
         let may_go_on = news.may_go_on || cluster.is_async();
         let is_doubtful = cluster.begins_to_doubt();
         if news.may_go_on {
@@ -541,8 +551,8 @@ impl Server {
         Ok(is_left)
     }
 
-    /// Ends a pass. It removes expired keys. In a cluster, it also sends the messages of the pass, and the
-    /// held replies that may be sent now.
+    /// Ends an event loop pass by removing expired keys. In a cluster, also sends the pass's changes to the
+    /// peers, and sends the replies that the replicas have acknowledged.
     fn finish(&mut self, started: Instant, now: Millis) -> Result<(), End> {
         self.expire_keys(started, now);
         let Engine::Cluster(cluster) = &mut self.engine else { return Ok(()) };
@@ -603,7 +613,8 @@ impl Server {
                     Err(error) => break error,
                 };
             };
-            // If the client has closed the connection, or no descriptors are left, the next pass tries again.
+            // After any error other than `WouldBlock`, such as running out of descriptors, accept again in
+            // the next pass.
             self.waiting |= error.kind() != io::ErrorKind::WouldBlock;
         }
     }
@@ -611,7 +622,7 @@ impl Server {
     /// Adds a connection and returns its index. If the client limit is reached, closes it with an error
     /// instead.
     pub(crate) fn add(&mut self, mut stream: Stream<TcpStream>, is_sentinel: bool) -> Option<usize> {
-        // In an unsharded cluster, each client may need a second descriptor for its link.
+        // In an unsharded cluster, each client may need a second descriptor to be relayed to the primary.
         let possible = if self.view.is_some() { self.descriptors / 2 } else { self.descriptors };
         if self.connections.len() - self.free.len() >= self.most.min(possible) {
             // The connection is closed, whether or not the client receives the reason.
@@ -651,11 +662,12 @@ impl Server {
         if connection.replies.capacity() == 0 {
             connection.replies = self.spare.pop().unwrap_or_default();
         }
-        // Allocate a new buffer if a busy script's turn is still using the shared one.
+        // Allocate a new read buffer if the shared one is in use by a client that is running a slow script.
         let mut piece = self.piece.take().unwrap_or_else(|| vec![0; PIECE].into());
         let mut turn = Turn::new(self, &mut connection, place, now);
         let mut is_open = !turn.connection.route.parses_requests() || turn::serve(&mut turn, &mut piece);
-        // A request of this turn may have changed the route.
+        // Check the route again, because the requests above may have switched the connection to relaying or
+        // draining.
         if is_open && !turn.connection.route.parses_requests() {
             is_open = relay::serve(&mut turn, &mut piece);
         }
@@ -668,7 +680,8 @@ impl Server {
         if connection.retries() {
             self.blocked.insert(place);
         }
-        (self.connections[place], self.piece) = (Some(connection), Some(piece));
+        self.connections[place] = Some(connection);
+        self.piece = Some(piece);
         if !is_open {
             self.close(place);
         }

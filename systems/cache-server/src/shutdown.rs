@@ -35,7 +35,7 @@ pub(crate) fn handle_signals(signals: SigSet, cluster: Option<Notify>) {
     });
 }
 
-/// Logs what a second signal loses, and exits.
+/// Exits immediately after a second signal, and logs which data may be lost.
 pub(crate) fn force_exit(status: &ShutdownStatus) -> ! {
     log_outcome("it received a second signal", status);
     exit()
@@ -47,7 +47,7 @@ fn exit() -> ! {
     process::exit(0)
 }
 
-/// Logs why the node is exiting, once the policy allows it.
+/// Logs the outcome of a graceful shutdown, including any shards that weren't handed over.
 pub(crate) fn log_exit(status: &ShutdownStatus) {
     log_outcome(describe(status.phase), status);
 }

@@ -11,7 +11,7 @@ use raft::NodeId;
 use crate::figures::missing;
 use crate::members::Members;
 
-/// The facts that only the event loop of the queried process knows.
+/// The queried node's identity and its view of its peers, which the cluster map doesn't contain.
 #[derive(Debug)]
 pub(crate) struct Observer {
     pub(crate) node: NodeId,
@@ -20,7 +20,7 @@ pub(crate) struct Observer {
     pub(crate) down: BTreeSet<NodeId>,
 }
 
-/// Renders the reply.
+/// Renders the reply to `CACHE STATUS`.
 pub(crate) fn lines(map: &Map, members: &Members, observer: &Observer) -> String {
     let mut out = cluster_lines(map, members, observer);
     for node in &map.leaving {
@@ -63,9 +63,10 @@ pub(crate) fn lines(map: &Map, members: &Members, observer: &Observer) -> String
     out
 }
 
-/// Renders the lines that precede those about single nodes.
+/// Renders the cluster-wide lines at the start of `CACHE STATUS`.
 fn cluster_lines(map: &Map, members: &Members, observer: &Observer) -> String {
-    // If the map still names this node's previous process, the copies that it lists for this node are gone.
+    // Don't count this node's copies if the map still lists its previous process, because the restart lost
+    // them.
     let has_restarted = map.incarnation(observer.node) != Some(observer.incarnation);
     let copies = |shard: &Shard| {
         shard.members.len() - usize::from(has_restarted && shard.members.contains(&observer.node))
@@ -104,7 +105,8 @@ pub(crate) fn replication(mode: &AsyncMode) -> &'static str {
 
 /// Counts the shards whose members or primary differ from their assignment.
 pub(crate) fn unplaced(map: &Map) -> usize {
-    // After a membership change, it takes a second until the map has the new assignment.
+    // Right after a membership change, the map's assignment is outdated, so compute the upcoming assignment
+    // instead.
     let is_new = map.is_founded() && map.placement.changed != map.placement.of;
     let all = if is_new { map.next_homes() } else { map.placement.homes.clone() };
     let is_home = |(number, shard): &(usize, &Shard)| {

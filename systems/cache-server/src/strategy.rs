@@ -50,7 +50,8 @@ fn is_decided(map: &Map) -> bool {
     map.is_founded() || map.strategy() == Strategy::Ring || map.is_unsharded()
 }
 
-/// Proposes what the flags ask for, unless that is the default, until the cluster has decided.
+/// Proposes `--unsharded` or `--placement ring` through Raft, and retries until the cluster's mode is final.
+/// Does nothing if neither flag is set.
 pub(crate) async fn select(handle: Handle<Machine>, strategy: Option<Strategy>, unsharded: bool) {
     let (flag, command) = if unsharded {
         ("--unsharded", Machine::select_unsharded())
@@ -61,8 +62,8 @@ pub(crate) async fn select(handle: Handle<Machine>, strategy: Option<Strategy>, 
     };
     let mut last_advice = None;
     loop {
-        // The read must be linearizable. In the log of an existing cluster the entry would have no effect,
-        // but it would lock out earlier releases.
+        // Use a linearizable read to make sure that the cluster is new. In an existing cluster, the proposal
+        // would change nothing, but older releases couldn't read its log entry.
         if let Outcome::Done(Reply::Map(map)) = handle.read(()).await {
             if is_decided(&map) {
                 return;

@@ -1,8 +1,8 @@
 //! Redis's flags for TLS, and the port for clients with TLS.
 //!
 //! Unlike Redis, a node with a certificate closes its plain port and uses TLS between nodes, unless a flag
-//! says otherwise. Handshakes run on a thread of their own, so that strangers cost the event loop nothing.
-//! After that, the event loop encrypts and decrypts by itself.
+//! says otherwise. Handshakes run on a thread of their own, so that unauthenticated connections can't slow
+//! down the event loop. After the handshake, the event loop does the encryption itself.
 
 use std::io;
 use std::net::{TcpListener, TcpStream};
@@ -17,7 +17,7 @@ use node::tls::{BadTls, Callers, File, Identity, Protocols, Settings, Stream, Tl
 use node::{Accept, Security, Share};
 use tokio::sync::mpsc;
 
-/// The flags that give a certificate.
+/// The flags that error messages suggest when a certificate is missing.
 const NEEDED: &str = "--tls-cert-file and --tls-key-file";
 /// How many connections may wait for the event loop after their handshake.
 const QUEUE: usize = 16;
@@ -97,7 +97,7 @@ enum AuthClients {
     Optional,
 }
 
-/// The TLS of a node's ports.
+/// The TLS settings for each of a node's ports.
 #[derive(Clone, Debug)]
 pub(crate) struct Ports {
     /// The port for clients with TLS.
@@ -109,8 +109,8 @@ impl TlsFlags {
     /// Checks the flags, and reads the files.
     pub(crate) fn load(&self, cluster: &ClusterFlags) -> Result<Ports, BadTls> {
         let choices = [self.tls_cluster, self.tls_replication];
-        let (is_demanded, is_declined) =
-            (choices.contains(&Some(Choice::Yes)), choices.contains(&Some(Choice::No)));
+        let is_demanded = choices.contains(&Some(Choice::Yes));
+        let is_declined = choices.contains(&Some(Choice::No));
         let Some(settings) = self.settings()? else {
             if self.tls_port != 0 || is_demanded {
                 let flag = if is_demanded { "--tls-cluster or --tls-replication" } else { "--tls-port" };
@@ -146,7 +146,7 @@ impl TlsFlags {
         Ok(Ports { clients: (self.tls_port != 0).then_some((self.tls_port, clients)), node })
     }
 
-    /// `None` without a certificate.
+    /// Builds the TLS settings from the flags. Returns `None` if no certificate is configured.
     fn settings(&self) -> Result<Option<Settings>, BadTls> {
         let mut settings = Settings::default();
         settings.identity = Identity::of(
@@ -171,8 +171,8 @@ impl TlsFlags {
 /// Connections of clients whose handshake has succeeded.
 pub(crate) type Admitted = mpsc::Receiver<Stream<TcpStream>>;
 
-/// Starts the thread that accepts connections and carries out up to `handshakes` handshakes at a time. It
-/// wakes the event loop for each client that it admits.
+/// Starts a thread that accepts connections and runs up to `handshakes` TLS handshakes concurrently. It wakes
+/// the event loop after each successful handshake.
 pub(crate) fn admit(
     listener: TcpListener,
     tls: &Tls,
@@ -188,7 +188,7 @@ pub(crate) fn admit(
     let hand_over = async move {
         loop {
             let Ok(other) = accept.next().await.0.into_other() else { continue };
-            // From here on, the event loop counts the connection.
+            // Release the handshake permit after the handoff, when the event loop's client limit takes over.
             let (stream, _permit) = other.into_parts();
             if sender.send(stream).await.is_err() || waker.wake().is_err() {
                 return;

@@ -11,12 +11,12 @@ use raft::NodeId;
 
 use crate::cluster::Cluster;
 
-/// The id of a node, with as many digits as in Redis.
+/// Formats a node's ID as 40 hexadecimal digits, as in Redis Cluster.
 pub(crate) fn id(node: NodeId) -> String {
     format!("{:040x}", node.0)
 }
 
-/// The node with this id, or with this number, as in `n4`.
+/// Finds a node by its 40-digit ID, or by its number in the form `n4`.
 pub(crate) fn node_of(asked: &[u8], map: &Map) -> Option<NodeId> {
     let is_asked = |node: &NodeId| {
         id(*node).as_bytes().eq_ignore_ascii_case(asked) || node.to_string().as_bytes() == asked
@@ -209,7 +209,7 @@ mod tests {
         map.shards.iter_mut().for_each(|shard| shard.primary = Some(NodeId(1)));
         let (own, other) = (NodeId(1), NodeId(2));
         assert_eq!(ranges(&map, &BTreeMap::new()), [(own, 0, 16383)]);
-        // The first slot of shard 3.
+        // The drained node keeps slot 192, the first slot of shard 3.
         let listed = ranges(&map, &BTreeMap::from([(3, other)]));
         assert_eq!(listed, [(own, 0, 191), (other, 192, 192), (own, 193, 16383)]);
     }

@@ -41,7 +41,8 @@ fn set(connection: &Connection, options: TrackingOptions, server: &mut Server) -
     server.tracking.set(connection.number, options)
 }
 
-/// The connection that gets the invalidations: 0 is the client's own, and -1 means that it tracks no keys.
+/// Returns the reply to `CLIENT GETREDIR`: the ID of the redirect target, 0 without a redirect, or -1 if
+/// tracking is off.
 fn redirect(tracking: &Tracking, number: ClientId) -> i64 {
     let client = tracking.client(number);
     client.map_or(-1, |client| i64::try_from(client.redirect.unwrap_or(0)).unwrap_or(i64::MAX))

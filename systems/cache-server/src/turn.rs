@@ -25,10 +25,10 @@ const MAX_UNAUTHENTICATED: usize = 16 << 10;
 
 /// Progress through a client's input.
 struct Progress {
-    /// The length of the requests that were executed.
+    /// The number of input bytes that the executed requests consumed.
     done: usize,
-    /// Whether there may be more to execute: the client may be behind with its replies, or a command may have
-    /// to wait.
+    /// True if execution stopped before the input ran out, because too many replies are unsent or a command
+    /// is blocked.
     has_more: bool,
 }
 
@@ -71,7 +71,8 @@ pub(crate) fn serve(turn: &mut Turn<'_>, piece: &mut [u8]) -> bool {
         }
         left = progress.has_more;
     }
-    // A client that has closed its side may never read an element, so it must not wait for one.
+    // Cancel a blocking command if the client has closed its side, because an element popped for it might be
+    // lost.
     if let Some(ticket) = turn.connection.ticket()
         && (turn.connection.hung_up || turn.connection.closing)
     {
@@ -100,9 +101,13 @@ fn execute(turn: &mut Turn<'_>, bytes: &[u8]) -> Progress {
         }
         ahead -= 1;
         match execute_next(turn, rest, parked.take()) {
-            Ok(Found::Whole(length)) => (progress.done, turn.connection.least) = (progress.done + length, 0),
+            Ok(Found::Whole(length)) => {
+                progress.done += length;
+                turn.connection.least = 0;
+            }
             Ok(Found::Part(least)) => {
-                (progress.has_more, turn.connection.least) = (false, least);
+                progress.has_more = false;
+                turn.connection.least = least;
                 break;
             }
             Err(malformed) => {
@@ -142,8 +147,8 @@ fn resume(turn: &mut Turn<'_>) -> Option<Duration> {
 /// Executes the first request in `bytes`, if it is complete. A request that must wait isn't consumed, so its
 /// length is reported as 0.
 fn execute_next(turn: &mut Turn<'_>, bytes: &[u8], parked: Option<Duration>) -> Result<Found, Malformed> {
-    let (typed, mut words) =
-        (request::is_typed(bytes).then(|| request::typed(bytes)).transpose()?, SmallVec::<[&[u8]; 8]>::new());
+    let typed = request::is_typed(bytes).then(|| request::typed(bytes)).transpose()?;
+    let mut words = SmallVec::<[&[u8]; 8]>::new();
     let longest =
         if turn.connection.login.is_missing() { MAX_UNAUTHENTICATED } else { turn.server.engine.longest() };
     let found = match &typed {
@@ -191,8 +196,8 @@ fn find(
     Ok(found)
 }
 
-/// Sends this client's pending invalidations, unless it redirects them. This turn's replies start at `from`,
-/// and may be held in a cluster.
+/// Sends this client's pending invalidations, unless it redirects them. `from` is the offset of its newest
+/// replies, and `may_wait` is true if they may be held for replication.
 fn invalidate(connection: &mut Connection, tracking: &mut Tracking, from: &mut usize, may_wait: bool) {
     if tracking.client(connection.number).is_none_or(|client| client.redirect.is_some()) {
         return;

@@ -14,7 +14,7 @@ use cache::command::table::Spec;
 use super::error::RuleError;
 use super::selector::Access;
 
-/// The categories of Redis 7.0. Some of them are empty, because this server lacks their data types.
+/// The ACL categories of Redis 7.0. Some are empty, because this server lacks their data types.
 pub(crate) const CATEGORIES: [&str; 21] = [
     "keyspace",
     "read",
@@ -50,9 +50,9 @@ pub(super) enum Needs {
     Keys(Access),
     /// One kind of access to its first key, and another kind to the remaining keys.
     FirstAndRest(Access, Access),
-    /// The access that [`set_access`] returns.
+    /// For `SET`, whose key access depends on its options. See [`set_access`].
     Set,
-    /// The access that [`bitfield_access`] returns.
+    /// For `BITFIELD`, whose key access depends on its operations. See [`bitfield_access`].
     Bitfield,
     /// Access to every possible key, because the command can reach any of them.
     AllKeys(Access),
@@ -68,10 +68,10 @@ pub(super) enum Needs {
 #[derive(Debug)]
 pub(crate) struct Command {
     pub(crate) name: &'static str,
-    /// Its position in [`all`].
+    /// The command's index in [`all`].
     pub(super) index: usize,
     pub(super) needs: Needs,
-    /// The two parts of `name`. A command without a subcommand has only the first.
+    /// The part of `name` before the `|`, such as `config` in `config|get`.
     parent: &'static str,
     subcommand: Option<&'static str>,
     /// The names of its categories, separated by spaces.
@@ -81,8 +81,8 @@ pub(crate) struct Command {
 struct Catalog {
     /// The commands, sorted so that the subcommands of a command are adjacent.
     commands: Vec<Command>,
-    /// A hash table with linear probing, from a command's name to its entries. A free slot has an empty
-    /// range. `HashMap` would take longer than the rest of the check.
+    /// A hash table with linear probing, from a command's name to its range in `commands`. A free slot has an
+    /// empty range. A `HashMap` lookup would take longer than the rest of the permission check.
     slots: [Range<u16>; SLOTS],
 }
 
@@ -139,7 +139,7 @@ pub(super) fn all() -> &'static [Command] {
     &CATALOG.commands
 }
 
-/// Returns the entry for a request.
+/// Returns the catalog entry for a request's command or subcommand.
 pub(super) fn find(spec: &Spec, words: &[&[u8]]) -> Option<&'static Command> {
     match CATALOG.entries(spec.name) {
         [command @ Command { subcommand: None, .. }] => Some(command),
@@ -174,14 +174,15 @@ pub(crate) fn in_category(category: &str) -> Option<Vec<&'static Command>> {
     CATEGORIES.contains(&category).then(|| all().iter().filter(is_member).collect())
 }
 
-/// Returns the access that `SET` needs with these options. `GET` returns the old value, and `IFEQ` confirms a
-/// guess of it.
+/// Returns the key access that `SET` needs with these options. `GET` and `IFEQ` also need read access,
+/// because they reveal the old value or confirm a guess of it.
 pub(super) fn set_access(options: &[&[u8]]) -> Access {
     let reads = |option: &&[u8]| option.eq_ignore_ascii_case(b"get") || option.eq_ignore_ascii_case(b"ifeq");
     if options.iter().any(reads) { Access::ReadWrite } else { Access::Write }
 }
 
-/// Returns the access that `BITFIELD` needs for these operations. Its writes also return the field's value.
+/// Returns the key access that `BITFIELD` needs for these operations. A write also needs read access, because
+/// it returns the field's value.
 pub(super) fn bitfield_access(mut operations: &[&[u8]]) -> Access {
     loop {
         operations = match operations {

@@ -50,7 +50,7 @@ pub(crate) enum UserError {
     Syntax,
     #[error("a user name must have 1 to {MAX_NAME_BYTES} bytes, without spaces, and can't start with `>`")]
     InvalidName,
-    /// The first word after the name has position 1.
+    /// An invalid rule. `position` counts the words after the user's name, starting at 1.
     #[error("rule {position}: {source}")]
     Rule { position: usize, source: RuleError },
     #[error("this user is already defined; remove one of the two lines")]

@@ -14,7 +14,7 @@ const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 pub(super) fn read(path: &Path) -> Result<Users, LoadError> {
     let unreadable = |source| LoadError::Unreadable { path: path.to_owned(), source };
-    // Reading a pipe could block forever.
+    // Accept only regular files, because reading a pipe could block forever.
     let metadata = fs::metadata(path).map_err(unreadable)?;
     if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
         return Err(LoadError::InvalidFile(path.to_owned()));
@@ -48,7 +48,8 @@ fn parse_line(line: &[u8], users: &mut Users) -> Result<(), UserError> {
         return Ok(());
     }
 
-    // Redis would treat a tab as part of a password or a pattern, which is never what the author meant.
+    // Reject control characters. Redis would treat a tab as part of a password or pattern, which is almost
+    // certainly a mistake.
     if line.iter().any(u8::is_ascii_control) {
         return Err(UserError::ControlCharacter);
     }

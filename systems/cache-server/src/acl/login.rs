@@ -22,7 +22,7 @@ impl Login {
         Login::authenticate(users, DEFAULT_USER.as_bytes(), None).unwrap_or_default()
     }
 
-    /// Returns `None` if the user doesn't exist, is disabled or has a different password.
+    /// Logs in as `name`. Returns `None` if the user doesn't exist, is disabled or has a different password.
     pub(crate) fn authenticate(users: &Users, name: &[u8], password: Option<Password>) -> Option<Login> {
         let user = users.get(name)?;
         if !user.accepts(password) {
@@ -31,7 +31,8 @@ impl Login {
         Some(Login { user: Some(Arc::clone(user)), password, is_unrestricted: user.is_unrestricted() })
     }
 
-    /// Repeats this login with new users. Returns `None` if it no longer succeeds.
+    /// Authenticates again after the users were reloaded. Returns `None` if the credentials are no longer
+    /// valid.
     pub(crate) fn renew(&self, users: &Users) -> Option<Login> {
         match &self.user {
             Some(user) => Login::authenticate(users, user.name().as_bytes(), self.password),
@@ -64,7 +65,7 @@ impl Login {
             .is_some_and(|(own, other)| own.has_same_permissions(other))
     }
 
-    /// Checks a request that has the right number of arguments for its command.
+    /// Checks that the user may run a request. The caller must have validated the number of arguments.
     #[inline]
     pub(crate) fn check(&self, spec: &Spec, words: &[&[u8]]) -> Result<(), Denied> {
         if self.is_unrestricted {

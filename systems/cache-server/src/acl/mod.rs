@@ -77,7 +77,7 @@ impl Users {
     }
 }
 
-/// The settings that apply to every version of the users. They only change with a restart.
+/// The authentication settings from startup, which `ACL LOAD` doesn't change.
 #[derive(Debug, Default)]
 pub(crate) struct Options {
     pub(crate) file: Option<PathBuf>,
@@ -121,7 +121,8 @@ impl Acl {
         let defines_default = defined.default_user().is_some();
         let users = complete(defined, &self.options)?;
 
-        // A file that is empty because an editor is still saving it must not open the server to everyone.
+        // Reject a reload that would open the server to everyone by omitting the `default` user. The file may
+        // just be empty because an editor is still saving it.
         if !defines_default && users.admit_anonymous() && !self.is_open() {
             return Err(LoadError::DefaultUserRemoved);
         }
@@ -158,11 +159,13 @@ impl Acl {
     }
 }
 
-/// Adds the default user or its `requirepass`, and checks that the users don't undermine the other settings.
+/// Adds the `default` user if it is missing, and applies `requirepass` to it. Fails if the users conflict
+/// with `requirepass`, protected mode or the peer password.
 fn complete(mut users: Users, options: &Options) -> Result<Users, LoadError> {
     match (users.default_user(), options.requirepass) {
         (None, password) => users.insert(User::implicit_default(password)),
-        // Someone who adds `requirepass` to a rewritten file wants a password, although Redis would drop it.
+        // Let `requirepass` override `nopass`, unlike Redis. The `nopass` line probably comes from
+        // `CONFIG REWRITE`, and whoever set `requirepass` wants a password.
         (Some(user), Some(password)) if user.accepts(None) => {
             tracing::warn!(
                 "`nopass` is ignored for the user `default` because `requirepass` is set; Redis would not \
@@ -179,7 +182,8 @@ fn complete(mut users: Users, options: &Options) -> Result<Users, LoadError> {
         return Err(LoadError::ProtectedMode);
     }
 
-    // Whoever knows the peer password can join the cluster, and then gets a copy of all data.
+    // Reject a restricted user that has the peer password. It could join the cluster as a node and get a copy
+    // of all data.
     if let Some(password) = options.peer_password {
         let can_escalate = |user: &&Arc<User>| user.has_password(password) && !user.is_unrestricted();
         if let Some(user) = users.iter().filter(|user| user.is_enabled()).find(can_escalate) {

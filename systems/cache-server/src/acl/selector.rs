@@ -47,7 +47,7 @@ struct Pattern {
 
 impl Pattern {
     fn parse(text: &str) -> Result<Pattern, RuleError> {
-        // `ACL LIST` separates rules with spaces.
+        // Reject whitespace in patterns, because `ACL LIST` separates rules with spaces.
         if text.contains(|c: char| c.is_ascii_whitespace() || c == '\0') {
             return Err(RuleError::SpaceInPattern);
         }
@@ -136,7 +136,8 @@ impl Selector {
     }
 
     fn add_keys(&mut self, text: &str, access: Access) -> Result<(), RuleError> {
-        // The author of `~* ~cart:*` probably believes that the user is restricted.
+        // Reject a pattern after `~*`. It has no effect, but the author of `~* ~cart:*` probably believes
+        // that the user is restricted.
         if self.allows_all_keys(Access::ReadWrite) {
             return Err(RuleError::AfterAllKeys);
         }
@@ -158,13 +159,13 @@ impl Selector {
     }
 
     pub(super) fn check(&self, command: &Command, spec: &Spec, words: &[&[u8]]) -> Result<(), Denied> {
-        // Every user must be able to log in as another user, or to disconnect.
+        // Always allow commands such as `AUTH` and `QUIT`, so that every user can switch users or disconnect.
         if !self.commands[command.index] && !spec.has(table::NO_AUTH) {
             return Err(Denied::Command(command.name));
         }
         let (is_allowed, reason) = match command.needs {
             Needs::Nothing => return Ok(()),
-            // This is the hot path, so it skips the general search for keys.
+            // Fast path for the common case that the first argument is the only key.
             Needs::Keys(access) if spec.positions == [1, 1, 1] => {
                 (self.allows_key(words[1], access), Denied::Key)
             }

@@ -94,7 +94,7 @@ fn debug_output_has_no_password_or_hash() {
 fn catalog_agrees_with_the_command_table() {
     for command in catalog::all() {
         let spec = table::named(command.name.split('|').next().unwrap().as_bytes()).expect(command.name);
-        // With `2` in every position, a command has as many keys as it can.
+        // Use `2` for every argument, so that commands with a `numkeys` argument also get several keys.
         let mut words: [&[u8]; 10] = [b"2"; 10];
         // The keys of `XREAD` follow a keyword.
         if command.name == "xread" {
@@ -102,13 +102,15 @@ fn catalog_agrees_with_the_command_table() {
         }
         let keys = spec.keys(&words).count();
         match command.needs {
-            // The check takes a shortcut for commands that seem to have one key.
+            // `Selector::check` looks at only one key if `positions` is `[1, 1, 1]`, so such a command must
+            // not have more.
             catalog::Needs::Keys(_) => {
                 assert!(keys == 1 || keys > 1 && spec.positions != [1, 1, 1], "{command:?}");
             }
             catalog::Needs::FirstAndRest(..) => assert!(keys > 1, "{command:?}"),
             catalog::Needs::Set | catalog::Needs::Bitfield => assert_eq!(keys, 1, "{command:?}"),
-            // The table routes shard channels like keys.
+            // Other commands must have no keys. Pub/sub is exempt, because the command table lists shard
+            // channels as keys.
             _ => assert!(
                 keys == 0 || spec.has(table::PUBSUB) || command.name.ends_with("|help"),
                 "{command:?}"

@@ -17,8 +17,8 @@ pub(super) const MAX_NAME_BYTES: usize = 256;
 /// The limit for the selectors in parentheses. Every request may have to be checked against each of them.
 pub(super) const MAX_SELECTORS: usize = 32;
 
-/// The SHA-256 hash of a password, as in Redis. The time that it takes to compare two hashes doesn't help to
-/// guess the password.
+/// The SHA-256 hash of a password, as in Redis. Comparisons needn't take constant time, because learning part
+/// of a hash doesn't help to guess the password.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Password(pub(crate) [u8; HASH_DIGITS / 2]);
 
@@ -65,7 +65,7 @@ impl User {
         }
     }
 
-    /// Returns the default user of a server that doesn't define it. It may do everything.
+    /// Returns the unrestricted `default` user, for a configuration that doesn't define that user.
     pub(super) fn implicit_default(requirepass: Option<Password>) -> User {
         let user =
             User::parse(&[DEFAULT_USER, "on", "nopass", "~*", "&*", "+@all"]).expect("the rules are valid");
@@ -81,8 +81,8 @@ impl User {
     pub(super) fn parse(words: &[impl AsRef<str>]) -> Result<User, UserError> {
         let mut words = words.iter().map(AsRef::as_ref);
         let name = words.next().ok_or(UserError::Syntax)?;
-        // Names appear in logs and replies, so a password must not become a name because the name was left
-        // out.
+        // Reject a name that starts with `>`. It is probably a password after a forgotten name, and names
+        // appear in logs and replies.
         let has_invalid_character = name.contains(|c: char| c.is_whitespace() || c.is_control());
         if name.is_empty() || name.len() > MAX_NAME_BYTES || has_invalid_character || name.starts_with('>') {
             return Err(UserError::InvalidName);
@@ -108,7 +108,8 @@ impl User {
         match rule.split_at_checked(1) {
             Some((">", "")) => return Err(RuleError::EmptyPassword),
             Some((">", plaintext)) => self.add_password(Password::new(plaintext)),
-            // A script that hashes a missing password file produces this hash.
+            // Reject the hash of the empty string, which a setup script produces if its password file is
+            // missing.
             Some(("#", digits)) if Password::from_hex(digits)? == Password::new("") => {
                 return Err(RuleError::EmptyPassword);
             }
@@ -177,7 +178,7 @@ impl User {
         self.root == other.root && self.selectors == other.selectors
     }
 
-    /// Checks a request that has the right number of arguments for its command.
+    /// Checks that this user may run a request. The caller must have validated the number of arguments.
     pub(crate) fn check(&self, spec: &Spec, words: &[&[u8]]) -> Result<(), Denied> {
         let command = catalog::find(spec, words).ok_or(Denied::UnknownSubcommand)?;
         let Err(mut denied) = self.root.check(command, spec, words) else { return Ok(()) };
@@ -204,8 +205,8 @@ impl User {
     }
 }
 
-/// Parses the rules up to the closing parenthesis. `first` is the word with the opening parenthesis, without
-/// it.
+/// Parses a selector such as `(+get ~a:*)`. `first` is the position and text of its first word, without the
+/// `(`.
 fn parse_selector<'a>(
     first: (usize, &'a str),
     rest: &mut impl Iterator<Item = (usize, &'a str)>,

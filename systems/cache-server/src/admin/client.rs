@@ -11,7 +11,8 @@ use super::Target;
 use crate::args::Secret;
 use crate::outgoing::Address;
 
-/// The timeout for `--node`. It exceeds the 3 s after which a node reports that there is no Raft leader.
+/// The timeout for requests to `--node`. It exceeds the 3 s after which a node reports that there is no Raft
+/// leader, so that the user sees that error.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest reply that is read, in bytes.
 const MAX_REPLY: u64 = 16 << 20;
@@ -93,14 +94,15 @@ impl Client {
 
         let password = target.password_file.as_ref().or(target.requirepass.as_ref()).and_then(Secret::text);
         if password.is_some() || target.user.is_some() {
-            // A `nopass` user accepts the empty password.
+            // With `--user` but no password, send an empty password, which a `nopass` user accepts.
             let mut request = vec!["AUTH"];
             request.extend(target.user.as_deref());
             request.push(password.unwrap_or_default());
             match client.call(&request) {
                 Ok(_) => {}
                 Err(ClientError::Server(_)) if password.is_none() => return Err(ClientError::NeedsPassword),
-                // The error is not shown, because a server that doesn't know `AUTH` repeats its arguments.
+                // Hide the server's message. A server that doesn't know `AUTH` echoes its arguments,
+                // including the password.
                 Err(ClientError::Server(_)) => return Err(ClientError::WrongPassword),
                 Err(error) => return Err(error),
             }

@@ -1,4 +1,4 @@
-//! The cache's part of the `cluster` subcommand.
+//! Adapts the generic local cluster launcher in `node::local` for `cache-server cluster`.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -14,7 +14,7 @@ use crate::args::DEFAULT_SENTINEL_NAME;
 
 const KEY: &str = "greeting";
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
-/// This is longer than the node's own timeout, whose error says more.
+/// The timeout for removing a node. It exceeds the server's own timeout, which gives a more specific error.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) struct CacheServer {
@@ -34,7 +34,8 @@ impl Server for CacheServer {
         let address = node.client_address();
         let mut flags = vec![format!("--bind={}", address.ip()), format!("--port={}", address.port())];
         flags.extend(node.extra_address().map(|address| format!("--sentinel={address}")));
-        // If --data-dir holds a sharded cluster, this flag makes its nodes report the conflict.
+        // Pass `--unsharded` even without a Sentinel port. If `--data-dir` holds a sharded cluster, its nodes
+        // then report the conflict.
         if self.unsharded {
             flags.push("--unsharded".to_owned());
         }
@@ -77,7 +78,7 @@ impl Server for CacheServer {
         Box::pin(async { task.await.ok()?.ok() })
     }
 
-    /// A new node adds itself when it starts.
+    /// Does nothing, because a new node adds itself to the cluster when it starts.
     fn add(&self, _via: &Node, _node: &Node) -> Change {
         Box::pin(async { Ok(()) })
     }
@@ -92,7 +93,7 @@ impl Server for CacheServer {
     }
 }
 
-/// Returns the node's own view of the cluster, which it also has without a Raft leader.
+/// Queries a node's local view of the cluster, which works even without a Raft leader.
 fn observe(address: SocketAddr, running: &[SocketAddr]) -> Result<Observation, ClientError> {
     let mut client = Client::connect_plain(address, POLL_TIMEOUT)?;
     let info = Fields::fetch(&mut client, &["INFO"])?;
@@ -107,7 +108,8 @@ fn observe(address: SocketAddr, running: &[SocketAddr]) -> Result<Observation, C
         observation.note = format!("rebalancing moved {}", describe(&rebalance));
     }
 
-    // After a restart, the map describes the node's previous process until the new one has registered.
+    // Report no shard counts until the node's current process has registered. After a restart, the cluster
+    // map still describes the previous process.
     let incarnation = info.all("cache_incarnation").next();
     let Some(own) = nodes.iter().find(|node| node.number == number && Some(node.incarnation) == incarnation)
     else {
@@ -125,8 +127,8 @@ fn observe(address: SocketAddr, running: &[SocketAddr]) -> Result<Observation, C
     Ok(observation)
 }
 
-/// True if the running nodes serve all shards. If no node is down, all shards must also be where they belong,
-/// so that the next kill loses nothing.
+/// True if there is a Raft leader and the running nodes serve all shards. If no node is down, every shard
+/// must also be on its assigned nodes, so that killing a node loses no data.
 fn is_ready(status: &Fields, nodes: &[Registration<'_>], running: &[SocketAddr]) -> bool {
     let is_running =
         |node: &Registration<'_>| node.address.parse().is_ok_and(|address| running.contains(&address));

@@ -130,7 +130,7 @@ fn plan(target: &Target, add: &[String], remove: &[String]) -> Result<String, Cl
 }
 
 fn print(text: &str) -> ExitCode {
-    // If standard output is closed, there is no reader.
+    // Ignore write errors, such as a closed pipe.
     let _ = writeln!(std::io::stdout(), "{text}");
     ExitCode::SUCCESS
 }
@@ -143,7 +143,7 @@ fn password_file(path: &str) -> Result<Secret, PasswordFileError> {
     read_password(Path::new(path)).map(Secret::from)
 }
 
-/// Checks a weight, which may be followed by a zone.
+/// Validates a `WEIGHT[:ZONE]` value of `--add`.
 fn new_node(text: &str) -> Result<String, &'static str> {
     Preview::new_node(text).map(|_| text.to_owned()).ok_or("the weight must be between 1 and 1000")
 }

@@ -26,7 +26,7 @@ pub(super) struct Snapshot {
     pub(super) warnings: Vec<String>,
 }
 
-/// One row of the table.
+/// One node's row in the output of `cache-server status`.
 #[derive(Debug, Serialize)]
 pub(super) struct Node {
     pub(super) number: Option<u16>,
@@ -107,7 +107,7 @@ impl Fields {
         self.all(name).next()?.parse().ok()
     }
 
-    /// Returns the rest of the line `name:NUMBER,…` about a node.
+    /// Returns the rest of the line `name:NUMBER,…` whose first value is this node number.
     pub(super) fn of_node<'a>(&'a self, name: &'a str, number: u16) -> Option<&'a str> {
         self.all(name).find_map(|value| {
             let (node, rest) = value.split_once(',').unwrap_or((value, ""));
@@ -165,8 +165,8 @@ pub(super) fn fetch(target: &Target) -> Result<Snapshot, ClientError> {
 
     let (status, has_leader) = match Fields::fetch(&mut client, &["CACHE", "STATUS"]) {
         Ok(status) => (status, true),
-        // An operator needs the table most when the cluster has lost its majority. An earlier release has no
-        // local view, and then the first error explains more than the second.
+        // Without a Raft leader, fall back to the node's local view. Older releases don't support that, so
+        // report the original error if the fallback fails too.
         Err(error @ ClientError::Server(_)) => {
             (Fields::fetch(&mut client, &["CACHE", "STATUS", "LOCAL"]).map_err(|_| error)?, false)
         }
@@ -213,7 +213,7 @@ fn fetch_peer(target: &Target, registration: &Registration<'_>) -> (Result<Field
 }
 
 fn connect(target: &Target, address: &str) -> Result<Client, ClientError> {
-    // Like Redis, nodes announce IPv6 addresses without brackets.
+    // Add brackets to an IPv6 address, because nodes announce it without them, as Redis does.
     let address = match address.rsplit_once(':') {
         Some((host, port)) if host.contains(':') => client::resolve(&format!("[{host}]:{port}"))?,
         _ => client::resolve(address)?,
@@ -227,7 +227,7 @@ fn registered_node(
     info: Result<Fields, ClientError>,
 ) -> Node {
     let number = registration.number;
-    // A replacement node often reuses the address of the node that it replaces.
+    // Check that the expected node responded, because a replacement node often reuses the old node's address.
     let (info, error) = match info {
         Ok(info) if info.get("cache_node") == Some(number) => (Some(info), None),
         Ok(_) => (None, Some("a different server responds at this address".to_owned())),
@@ -301,7 +301,7 @@ fn summarize(status: &Fields, nodes: &[Node], has_leader: bool) -> Option<Cluste
         term: status.get("term")?,
         is_founded: nodes.iter().any(|node| node.shards_served.is_some_and(|shards| shards > 0)),
         shards: status.shards(),
-        // A release that doesn't report its placement has only the default.
+        // Older releases don't report a placement strategy, and always use `balanced`.
         placement: status
             .get("placement")
             .unwrap_or_else(|| cache::placement::Strategy::Balanced.name().into()),

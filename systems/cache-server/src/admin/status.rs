@@ -97,7 +97,8 @@ fn summary(cluster: &Cluster) -> Vec<String> {
     lines
 }
 
-/// The share of the copies comes first, because it is the share of the data that was transferred.
+/// Describes how much data a rebalancing moved. The share of shard copies comes first, because it reflects
+/// the amount of data transferred.
 pub(super) fn describe(rebalance: &Rebalance) -> String {
     let Rebalance { shards, copies, total_copies, primaries } = rebalance;
     let percent = copies.saturating_mul(100).checked_div(*total_copies).unwrap_or(0);

@@ -18,7 +18,7 @@ pub(super) enum Users {
     Listed(BTreeMap<String, String>),
     /// The login doesn't have the permission to list users.
     Forbidden,
-    /// The node rejected the login that the first node accepted.
+    /// The node rejected the credentials that `--node` accepted.
     LoginRejected,
     /// The node responded to `INFO`, but then failed to list its users.
     Failed,

@@ -26,7 +26,7 @@ use crate::commands::{Turn, denied_request};
 use crate::connection::Blocked;
 use crate::server::Server;
 
-/// How long a timeout is postponed while its shard is being handed over.
+/// How long a blocking command's timeout is postponed if its shard is being handed over to another node.
 const HANDOVER_RETRY: Duration = Duration::from_millis(10);
 /// The default `COUNT` of an `XREAD` that has been woken, as in Redis.
 const WOKEN_READ_COUNT: &[u8] = b"1000";
@@ -79,7 +79,7 @@ impl Turn<'_> {
             return Ok(());
         }
         let saved_words = self.words_for_retry(spec, words)?;
-        // The client gets no reply yet, so there is nothing to hold for the replicas.
+        // Drop the replication wait that this attempt added, because its reply was discarded.
         self.wait = earlier_wait;
         let sources = spec.keys(words).take(if is_move(spec) { 1 } else { usize::MAX });
         let keys: Vec<Bytes> = sources.map(Bytes::copy_from_slice).collect();
@@ -126,8 +126,8 @@ impl Turn<'_> {
 }
 
 impl Server {
-    /// Gives a blocked client a turn. If `attempt` returns true or an error, the client gets its reply and is
-    /// unblocked.
+    /// Runs `attempt` on a blocked client's connection. The client is unblocked if `attempt` returns true,
+    /// meaning that it wrote a reply, or fails with an error other than `Refusal::Later`.
     fn resume(&mut self, ticket: Ticket, attempt: impl FnOnce(&mut Turn<'_>) -> Result<bool, Refusal>) {
         let Some(place) = self.waiters.get_mut(ticket).map(|waiter| waiter.place) else { return };
         let Some(mut connection) = self.connections[place].take() else { return };
@@ -163,7 +163,7 @@ impl Server {
             let Some(waiter) = self.waiters.get_mut(ticket) else { continue };
             let (spec, words) = (waiter.spec, waiter.words.clone());
             self.resume(ticket, |turn| {
-                // An element that is popped for a client that has disconnected would be lost.
+                // Skip a client that has disconnected, because an element popped for it would be lost.
                 if turn.connection.hung_up {
                     return Ok(false);
                 }
@@ -175,7 +175,8 @@ impl Server {
         }
     }
 
-    /// Serves every client whose keys have an element, after a change that caused no events.
+    /// Retries all blocked commands. This is needed after `SWAPDB`, which changes keys without keyspace
+    /// events.
     pub(crate) fn wake_all(&mut self) {
         for ticket in self.waiters.tickets() {
             self.wake_keys_of(ticket);
@@ -201,7 +202,7 @@ impl Server {
         }
     }
 
-    /// Ends the waits for shards that this node no longer serves.
+    /// Unblocks the clients whose shard this node no longer serves, with an error such as `MOVED`.
     pub(crate) fn redirect_waiters(&mut self) {
         for ticket in self.waiters.tickets() {
             let Some((waiter, cluster)) = self.waiters.get_mut(ticket).zip(self.engine.cluster()) else {
@@ -211,7 +212,8 @@ impl Server {
             let term = cluster.node.term(cluster.node.shard_of(key));
             match cluster.node.admit(slot(key), waiter.spec.writes()) {
                 Err(refusal) => self.resume(ticket, |_| Err(refusal)),
-                // Another node was the primary in between, and may have added elements.
+                // The shard's primary term has changed, so retry the command. Another primary may have added
+                // elements in between.
                 Ok(()) if term != waiter.term => {
                     waiter.term = term;
                     self.wake_keys_of(ticket);
@@ -221,15 +223,15 @@ impl Server {
         }
     }
 
-    /// Ends a wait with the null reply, or with an error. Returns false if that isn't possible during a
-    /// handover.
+    /// Unblocks a client with `error`, or with a null reply if there is none. Returns false if the wait no
+    /// longer exists, or must continue because its shard is being handed over.
     pub(crate) fn unblock(&mut self, ticket: Ticket, error: Option<Refusal>) -> bool {
         let Some(waiter) = self.waiters.get_mut(ticket) else { return false };
         let (database, key) = (waiter.database, waiter.keys[0].clone());
         self.resume(ticket, |turn| {
             error.map_or(Ok(()), Err)?;
-            // The null reply claims that the keys are empty. A deposed primary must not say that, so it
-            // counts as a read.
+            // The null reply implies that the keys are empty, which a deposed primary can't know. Read a key,
+            // so that the reply is held until the replicas confirm this node as primary.
             turn.peek(table::PEEK, database, &key)?;
             turn.connection.write_null_array();
             Ok(true)

@@ -14,7 +14,7 @@ pub(crate) struct Ticket(u64);
 /// A blocked command.
 #[derive(Debug)]
 pub(super) struct Waiter {
-    /// The place of the client's connection.
+    /// The index of the client's connection in `Server::connections`.
     pub(super) place: usize,
     pub(super) spec: &'static Spec,
     pub(super) words: Vec<Bytes>,
@@ -69,7 +69,7 @@ impl Waiters {
         self.all.keys().copied().collect()
     }
 
-    /// Returns the oldest ticket for a key that is newer than `after`.
+    /// Returns the ticket of the next client after `after` that is waiting for this key.
     pub(super) fn next_for(&self, database: usize, key: &Bytes, after: Ticket) -> Option<Ticket> {
         let (found_database, found_key, ticket) =
             self.by_key.range((database, key.clone(), Ticket(after.0 + 1))..).next()?;

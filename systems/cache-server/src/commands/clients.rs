@@ -1,4 +1,5 @@
-//! `CLIENT LIST`, `INFO`, `KILL` and `UNBLOCK`, with those fields of Redis that have a meaning here.
+//! `CLIENT LIST`, `CLIENT INFO`, `CLIENT KILL` and `CLIENT UNBLOCK`. They report only the Redis fields that
+//! apply to this server.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,12 +14,12 @@ use crate::pubsub::Kind;
 
 const SYNTAX: &str = "ERR syntax error";
 
-/// A condition on connections.
+/// A filter argument of `CLIENT KILL` or `CLIENT LIST`.
 enum Filter {
     Ids(Vec<u64>),
     Address(String),
     LocalAddress(String),
-    /// The kind of client. There are no replicas among them.
+    /// The `TYPE` filter. Only `normal` and `pubsub` can match, because replicas don't connect as clients.
     Kind(&'static str),
     OlderThan(u64),
     User(String),
@@ -66,9 +67,10 @@ fn seconds(since: Millis, now: Millis) -> u64 {
 }
 
 impl Turn<'_> {
-    /// All connections that meet these conditions, with their places, in the order in which they were opened.
+    /// Returns the connections that match all filters, oldest first, each with its index in
+    /// `Server::connections`.
     fn matching<'a>(&'a self, filters: &'a [Filter]) -> impl Iterator<Item = (usize, &'a Connection)> {
-        // During its turn, a connection is not in its place.
+        // The calling client's connection is taken out of `Server::connections` while it is being served.
         let at = |place: usize| self.server.connection(place).unwrap_or(&*self.connection);
         let all = self.server.places.values().map(move |place| (*place, at(*place)));
         all.filter(|(_, connection)| filters.iter().all(|filter| filter.matches(connection, self.now)))
@@ -134,7 +136,7 @@ impl Turn<'_> {
     pub(super) fn client_kill(&mut self, arguments: &[&[u8]]) -> Done {
         match arguments {
             [] => return Err(error(Refused::Count("client|kill".to_owned()))),
-            // The older form names one address.
+            // Handle the legacy form `CLIENT KILL ip:port`.
             [address] if self.kill(&[Filter::Address(shown(address))], false) > 0 => {
                 return self.status("OK");
             }
@@ -142,7 +144,8 @@ impl Turn<'_> {
             _ => {}
         }
         let (pairs, []) = arguments.as_chunks() else { return Err(error(SYNTAX)) };
-        let (mut filters, mut spares_itself) = (Vec::new(), true);
+        let mut filters = Vec::new();
+        let mut spares_itself = true;
         for [name, value] in pairs {
             if is(name, "skipme") && (is(value, "yes") || is(value, "no")) {
                 spares_itself = is(value, "yes");
@@ -177,8 +180,8 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Closes the connections that meet these conditions, and returns their number. This one gets its reply
-    /// first.
+    /// Closes the connections that match all filters, and returns their number. If the caller kills its own
+    /// connection, it still gets the reply.
     fn kill(&mut self, filters: &[Filter], spares_itself: bool) -> usize {
         let places = self.matching(filters).map(|(place, _)| place);
         let places: Vec<usize> = places.filter(|place| !spares_itself || *place != self.place).collect();

@@ -1,9 +1,9 @@
-//! Command dispatch. Commands from clients, transactions and scripts all take the same path:
+//! Command dispatch. Every request goes through these steps:
 //!
-//! ```text
-//! request ─ is it allowed now? ─ queued, after MULTI
-//!                              └ execute ─ what the table names: the store, `transaction`, `script`, or `session`
-//! ```
+//! 1. Look up the command, and check that the client may run it now.
+//! 2. Queue the command if a transaction is open.
+//! 3. Otherwise, pass it to the handler that the command table names: the store, `transaction`, `script`,
+//!    `pubsub` or `session`.
 //!
 //! A transaction or script checks the user's permissions for each command, and then calls [`Turn::execute`].
 //! No other client's commands run in between.
@@ -43,9 +43,9 @@ pub(crate) use settings::{NOTIFICATIONS, Settings};
 pub(crate) use slowlog::Slowlog;
 pub(crate) use transaction::Transaction;
 
-/// Many clients pipeline commands after `SELECT`. If it fails, those commands are rejected too, so that they
-/// don't run in the wrong database. After this long, such a command also closes the connection, which may
-/// have been returned to a pool.
+/// The grace period after a failed `SELECT`. Data commands are rejected until a `SELECT` succeeds, so that a
+/// pipeline doesn't run in the wrong database. After this period, such a command also closes the connection,
+/// which may have been returned to a pool.
 const TOGETHER: Duration = Duration::from_secs(1);
 
 /// The outcome of a command. `Ok` means that it has written its own reply.
@@ -66,7 +66,7 @@ pub(crate) struct Turn<'a> {
     pub(crate) place: usize,
     /// The current time. It is frozen during a request, so no key expires inside a transaction or script.
     pub(crate) now: Millis,
-    /// The condition for releasing the replies written so far.
+    /// The replica acknowledgments that must arrive before the replies written so far can be sent.
     pub(crate) wait: Option<Wait>,
     unit: Option<Unit>,
 }
@@ -74,9 +74,10 @@ pub(crate) struct Turn<'a> {
 /// A transaction or a script that is being executed.
 #[derive(Clone, Copy)]
 struct Unit {
-    /// The slot of all its keys, in a cluster.
+    /// In a cluster, the hash slot that all of the keys must be in.
     slot: Option<u16>,
-    /// True if the unit may use more memory. This is decided once, so that it isn't rejected halfway through.
+    /// True if writes may use more memory. This is decided up front, so that a transaction or script doesn't
+    /// hit the limit halfway through.
     has_room: Option<bool>,
 }
 
@@ -242,7 +243,8 @@ impl<'a> Turn<'a> {
         };
         match execute() {
             Ok(()) => {}
-            // Clients would mistake the script location that is appended to `MOVED` for part of the address.
+            // Replace `MOVED` with a plain error. A script's errors get its location appended, which clients
+            // would parse as part of the address.
             Err(Refusal::Error(text)) if text.starts_with("MOVED") => {
                 self.refuse(&error("ERR Script attempted to access a non local key in a cluster node"));
             }
@@ -252,7 +254,8 @@ impl<'a> Turn<'a> {
 
     pub(crate) fn store_command(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
         let Turn { server, connection, .. } = self;
-        let (client, is_tracking) = (connection.number, server.tracking.is_on());
+        let client = connection.number;
+        let is_tracking = server.tracking.is_on();
         let context = &mut Context {
             now: self.now,
             database: connection.database,
@@ -279,7 +282,9 @@ impl<'a> Turn<'a> {
             Engine::Cluster(cluster) => {
                 cluster.node.watch(is_tracking);
                 let wait = cluster.node.call(spec, words, context)?;
-                if let Some(wait) = wait.as_ref().filter(|_| cluster.is_async()) {
+                if let Some(wait) = &wait
+                    && cluster.is_async()
+                {
                     connection.asked.add(wait);
                 }
                 Wait::add(&mut self.wait, wait);
@@ -307,10 +312,12 @@ impl<'a> Turn<'a> {
         done.map(|()| self.connection.replies.drain(start..).collect())
     }
 
-    /// Creates a `Unit` for these keys. Fails unless this node can execute all of it now.
+    /// Prepares a transaction or script that uses these keys. Fails unless this node can serve all of them
+    /// now.
     fn unit_for<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>, writes: bool) -> Result<Unit, Refusal> {
         match &mut self.server.engine {
-            // Another client must not evict keys in the middle of a script.
+            // Skip eviction, because another client's script is still running and must not see keys
+            // disappear.
             _ if self.server.busy_script.is_some() => Ok(Unit { slot: None, has_room: None }),
             Engine::Alone(store) => {
                 let mut changes = Changes::default();
@@ -329,7 +336,8 @@ impl<'a> Turn<'a> {
     }
 
     pub(crate) fn refuse(&mut self, refusal: &Refusal) {
-        let (from, out) = (self.connection.replies.len(), &mut self.connection.replies);
+        let from = self.connection.replies.len();
+        let out = &mut self.connection.replies;
         match refusal {
             Refusal::Error(text) => reply::error(out, text),
             Refusal::Later => reply::error(out, "ERR the slot is being handed over"),

@@ -17,14 +17,16 @@ const NO_CLUSTER: &str = "ERR This instance has cluster support disabled";
 impl Turn<'_> {
     pub(super) fn cluster_command(&mut self, command: Command) -> Done {
         let cluster = require_cluster(&mut self.server.engine)?;
-        let (asker, connection) = ((self.place, self.connection.number), &mut *self.connection);
+        let asker = (self.place, self.connection.number);
+        let connection = &mut *self.connection;
         // The Raft thread responds to these requests, so the connection blocks until then.
         let wait = |is_asked: bool| {
             if is_asked { Ok(Some(Blocked::Status)) } else { Err(error("CLUSTERDOWN too many requests")) }
         };
         match command {
             Command::Cluster(_) if cluster.is_starting() => return Err(Refusal::Later),
-            // Some clients try these commands to find out whether they should use Redis Cluster.
+            // Respond like a standalone Redis, because some clients use `CLUSTER` to detect whether the
+            // server is sharded.
             Command::Cluster(_) if cluster.node.map().is_unsharded() => return Err(error(NO_CLUSTER)),
             Command::Cluster(asked) => connection.sink(|out| topology(&asked, cluster, out)),
             Command::Preview(asked) => reply::text(

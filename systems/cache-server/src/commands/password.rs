@@ -11,7 +11,7 @@ use super::{Done, Turn, error, is};
 use crate::acl::{Acl, DEFAULT_USER, Login, Password};
 
 impl Turn<'_> {
-    /// Takes a password, or a user and a password. After a failure, the connection keeps its previous user.
+    /// Executes `AUTH [user] password`. After a failure, the connection keeps its previous user.
     pub(super) fn log_in(&mut self, arguments: &[&[u8]]) -> Done {
         let users = self.server.acl.users();
         let (name, password) = match *arguments {
@@ -37,7 +37,7 @@ impl Turn<'_> {
 
     /// Parses `HELLO`, and executes its `AUTH` option.
     pub(super) fn log_in_by_hello(&mut self, words: &[&[u8]]) -> Result<Command, Refusal> {
-        // The parser only knows the default user, so it gets the request without the credentials.
+        // Extract the `AUTH` option before calling `Command::parse`, which only supports the default user.
         let (head, mut options) = words.split_at(words.len().min(2));
         let mut other_words = head.to_vec();
         let mut credentials = None;

@@ -62,8 +62,8 @@ pub(super) fn denied_in_script(denied: Denied) -> String {
 }
 
 impl Turn<'_> {
-    /// Executes `KEYS` or `SCAN`, and removes the keys that the user may not read from the reply. The store
-    /// knows nothing about users, and in a cluster its reply is combined from many shards.
+    /// Executes `KEYS` or `SCAN`, and removes the keys that the user may not read from the reply. Filtering
+    /// happens here because the store doesn't know about users.
     #[cold]
     pub(super) fn list_readable_keys(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
         let mut start = self.connection.replies.len();

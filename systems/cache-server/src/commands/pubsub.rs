@@ -46,7 +46,8 @@ impl Turn<'_> {
     fn publish(&mut self, kind: Kind, channel: &[u8], message: &[u8]) -> Done {
         let receivers = self.server.subscriptions.receivers(kind, channel).count();
         if receivers > 0 || self.server.engine.cluster().is_some() {
-            // A script can publish the same argument many times, and its messages are held until it ends.
+            // Limit the total size per request. Messages are buffered until the request ends, and a script
+            // could publish without bound.
             let bytes =
                 self.server.published_bytes + size_of::<Publication>() + channel.len() + message.len();
             if bytes > MAX_PUBLISHED_BYTES {

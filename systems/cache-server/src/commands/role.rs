@@ -75,7 +75,8 @@ impl Role {
         };
         let _ = write!(text, "connected_slaves:{}\r\n", self.replicas.len());
         for (number, Replica { host, port, offset }) in self.replicas.iter().enumerate() {
-            // The lag is in whole seconds, and a node that lags by 0.4 s is no longer listed.
+            // Always report `lag=0`. The field is in whole seconds, and a replica that lags by 0.4 s is no
+            // longer listed.
             let _ =
                 write!(text, "slave{number}:ip={host},port={port},state=online,offset={offset},lag=0\r\n");
         }

@@ -27,7 +27,8 @@ pub(crate) enum Busy {
     Killed,
 }
 
-/// Whether another client's command is executed while a script is busy. It must not touch any key.
+/// True if other clients may run this command while a slow script is running. None of these commands touches
+/// a key.
 pub(super) fn is_allowed_meanwhile(spec: &Spec, words: &[&[u8]]) -> bool {
     spec.has(table::NO_AUTH)
         || matches!(spec.name, "multi" | "discard" | "unwatch")
@@ -101,8 +102,8 @@ impl Turn<'_> {
         let may_write = self.apply_flags(spec, &script, &mut unit)?;
 
         let run = |turn: &mut Turn<'_>| {
-            let (mut out, speaks_resp3) =
-                (mem::take(&mut turn.connection.replies), turn.connection.speaks_resp3);
+            let mut out = mem::take(&mut turn.connection.replies);
+            let speaks_resp3 = turn.connection.speaks_resp3;
             let selected = (turn.connection.database, turn.connection.refused_select);
             let mut host = Running {
                 turn,
@@ -114,7 +115,8 @@ impl Turn<'_> {
                 answered: Duration::ZERO,
             };
             scripts.run(&script, [keys, arguments], &mut host, speaks_resp3, &mut out);
-            (turn.connection.replies, turn.connection.speaks_resp3) = (out, speaks_resp3);
+            turn.connection.replies = out;
+            turn.connection.speaks_resp3 = speaks_resp3;
             (turn.connection.database, turn.connection.refused_select) = selected;
         };
         self.unit = Some(unit);
@@ -123,7 +125,8 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Returns whether the script may write.
+    /// Applies the flags from a script's `#!lua` line. Returns true if the script may write, or an error if
+    /// it may not run at all.
     fn apply_flags(
         &self,
         spec: &Spec,
@@ -147,7 +150,8 @@ impl Turn<'_> {
         }
     }
 
-    /// With the bug `repeat-script`, the replicas get the effects of a second run, on a copy of the shard.
+    /// Runs a script. If the test-only bug `repeat-script` is enabled, runs it again on a copy of the shard,
+    /// and replicates the effects of that second run.
     fn run_once(&mut self, unit: Unit, run: impl Fn(&mut Turn<'_>)) {
         let before =
             unit.slot.and_then(|slot| Some((slot, self.server.engine.cluster()?.node.before_script(slot)?)));
@@ -168,7 +172,7 @@ impl Turn<'_> {
 struct Running<'a, 'b> {
     turn: &'a mut Turn<'b>,
     declared_keys: &'a [&'a [u8]],
-    /// True if the declared keys were tracked after the script's last write.
+    /// True if the script's `KEYS` have been registered for client-side caching since its last write.
     has_tracked: bool,
     may_write: bool,
     busy: Busy,
@@ -178,7 +182,8 @@ struct Running<'a, 'b> {
 }
 
 impl Running<'_, '_> {
-    /// Tracks all declared keys when the script executes a read command, as Redis 7.0 does.
+    /// Registers all of the script's `KEYS` for client-side caching when it executes a read command, as Redis
+    /// 7.0 does.
     fn track_declared_keys(&mut self, spec: &Spec) {
         if spec.writes() {
             // A write invalidates its keys, which ends their tracking.
@@ -241,7 +246,8 @@ impl Host for Running<'_, '_> {
     }
 
     fn may_go_on(&mut self) -> Result<(), &'static str> {
-        let (lasted, server) = (self.began.elapsed(), &mut *self.turn.server);
+        let lasted = self.began.elapsed();
+        let server = &mut *self.turn.server;
         let is_over = |limit: i64| limit > 0 && lasted >= Duration::from_millis(limit.unsigned_abs());
         if is_over(server.settings.script_time_limit) {
             return Err("ERR Script ended at the script-time-limit; its writes so far stay.");

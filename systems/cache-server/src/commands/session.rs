@@ -82,9 +82,11 @@ impl Turn<'_> {
         match command {
             Command::Hello(hello) => greet(connection, hello, server),
             Command::Reset => {
-                (connection.speaks_resp3, connection.is_subscribed, connection.name) =
-                    (false, false, Bytes::new());
-                (connection.database, connection.refused_select) = (0, None);
+                connection.speaks_resp3 = false;
+                connection.is_subscribed = false;
+                connection.name = Bytes::new();
+                connection.database = 0;
+                connection.refused_select = None;
                 connection.login = Login::anonymous(server.acl.users());
                 server.tracking.remove(connection.number);
                 server.subscriptions.remove_client(connection.number);
@@ -118,7 +120,8 @@ impl Turn<'_> {
             Command::Help(help) => help.write(out),
             Command::WaitFor { replicas, timeout } => match server.engine.cluster() {
                 Some(cluster) if cluster.is_async() => {
-                    // A transaction cannot wait.
+                    // A transaction can't block, so require zero replicas, which makes `WAIT` reply
+                    // immediately.
                     let replicas = if self.unit.is_some() { 0 } else { replicas };
                     Waiting::new(replicas, timeout, cluster.now()).answer(connection, cluster);
                 }

@@ -140,7 +140,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Changes all these settings, or none.
+    /// Executes `CONFIG SET`. If any name or value is invalid, no setting is changed.
     pub(super) fn config_set(&mut self, arguments: &[&[u8]]) -> Done {
         let (pairs @ [_, ..], []) = arguments.as_chunks() else {
             return Err(error(Refused::Count("config|set".to_owned())));
@@ -182,8 +182,8 @@ impl Turn<'_> {
         }
         self.server.settings = settings;
         self.server.limit(limit);
-        // Earlier commands of a transaction may have left events behind, so `dispatch` has to select the new
-        // classes.
+        // Let `dispatch` apply a new `notify-keyspace-events` value, after it has handled the events from
+        // earlier commands of the same transaction.
         self.server.needs_dispatch = true;
         if self.unit.is_none() && self.server.engine.cluster().is_none() {
             // This evicts keys, so that a lower memory limit takes effect before the next write.

@@ -9,7 +9,7 @@ use cache::reply;
 
 use super::{Done, Turn, error, is};
 
-/// How many words of a request are kept, and how many bytes of each.
+/// The maximum number of arguments in a slow log entry, and the maximum bytes per argument.
 const WORDS: usize = 32;
 const BYTES: usize = 128;
 /// The words after which a request may have a password, for example in `ACL SETUSER` or
@@ -25,15 +25,13 @@ pub(crate) struct Slowlog {
 
 impl Turn<'_> {
     pub(super) fn log_if_slow(&mut self, spec: &Spec, words: &[&[u8]], took: Duration) {
-        let (micros, settings, log) = (
-            i64::try_from(took.as_micros()).unwrap_or(i64::MAX),
-            &self.server.settings,
-            &mut self.server.slowlog,
-        );
+        let micros = i64::try_from(took.as_micros()).unwrap_or(i64::MAX);
+        let settings = &self.server.settings;
+        let log = &mut self.server.slowlog;
         if micros < settings.slower_than {
             return;
         }
-        // The arguments of such a command may be a password.
+        // Log only the command's name if its arguments may contain a password.
         let names_secret = |word: &&[u8]| SECRET_WORDS.iter().any(|secret| is(word, secret));
         let is_secret = spec.has(table::NO_AUTH) || words.iter().any(names_secret);
         let most = if is_secret { 1 } else { WORDS - usize::from(words.len() > WORDS) };

@@ -21,7 +21,7 @@ use crate::engine::Engine;
 /// The memory overhead per queued argument or watched key, in bytes.
 const OVERHEAD: usize = 64;
 
-/// A command with its words.
+/// A command that was queued after `MULTI`, with its name and arguments.
 type Queued = (&'static Spec, Vec<Vec<u8>>);
 
 /// The watched keys of a connection, and the commands since its `MULTI`.
@@ -39,7 +39,7 @@ struct Watched {
     database: usize,
     key: Vec<u8>,
     existed: bool,
-    /// The primary term of its shard, in a cluster.
+    /// In a cluster, the primary term of the key's shard at the time of `WATCH`.
     term: Option<Index>,
 }
 
@@ -120,7 +120,8 @@ impl Turn<'_> {
 
     /// Counts `words` against the transaction's size limit, which equals the limit for one request.
     fn reserve(&mut self, words: &[&[u8]]) -> Done {
-        let (most, bytes) = (2 * self.server.engine.longest(), &mut self.connection.transaction.bytes);
+        let most = 2 * self.server.engine.longest();
+        let bytes = &mut self.connection.transaction.bytes;
         let after = *bytes + words.iter().map(|word| word.len() + OVERHEAD).sum::<usize>();
         if after > most {
             return Err(error(format_args!(
@@ -137,7 +138,8 @@ impl Turn<'_> {
         let database = self.connection.database;
         for key in keys {
             self.reserve(&[key])?;
-            let (existed, term) = (self.exists(database, key)?, self.term(key));
+            let existed = self.exists(database, key)?;
+            let term = self.term(key);
             if self.server.watches.add(self.connection.number, database, key) {
                 self.connection.transaction.watched.push(Watched {
                     database,

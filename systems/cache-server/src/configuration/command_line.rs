@@ -33,7 +33,7 @@ pub(super) fn split(command: &Command, arguments: Vec<OsString>) -> CommandLine 
         return CommandLine { arguments: own, files: Vec::new(), directives: Vec::new() };
     }
 
-    // As with Redis, the file may come first.
+    // As in `redis-server redis.conf`, the first argument may be a configuration file.
     let is_file = |word: &OsString| !word.as_encoded_bytes().starts_with(b"-") && Path::new(word).is_file();
     let is_meant_as_file = |word: &OsString| Path::new(word).extension().is_some_and(|end| end == "conf");
     let first = rest.next_if(|word| is_file(word) || is_meant_as_file(word));
@@ -57,7 +57,8 @@ pub(super) fn split(command: &Command, arguments: Vec<OsString>) -> CommandLine 
             files.extend(attached.map(PathBuf::from).or_else(|| rest.next().map(PathBuf::from)));
         } else {
             own.push(argument);
-            // The value of a flag may look like a directive, unless the value is optional.
+            // Consume a required value here, so that the password in `--requirepass --save` isn't taken for a
+            // directive.
             let needs_value = flag_named(command, &name)
                 .is_some_and(|flag| flag.get_num_args().is_none_or(|count| count.min_values() > 0));
             own.extend(rest.next_if(|_| attached.is_none() && needs_value));

@@ -115,7 +115,8 @@ fn expand(base: &Path, pattern: &Path) -> Result<Vec<PathBuf>, Problem> {
     if !has_wildcard(pattern.as_os_str().as_bytes()) {
         return Ok(vec![base.join(pattern)]);
     }
-    // Redis exits if `dir` is missing. Matching nothing instead could skip the file that has the password.
+    // Fail if the `dir` directory is missing, as Redis does. Silently matching nothing could skip the file
+    // that sets the password.
     if pattern.is_relative() {
         fs::metadata(base.join("."))
             .map_err(|source| Problem::Unreadable { path: base.to_owned(), source })?;
@@ -145,14 +146,14 @@ fn is_missing(error: &std::io::Error) -> bool {
 /// Returns the entries of a directory whose names match a pattern, using the rules of the shell.
 fn matching_entries(directory: &Path, pattern: &[u8]) -> Result<Vec<PathBuf>, Problem> {
     let unreadable = |source| Problem::Unreadable { path: directory.to_owned(), source };
-    // The empty path means the working directory.
+    // Append `.`, so that an empty path means the working directory.
     let entries = match fs::read_dir(directory.join(".")) {
         Ok(entries) => entries,
         Err(error) if is_missing(&error) => return Ok(Vec::new()),
         Err(error) => return Err(unreadable(error)),
     };
 
-    // The shell negates a class with `[!a]`, and Redis's key patterns with `[^a]`.
+    // Translate the shell's `[!a]` into `[^a]`, because the matcher uses the syntax of Redis key patterns.
     let pattern = String::from_utf8_lossy(pattern).replace("[!", "[^");
     let mut paths = Vec::new();
     for entry in entries {

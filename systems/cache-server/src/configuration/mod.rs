@@ -52,7 +52,7 @@ pub(crate) struct Configuration {
 struct Directive {
     name: String,
     arguments: Vec<String>,
-    /// `None` on the command line.
+    /// The directive's file and line, or `None` if it came from the command line.
     location: Option<Location>,
 }
 
@@ -100,7 +100,7 @@ pub(crate) fn resolve(command: &Command, arguments: Vec<OsString>) -> Result<Con
             }
             continue;
         }
-        // Redis opens the ACL file after it has changed to the directory in `dir`.
+        // Resolve the `aclfile` path relative to `dir`, as Redis does.
         if directive.name == "aclfile" && directive.location.is_some() && !directive.value().is_empty() {
             directive.arguments = vec![reader.directory.join(directive.value()).display().to_string()];
         }
@@ -109,7 +109,8 @@ pub(crate) fn resolve(command: &Command, arguments: Vec<OsString>) -> Result<Con
     configuration.resolve_password(command, default_user, &mut directives)?;
     configuration.check_port(command, &directives)?;
 
-    // A file gets Redis's defaults. Flags alone don't, so `cache-server --bind 0.0.0.0` starts.
+    // With a configuration file, protected mode is on by default, as in Redis. With only flags it is off, so
+    // that `cache-server --bind 0.0.0.0` works.
     if let Some(main_file) = files.first() {
         configuration.protected_mode = Some(Problem::ProtectedByDefault(main_file.clone()).into());
         if !directives.contains_key("save") {
@@ -151,9 +152,10 @@ impl Configuration {
     fn check(&mut self, command: &Command, directive: &mut Directive) -> Result<bool, ConfigError> {
         let name = &directive.name[..];
         let flag = match name {
-            // A file names other files with `include`.
+            // `--config-file` isn't valid as a directive. A file uses `include` instead.
             "config-file" => None,
-            // A line such as `sentinel monitor …` is meant for Redis Sentinel. The flag takes `IP:PORT`.
+            // Don't mistake a Redis Sentinel line such as `sentinel monitor …` for our `--sentinel IP:PORT`
+            // flag.
             "sentinel" if directive.arguments.first().is_none_or(|word| !word.contains(':')) => None,
             _ => flag_named(command, name),
         };
@@ -172,9 +174,11 @@ impl Configuration {
         let value = directive.value();
         let checked = match name {
             "supervised" => check_supervised(&value),
-            // Redis also accepts host names here. They are an error only if nothing overrides them.
+            // Validate `bind` only when it is applied. Redis also accepts host names, which we can tolerate
+            // if a later setting overrides them.
             "bind" => Ok(()),
-            // These flags reject values that mean "not set" to Redis, and a single node ignores them.
+            // Skip validation, because our flags reject values that mean "not set" in Redis, such as port 0.
+            // A standalone server ignores these directives anyway.
             _ if name.starts_with("cluster-") => Ok(()),
             "aclfile" => Ok(()),
             _ if Settings::has(name) => Settings::default().set(name, &value).map_err(Problem::InvalidValue),
@@ -215,7 +219,8 @@ impl Configuration {
         }
         let Some((directive, user)) = default_user.zip(self.users.default_user()) else { return Ok(()) };
         if is_overridden && !user.passwords().is_empty() {
-            // Flags take precedence everywhere else, but in Redis the `user` directive would win.
+            // Reject the conflict instead of guessing. Our flags normally override the file, but in Redis the
+            // `user` directive would win.
             return Err(directive.error(Problem::TwoPasswords));
         }
 
@@ -291,7 +296,8 @@ impl Configuration {
 
     fn set_protected_mode(&mut self, directive: &Directive) {
         let is_on = syntax::parse_boolean(&directive.value());
-        // Only a flag can get here with another value, and that has always meant `no`.
+        // Values in files were already validated. On the command line, an invalid value means `no`, for
+        // backward compatibility.
         if is_on.is_none() {
             self.warnings
                 .push(directive.describe("the value is not `yes` or `no`, so protected mode is off"));
@@ -299,8 +305,8 @@ impl Configuration {
         self.protected_mode = (is_on == Some(true)).then(|| directive.error(Problem::Protected));
     }
 
-    /// Redis can listen on several addresses, but this server can't. Chooses the first address that other
-    /// hosts can reach.
+    /// Applies a `bind` directive. This server listens on only one address, so it picks the first that isn't
+    /// a loopback address, if there is one.
     fn bind(&mut self, list: &str) -> Result<(), Problem> {
         // A leading minus marks an address as optional.
         let addresses = list.split_whitespace().map(|address| match address.trim_start_matches('-') {

@@ -113,7 +113,7 @@ pub(super) fn suggest(name: &str) -> Option<&'static str> {
     let closest = known.map(|known| (strsim::osa_distance(name, known), known)).min();
     match closest {
         Some((distance, known)) if distance <= max_distance => Some(known),
-        // Other names show the intention without being close, for example `password` or `protected`.
+        // Also catch names with a clear intent but a different spelling, such as `password` or `protected`.
         _ if name.contains("pass") || name.starts_with("require") || name == "auth" => Some("requirepass"),
         _ if name.starts_with("protect") => Some("protected-mode"),
         _ => None,

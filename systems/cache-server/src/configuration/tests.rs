@@ -8,8 +8,8 @@ use crate::args::Flags;
 /// The SHA-256 of `sesame`.
 const SESAME_HASH: &str = "d0c04f4b1951e4aeaaec8223ed2039e542f3aae805a6fa7f6d794e5afff5d272";
 
-/// Resolves `redis.conf`, which is the first of these files. `DIR` stands for their directory, also in the
-/// error.
+/// Writes `files` to a temporary directory, and loads the first one as the configuration. `DIR` is a
+/// placeholder for that directory, both in the files and in the returned error.
 fn resolve_files(files: &[(&str, &[u8])], flags: &[&str]) -> Result<Configuration, String> {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path().to_str().unwrap();
@@ -49,7 +49,7 @@ fn file_can_select_the_unsharded_mode() {
     let found = resolved(file, &["--initial-cluster=n1=http://127.0.0.1:1"]).unwrap();
     assert_eq!(found.arguments[2..], ["--sentinel=127.0.0.1:26379", "--unsharded=yes"]);
     assert!(found.warnings.is_empty(), "{found:?}");
-    // A directive after the flag isn't its value.
+    // `--unsharded` has an optional value, but must not consume the `--save` that follows it.
     assert_eq!(resolved("", &["--unsharded", "--save", ""]).unwrap().arguments[1..], ["--unsharded"]);
 }
 

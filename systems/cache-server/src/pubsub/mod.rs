@@ -22,7 +22,7 @@ use crate::server::Server;
 /// A published message.
 #[derive(Clone, Debug)]
 pub(crate) struct Publication {
-    /// [`Kind::Channel`], [`Kind::Shard`] or [`Kind::Event`].
+    /// The namespace of the channel: [`Kind::Channel`], [`Kind::Shard`] or [`Kind::Event`].
     pub(crate) kind: Kind,
     pub(crate) channel: Bytes,
     pub(crate) message: Bytes,
@@ -55,7 +55,8 @@ fn begin_push(connection: &mut Connection, count: usize) {
     }
 }
 
-/// Tells a client that it has subscribed or unsubscribed. `command` is the name of the corresponding command.
+/// Writes the confirmation for a subscribe or unsubscribe `command`, with the client's number of
+/// subscriptions.
 pub(crate) fn confirm(
     connection: &mut Connection,
     subscriptions: &Subscriptions,
@@ -75,14 +76,14 @@ pub(crate) fn confirm(
 }
 
 impl Server {
-    /// Delivers the messages that no longer have to wait. `current` is the connection whose turn it is, if
-    /// any.
+    /// Delivers the messages whose preceding writes have been replicated. `current` is the connection being
+    /// served, if any, which is temporarily missing from `connections`.
     pub(crate) fn release_messages(&mut self, mut current: Option<&mut Connection>) {
         while let Some(publication) = self.outbox.pop(self.engine.cluster()) {
             self.deliver(&publication, current.as_deref_mut());
             if let Engine::Cluster(cluster) = &mut self.engine
                 && publication.kind == Kind::Channel
-                // In an unsharded cluster, all subscribers are connected or relayed to the primary.
+                // An unsharded cluster needs no forwarding, because the primary serves all subscribers.
                 && !cluster.node.map().is_unsharded()
             {
                 cluster.forward(&publication);
@@ -104,7 +105,7 @@ impl Server {
         let limit = self.settings.pubsub_buffer_limit();
         for (client, pattern) in self.subscriptions.receivers(*kind, channel) {
             let place = self.places[&client];
-            // During its turn, a connection is not in its place.
+            // The connection being served is taken out of `connections`, so fall back to `current`.
             let Some(connection) = self.connections[place].as_mut().or(current.as_deref_mut()) else {
                 continue;
             };

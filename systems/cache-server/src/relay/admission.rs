@@ -1,4 +1,5 @@
-//! The primary's side of a link: turns it into a client connection, and returns node commands to the relay.
+//! The primary's side of relaying. Accepts a connection that another node forwards for its client, and sends
+//! per-node commands such as `INFO` back to that node.
 
 use std::net::SocketAddr;
 
@@ -25,7 +26,8 @@ pub(crate) struct Origin {
     nonce: u64,
 }
 
-/// The inputs of protected mode. A node checks its own ports when it starts, but a relay can expose it later.
+/// The settings for enforcing protected mode on relayed clients. The check at startup only covers this node's
+/// own ports, not those of a relaying node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Protection {
     /// True if protected mode is on.
@@ -35,8 +37,8 @@ pub(crate) struct Protection {
 }
 
 impl Protection {
-    /// True if a primary without a password must reject this client, because either node is meant to keep it
-    /// out.
+    /// True if a primary without a password must reject a relayed client from another host. It must if the
+    /// relay requires a login, or if protected mode is on and the relay is open to other hosts.
     fn rejects(self, header: &Header, client: SocketAddr) -> bool {
         let is_remote = !client.ip().to_canonical().is_loopback();
         is_remote && (header.requires_login || self.is_enabled && header.is_exposed)
@@ -44,7 +46,8 @@ impl Protection {
 }
 
 impl Server {
-    /// Accepts a link if this node is the primary and hears the relay. Otherwise, the relay will try again.
+    /// Accepts a relayed client connection if this node is the primary and the relaying node is responsive.
+    /// Otherwise drops it, and the relay tries again.
     pub(crate) fn accept_link(&mut self, mut stream: Stream<TcpStream>, header: Header) {
         let (Some(view), Ok(address)) = (&self.view, header.address.parse::<SocketAddr>()) else { return };
         let relay = Incarnation(header.relay);
@@ -52,7 +55,7 @@ impl Server {
         if term.is_none() || !view.responsive.contains(&relay) {
             return;
         }
-        // The socket still has the token of a replication stream.
+        // Deregister the socket as a peer stream, so that `add` can register it as a client.
         if self.poll.registry().deregister(stream.socket_mut()).is_err() {
             return;
         }
@@ -70,7 +73,8 @@ impl Server {
 }
 
 impl Connection {
-    /// Writes a node command in place of its response, so that the relay executes it.
+    /// Sends a per-node command such as `INFO` back to the relaying node instead of a response, so that the
+    /// relay executes it.
     #[cold]
     pub(crate) fn return_to_relay(&mut self, words: &[&[u8]]) {
         let command = NodeCommand {

@@ -15,9 +15,9 @@ use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::server::Server;
 
-/// The interval at which connections are checked while the view stays the same.
+/// The interval between checks of all connections while the cluster's [`View`] is unchanged.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a drained connection waits for its client to close.
+/// How long a connection that has sent its last response waits for the client to close it.
 const LINGER: Duration = Duration::from_secs(5);
 
 /// One node's view of an unsharded cluster.
@@ -63,7 +63,8 @@ impl View {
     fn is_abandoned(&self, connection: &Connection) -> bool {
         match (&connection.route, &connection.origin) {
             (Route::Drained(since), _) => since.elapsed() > LINGER,
-            // An element that is popped for a dead relay is lost, so a blocked client gets less time.
+            // Close a blocked client as soon as its relay is unresponsive, because an element popped for a
+            // dead relay would be lost.
             (_, Some(origin)) if connection.ticket().is_some() => !self.responsive.contains(&origin.relay),
             (_, Some(origin)) => !self.alive.contains(&origin.relay),
             (_, None) => false,
@@ -73,7 +74,8 @@ impl View {
     fn has_lost_primary(&self, connection: &Connection) -> bool {
         match &connection.route {
             Route::Direct(term) => !connection.is_sentinel && (term.is_none() || *term != self.term),
-            // A deposed primary that is alive closes the link itself, after its last response.
+            // Only act if the primary seems dead. A deposed primary that is alive closes the link itself,
+            // after its last response.
             Route::Relayed(link) => !self.alive.contains(&link.primary),
             _ => false,
         }
@@ -81,8 +83,8 @@ impl View {
 }
 
 impl Server {
-    /// Updates the view of an unsharded cluster, and closes the connections that can't continue. Adds those
-    /// that have yet to drain to `turns`.
+    /// Updates the view of an unsharded cluster, and ends the connections whose primary or relay is gone.
+    /// Connections that must still send their remaining responses are added to `turns`.
     pub(crate) fn check_routes(&mut self, turns: &mut Vec<usize>) {
         let view = match &self.engine {
             Engine::Cluster(cluster) if cluster.requires_unsharded || cluster.node.map().is_unsharded() => {

@@ -21,7 +21,8 @@ use crate::commands::Turn;
 use crate::connection::{Blocked, Connection, PIECE};
 use crate::engine::Engine;
 
-/// The first `mio` token of links. A link adds the place of its client's connection.
+/// The first `mio` token for links to the primary. A link's token is this value plus the index of its
+/// client's connection.
 pub(crate) const LINKS: usize = 1 << 31;
 /// The relay stops reading responses while this many bytes wait for the client.
 const MAX_UNSENT: usize = 4 * PIECE;
@@ -39,7 +40,8 @@ pub(crate) struct Link {
     /// The received bytes that `scanner` has yet to copy.
     responses: Vec<u8>,
     scanner: Scanner,
-    /// True if there may be responses to copy. The kernel reports that only once.
+    /// True if there may be responses to copy. This is remembered because readiness events are
+    /// edge-triggered.
     pub(crate) is_readable: bool,
     /// True once no more requests can be sent.
     is_shut_down: bool,
@@ -67,7 +69,7 @@ impl Link {
                 _ => return Handshake::Failed,
             }
         }
-        // Without this option the link is only slower.
+        // Ignore errors, because `TCP_NODELAY` only affects latency.
         let _ = self.stream.socket().set_nodelay(true);
         match mem::take(&mut self.responses).trim_ascii_end() {
             b"+OK" => Handshake::Accepted,
@@ -76,7 +78,7 @@ impl Link {
         }
     }
 
-    /// True if another turn would make progress without a new event.
+    /// True if more data can be copied without waiting for a readiness event.
     pub(crate) fn has_work(&self, client: &Connection) -> bool {
         self.can_copy_requests(client) || self.can_copy_responses(client)
     }
@@ -96,7 +98,7 @@ impl Link {
                 length => self.requests.advance(length),
             }
         }
-        // An idle link keeps no buffer.
+        // Free the buffer, so that an idle link doesn't hold on to it.
         self.requests = Bytes::new();
         self.stream.flush()
     }
@@ -107,16 +109,17 @@ impl Link {
         if length == 0 { Err(ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
     }
 
-    /// Copies one piece of requests. Fails if the client's socket does.
+    /// Copies one chunk of requests from the client to the primary. Only errors on the client's socket are
+    /// returned.
     fn copy_requests(&mut self, client: &mut Connection, piece: &mut [u8]) -> io::Result<()> {
-        // While the link is full, no read would notice that the client has reset its connection.
+        // Check for a reset explicitly, because the client isn't read while the link to the primary is full.
         if client.hung_up
             && let Some(error) = client.stream.socket().take_error()?
         {
             return Err(error);
         }
         if !client.input.is_empty() {
-            // These requests have waited for the handshake.
+            // First forward the requests that were read before the primary accepted the link.
             self.requests = mem::take(&mut client.input).into();
         } else if self.can_copy_requests(client) {
             self.requests = Bytes::copy_from_slice(read_requests(client, piece)?);
@@ -125,8 +128,8 @@ impl Link {
             match self.send() {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 Ok(()) if !client.closing => return Ok(()),
-                // The client has half-closed, or the primary has closed. Responses may still arrive in both
-                // cases.
+                // Shut down only the sending side, after the client has half-closed or a write has failed.
+                // Responses may still arrive.
                 _ => drop(self.stream.socket().shutdown(Shutdown::Write)),
             }
         }
@@ -135,7 +138,8 @@ impl Link {
         Ok(())
     }
 
-    /// Copies responses, and executes the node commands among them. Fails when the link has ended.
+    /// Copies the primary's responses to the client, and executes the per-node commands, such as `INFO`, that
+    /// the primary sends back. Fails when the link is closed.
     fn copy_responses(&mut self, turn: &mut Turn<'_>, piece: &mut [u8]) -> io::Result<()> {
         while self.can_copy_responses(turn.connection) {
             let mut rest = &self.responses[..];
@@ -167,9 +171,9 @@ fn read_requests<'a>(client: &mut Connection, piece: &'a mut [u8]) -> io::Result
     Ok(&piece[..length.unwrap_or(0)])
 }
 
-/// Gives a turn to a connection that is relayed or draining. Returns whether the connection is still open.
+/// Serves a connection that is relayed or draining. Returns true if it is still open.
 pub(crate) fn serve(turn: &mut Turn<'_>, piece: &mut [u8]) -> bool {
-    // The first request no longer waits for a route.
+    // Unblock the request that was waiting for the link to the primary.
     turn.connection.blocked.take_if(|blocked| matches!(blocked, Blocked::Handover(_)));
     match mem::replace(&mut turn.connection.route, Route::Undecided) {
         Route::Relayed(mut link) => {

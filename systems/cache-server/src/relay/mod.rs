@@ -36,8 +36,8 @@ use crate::engine::Engine;
 
 /// How long a request waits for a primary.
 const PRIMARY_TIMEOUT: Duration = Duration::from_secs(3);
-/// The error after that wait. redis-py retries `LOADING` like a connection error, but never retries
-/// `MASTERDOWN`.
+/// The error for a request that timed out waiting for a primary. It uses `LOADING` because redis-py retries
+/// that code, but never retries `MASTERDOWN`.
 pub(crate) const NO_PRIMARY: &str = "LOADING no primary is available, so the command was not executed";
 
 /// The destination of a connection's requests.
@@ -77,7 +77,8 @@ pub(crate) fn is_node_command(spec: &Spec, words: &[&[u8]]) -> bool {
     }
 }
 
-/// True if the command needs no data, and changes no state that a [`Header`] can't carry to the primary.
+/// True for connection setup commands, which can run without a primary. They access no data, and a [`Header`]
+/// can later carry their effects to the primary.
 fn is_setup_command(spec: &Spec, words: &[&[u8]]) -> bool {
     match spec.name {
         "auth" | "hello" | "ping" | "command" | "quit" => true,
@@ -103,7 +104,8 @@ impl Turn<'_> {
         let previous = mem::replace(&mut self.connection.route, Route::Undecided);
 
         let Some(view) = &self.server.view else {
-            // A node that has just started doesn't know yet whether its cluster is unsharded.
+            // A node that has just started doesn't know yet whether it must relay. Leave the route undecided,
+            // and make data commands wait.
             if let Engine::Cluster(cluster) = &self.server.engine
                 && !cluster.node.map().is_founded()
                 && (cluster.is_starting() || !needs_primary)
@@ -114,13 +116,15 @@ impl Turn<'_> {
             return true;
         };
         if view.term.is_some() {
-            // An operator's connection stays undecided, so that it survives a failover.
+            // This node is the primary. Don't tie the connection to its term for `AUTH` or per-node commands,
+            // so that an operator's connection survives a failover.
             if !is_for_node && !is(words[0], "auth") {
                 self.connection.route = Route::Direct(view.term);
             }
             return true;
         }
-        // Anyone may administer a node without users, so its probes don't have to depend on the primary.
+        // Without ACLs, the primary has no permissions to check. Run per-node commands locally, so that
+        // health checks don't depend on the primary.
         if is_for_node && !self.server.acl.is_enabled() {
             return true;
         }
@@ -135,7 +139,7 @@ impl Turn<'_> {
             (Some(primary), _) => self.open_link(primary),
         };
 
-        // After a failure, the next tick tries again.
+        // If the link can't be opened, the request stays blocked and is retried later.
         let Some(mut link) = link else { return false };
         match link.handshake() {
             Handshake::Pending => self.connection.route = Route::Connecting(link),

@@ -20,7 +20,7 @@ const NODE_COMMAND: u8 = b'@';
 /// The description of a client that a relay sends to the primary.
 #[derive(Message)]
 pub(crate) struct Header {
-    /// The incarnation of the relay.
+    /// The random ID of the relaying process, which changes on each restart.
     #[prost(fixed64, tag = "1")]
     pub(super) relay: u64,
     /// The client's address.
@@ -40,7 +40,8 @@ pub(crate) struct Header {
 }
 
 impl Header {
-    /// Encodes the beginning of a link.
+    /// Encodes the first bytes that a relay sends: the greeting, the peer password's digest if any, and this
+    /// header.
     pub(super) fn with_greeting(&self, password: &node::Password) -> Vec<u8> {
         let mut bytes = match password.digest() {
             Some(digest) => [GREETING_WITH_PASSWORD, digest].concat(),
@@ -53,13 +54,13 @@ impl Header {
     }
 }
 
-/// The state of a connection that both nodes need. It has credentials, because each node applies its own
-/// users.
+/// The client state that a relay and the primary exchange. It includes the credentials, because each node
+/// checks them against its own users.
 #[derive(Message)]
 pub(super) struct Session {
     #[prost(string, tag = "1")]
     user: String,
-    /// Empty if the client gave no password.
+    /// The SHA-256 of the client's password, or empty if it gave none.
     #[prost(bytes = "vec", tag = "2")]
     password_hash: Vec<u8>,
     #[prost(bool, tag = "3")]

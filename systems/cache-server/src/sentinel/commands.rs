@@ -90,7 +90,8 @@ impl Turn<'_> {
                     let (host, port) = host_and_port(cluster.node.map(), primary);
                     reply::texts(&mut connection.replies, &[host, port.to_string()]);
                 }
-                // This reply has no flags. A null makes the client try the next Sentinel.
+                // This reply can't mark a primary as down, so send null, which makes the client try the next
+                // Sentinel.
                 _ => connection.write_null_array(),
             },
             ("masters", []) => write_list(connection, view::master(cluster, name).as_slice()),

@@ -29,7 +29,8 @@ fn sentinel_port(cluster: &Cluster, node: NodeId) -> Option<u16> {
 /// Returns the primary of an unsharded cluster, according to this node's map.
 pub(super) fn primary(cluster: &Cluster) -> Option<NodeId> {
     let map = cluster.node.map();
-    // Until it has registered, a process may be replaying old maps from its log.
+    // Trust the map only once this process has registered. Before that, it may be replaying old maps from its
+    // Raft log.
     if map.is_unsharded() && cluster.node.is_registered() { map.shards[0].primary } else { None }
 }
 
@@ -41,8 +42,8 @@ fn is_reachable(cluster: &Cluster, node: NodeId) -> bool {
 pub(crate) fn is_primary_up(cluster: &Cluster) -> bool {
     let Some(primary) = primary(cluster) else { return false };
     let map = cluster.node.map();
-    // A failover needs a majority and a node with a copy. If either is missing on the other side of a
-    // partition, that side can't have a new primary.
+    // Rule out a new primary on the other side of a partition. A failover needs both a majority and a copy of
+    // the data, so it is enough to reach a majority or all copies.
     let reachable = map.nodes.keys().filter(|node| is_reachable(cluster, **node)).count();
     let reaches_all_copies = map.shards[0].members.iter().all(|node| is_reachable(cluster, *node));
     is_reachable(cluster, primary) && (2 * reachable > map.nodes.len() || reaches_all_copies)
@@ -62,8 +63,8 @@ pub(super) fn master(cluster: &Cluster, name: &str) -> Option<Fields> {
     Some(fields)
 }
 
-/// Describes all nodes but the primary. A node without a copy is included, because it also relays its
-/// clients.
+/// Describes all nodes except the primary as replicas. This includes nodes without a copy of the data,
+/// because they can relay clients to the primary.
 pub(super) fn replicas(cluster: &Cluster) -> Vec<Fields> {
     let Some(primary) = primary(cluster) else { return Vec::new() };
     let map = cluster.node.map();
@@ -95,7 +96,8 @@ pub(super) fn sentinels(cluster: &Cluster) -> Vec<Fields> {
 }
 
 fn describe(name: String, node: NodeId, (host, port): (String, i64), role: &str, is_up: bool) -> Fields {
-    // Some clients only look for `s_down`, and others only for `disconnected`.
+    // Set both flags for a node that is down, because some clients only check `s_down` and others only
+    // `disconnected`.
     let flags = if is_up { role.to_owned() } else { format!("s_down,{role},disconnected") };
     vec![("name", name), ("ip", host), ("port", port.to_string()), ("runid", id(node)), ("flags", flags)]
 }

@@ -226,11 +226,11 @@ pub(crate) struct Server {
     _port: Port,
 }
 
-pub(crate) fn start(program: &str, folder: &Path, more: &[&str]) -> Option<Server> {
+pub(crate) fn start(program: &str, directory: &Path, more: &[&str]) -> Option<Server> {
     let port = Port::reserve().unwrap();
     let flags = ["--port", &port.address().port().to_string()];
     let launch =
-        Launch { folder: Some(folder.to_owned()), ..launch(program, &[&flags, more].concat(), folder) };
+        Launch { folder: Some(directory.to_owned()), ..launch(program, &[&flags, more].concat(), directory) };
     let process = Supervisor::start().unwrap().spawn(launch).ok()?;
     let stream = until("it listens", || TcpStream::connect(port.address()).ok());
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -273,7 +273,8 @@ impl Clients {
             stream.set_read_timeout(Some(TIMEOUT)).unwrap();
             stream
         };
-        // With a client that always tracks keys, neither server ever forgets what others have read.
+        // Keep tracking enabled on one extra connection, so that neither server drops its table of tracked
+        // keys when the others turn tracking off.
         let mut always = connect(3);
         ask(&mut always, "CLIENT TRACKING ON OPTIN\r\nPING <end>\r\n");
         let mut streams: Vec<TcpStream> = (0..3).map(connect).collect();
@@ -288,23 +289,24 @@ impl Clients {
         let reply = ask(&mut self.streams[client], &format!("{command}\r\nPING <end>\r\n"));
         let mut said: Vec<String> =
             self.streams.iter_mut().map(|stream| ask(stream, "PING <end>\r\n")).collect();
-        // `HELLO` returns versions, which differ.
+        // Leave out the reply to `HELLO`, because the servers report different versions.
         if !command.starts_with("HELLO") {
             said[client].insert_str(0, &reply);
         }
-        // In broadcast mode, Redis sends invalidations at the end of an event loop iteration, after the first
-        // end marker.
+        // Remove the end markers, because their position can differ. In broadcast mode, Redis sends
+        // invalidations after the first marker.
         let marks = ["*2\r\n$4\r\npong\r\n$5\r\n<end>\r\n", "$5\r\n<end>\r\n"];
         let number = format!(":{}\r\n", self.last);
         let plain = |text: String| {
             let text =
                 marks.iter().fold(text, |text, mark| text.replace(mark, "")).replace(&number, ":ID\r\n");
-            // Redis writes this null value in the protocol of the client that redirects.
+            // Normalize the null in an invalidate-all message. Redis encodes it for the protocol of the
+            // redirecting client, not the receiver.
             let text = text.replace("invalidate\r\n_\r\n", "invalidate\r\n$-1\r\n");
             let text = once(&text, ">2\r\n$10\r\ninvalidate\r\n$-1\r\n");
             once(&text, "*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n$-1\r\n")
         };
-        // The order of a reply and of an invalidation because of another client does not matter.
+        // Sort the lines, because a reply and an invalidation may arrive in either order.
         let sorted = |text: String| {
             let mut lines: Vec<&str> = text.split("\r\n").collect();
             lines.sort_unstable();
@@ -320,7 +322,7 @@ fn once(text: &str, message: &str) -> String {
     if text.contains(message) { text.replace(message, "") + message } else { text.to_owned() }
 }
 
-/// The time in the reply to `TTL`, if the key has one.
+/// Parses the reply to a `TTL` command. Returns `None` for other commands, and for keys without an expiry.
 fn seconds_left(command: &str, reply: &str) -> Option<u64> {
     let number = reply.strip_prefix(':')?.lines().next()?;
     number.parse().ok().filter(|_| command.starts_with("TTL "))
@@ -328,11 +330,11 @@ fn seconds_left(command: &str, reply: &str) -> Option<u64> {
 
 #[test]
 fn replies_match_redis() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(mut redis) = start("redis-server", folder.path(), &["--save", ""]) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(mut redis) = start("redis-server", directory.path(), &["--save", ""]) else {
         return println!("skipped: redis-server is not installed");
     };
-    let mut ours = start(env!("CARGO_BIN_EXE_cache-server"), folder.path(), &[]).unwrap();
+    let mut ours = start(env!("CARGO_BIN_EXE_cache-server"), directory.path(), &[]).unwrap();
     let mut random = Random::seeded();
     let mut longest_step = Duration::ZERO;
     for step in 0..20_000 {
@@ -341,14 +343,16 @@ fn replies_match_redis() {
         let (our_reply, its_reply) = (ours.ask(command), redis.ask(command));
         longest_step = longest_step.max(began.elapsed());
         if let Some((ours, its)) = seconds_left(command, &our_reply).zip(seconds_left(command, &its_reply)) {
-            // The servers set the time at different moments, and read it at different moments. Both round it.
+            // Allow for rounding, and for the delay between the two servers, both when the TTL was set and
+            // when it is read.
             let tolerance = (2 * longest_step).as_secs() + 1;
             assert!(ours.abs_diff(its) <= tolerance, "step {step}: {command}: {ours} instead of {its}");
             continue;
         }
         assert_eq!(our_reply, its_reply, "step {step}: {command}");
         if command.starts_with("SELECT") {
-            // After a failed `SELECT`, Redis keeps using the previous database, but we reject commands.
+            // Select a valid database again. After a failed `SELECT`, Redis keeps using the previous
+            // database, but we reject commands.
             assert_eq!(ours.ask("SELECT 0"), redis.ask("SELECT 0"));
         }
     }
@@ -386,11 +390,11 @@ fn approximate_trimming_and_extreme_ids_match_redis() {
 
 #[test]
 fn invalidations_match_redis() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(redis) = start("redis-server", folder.path(), &["--save", ""]) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(redis) = start("redis-server", directory.path(), &["--save", ""]) else {
         return println!("skipped: redis-server is not installed");
     };
-    let ours = start(env!("CARGO_BIN_EXE_cache-server"), folder.path(), &[]).unwrap();
+    let ours = start(env!("CARGO_BIN_EXE_cache-server"), directory.path(), &[]).unwrap();
     let (mut ours, mut redis) = (Clients::of(ours), Clients::of(redis));
     let mut random = Random::seeded();
     let mut steps = Vec::new();
@@ -410,14 +414,14 @@ fn invalidations_match_redis() {
     }
 }
 
-/// The test above ignores the order of lines. Here, the messages must be identical.
+/// Compares the exact messages, unlike `invalidations_match_redis`, which ignores the order of lines.
 #[test]
 fn broadcast_invalidations_are_batched_as_in_redis() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(redis) = start("redis-server", folder.path(), &["--save", ""]) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(redis) = start("redis-server", directory.path(), &["--save", ""]) else {
         return println!("skipped: redis-server is not installed");
     };
-    let ours = start(env!("CARGO_BIN_EXE_cache-server"), folder.path(), &[]).unwrap();
+    let ours = start(env!("CARGO_BIN_EXE_cache-server"), directory.path(), &[]).unwrap();
     let [ours, redis] = [ours, redis].map(|mut server| {
         server.ask("HELLO 3\r\nCLIENT TRACKING ON BCAST PREFIX b PREFIX a");
         let replies = server.ask("MSET b2 1 a2 1 c 1 a1 1\r\nSET b1 1\r\nSET a2 2") + &server.ask("");
@@ -436,7 +440,7 @@ impl Random {
     }
 
     pub(crate) fn below(&mut self, most: usize) -> usize {
-        // Knuth's constants; the upper bits are random enough for this test.
+        // A linear congruential generator with Knuth's constants. Its upper bits are random enough for tests.
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         usize::try_from(self.0 >> 33).unwrap() % most
     }

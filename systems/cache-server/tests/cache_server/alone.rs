@@ -27,7 +27,7 @@ fn invalid_request_ends_the_connection_after_earlier_replies() {
     assert!(server.ask(b"INFO\r\n").contains("\r\nrole:master\r\n"));
 }
 
-/// Pipelining clients keep sending commands after a failed `SELECT`.
+/// Commands that are pipelined after a failed `SELECT` must not run in the previous database.
 #[test]
 fn commands_that_depend_on_a_refused_one_are_refused() {
     let server = Running::start();
@@ -38,7 +38,8 @@ fn commands_that_depend_on_a_refused_one_are_refused() {
     assert!(replies.ends_with("+RESET\r\n$-1\r\n"), "{replies}");
 }
 
-/// A client that expects no replies would match each reply to a later command.
+/// `CLIENT REPLY OFF` and `SKIP` aren't supported. If the connection stayed open, the client would match the
+/// unexpected replies to the wrong commands.
 #[test]
 fn refused_client_reply_ends_the_connection() {
     let server = Running::start();
@@ -197,7 +198,7 @@ fn client_beyond_the_limit_gets_an_error() {
     let command = format!("ulimit -n 40; exec {program} --port {}", port.address().port());
     let _process = spawn(launch("sh", &["-c", &command], folder.path()));
     let mut first = until("it listens", || TcpStream::connect(port.address()).ok());
-    // Half of the descriptors are for clients.
+    // Exceed the client limit, which is half of the 40 file descriptors.
     let clients: Vec<TcpStream> = (0..40).map(|_| TcpStream::connect(port.address()).unwrap()).collect();
     let mut said = String::new();
     (&clients[39]).read_to_string(&mut said).unwrap();

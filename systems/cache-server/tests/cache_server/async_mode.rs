@@ -22,8 +22,7 @@ fn mode_of_the_first_start_stays() {
 #[test]
 fn wait_returns_when_replicas_have_everything() {
     let mut cluster = Cluster::start_with(&["--replication", "async", "--async-window", "250"]);
-    // On a slow machine, the primary may already be rejecting writes when this one arrives. Retry in that
-    // case.
+    // Retry, because on a slow machine the primary may notice the paused replicas and reject the write.
     until("a write is answered although the replicas are paused", || {
         let first = cluster.primary("key");
         let others = [(first + 1) % 3, (first + 2) % 3];

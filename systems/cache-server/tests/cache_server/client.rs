@@ -5,7 +5,8 @@ use std::net::{SocketAddr, TcpStream};
 
 use crate::fixtures::wait::TIMEOUT;
 
-/// A reply: its first line or its text, and its elements.
+/// A parsed reply. The first field is a bulk string's content, or the header line of any other type. The
+/// second holds the elements of an aggregate.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Reply(pub(crate) String, pub(crate) Vec<Reply>);
 

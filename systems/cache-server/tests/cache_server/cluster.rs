@@ -20,7 +20,7 @@ use crate::running::Running;
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Running>,
     pub(crate) flags: Vec<Vec<String>>,
-    /// The ports for the other nodes, and those for health and metrics.
+    /// Each node's peer port. `admin` holds the ports for health and metrics.
     peers: Vec<Port>,
     admin: Vec<Port>,
     /// The Sentinel ports of the initial nodes, if the cluster is unsharded.
@@ -79,7 +79,7 @@ impl Cluster {
         self.flags.push(flags);
     }
 
-    /// Waits until the map names all current processes, and each holds every shard.
+    /// Waits until every node's current process is in the cluster map, and every shard has three copies.
     pub(crate) fn until_whole(&self) {
         for node in &self.nodes {
             until("every node holds every shard", || {
@@ -95,14 +95,15 @@ impl Cluster {
         self.ask_primary(format!("EXISTS {key}\r\n").as_bytes()).0
     }
 
-    /// The index of the primary of an unsharded cluster, in which every node serves every key. No node may be
-    /// paused.
+    /// Returns the index of an unsharded cluster's primary, according to `ROLE`. Don't call this while a node
+    /// is paused.
     pub(crate) fn unsharded_primary(&self) -> usize {
         let is_primary = |node: &Running| node.try_ask(b"ROLE\r\n").is_ok_and(|role| role.contains("master"));
         until("a node is the primary", || self.nodes.iter().position(is_primary))
     }
 
-    /// The replies to requests about one slot, which must be safe to repeat.
+    /// Sends requests to the primary of their slot, and returns the replies. The requests may be retried, so
+    /// they must be safe to repeat.
     pub(crate) fn ask(&self, requests: &[u8]) -> String {
         self.ask_primary(requests).1
     }
@@ -179,7 +180,7 @@ fn write_survives_the_loss_of_its_primary() {
     });
     cluster.restart(first);
     cluster.until_whole();
-    until("it says that it is well", || {
+    until("the restarted node is healthy", || {
         get(cluster.admin[first].address(), "/health").text.ends_with("{\"health\":\"true\"}").then_some(())
     });
     assert_eq!(cluster.losses(first), 0);
@@ -230,7 +231,8 @@ fn lost_node_is_replaced_at_once() {
     cluster.restart(lost);
     cluster.until_whole();
     assert_eq!((cluster.ask(b"GET key\r\n").as_str(), cluster.losses(other)), ("$1\r\n1\r\n", 0));
-    // The new node has number 4, and the name of the old one.
+    // The replacement node has the old node's name but the number 4, so `CLUSTER FORGET n4` must be rejected
+    // as ambiguous.
     let name = format!("n{}", lost + 1);
     until("the number is not taken for a name", || {
         let refused = cluster.forget(other, 3);
@@ -244,9 +246,9 @@ fn lost_node_is_replaced_at_once() {
 fn stopped_node_hands_its_data_over() {
     let mut cluster = Cluster::start();
     assert_eq!(cluster.ask(b"SET key 1\r\n"), "+OK\r\n");
-    // Failure detection always causes a delay. After a handover, a node serves immediately unless a process
-    // stalls.
-    until("the others serve at once, and so does the node after its start", || {
+    // Check that a graceful stop causes no downtime, unlike a failover. Retry, because a stalled process on a
+    // busy machine can cause downtime anyway.
+    until("the key is served immediately after the stop and after the restart", || {
         let first = cluster.primary("key");
         let ending = cluster.nodes[first].process.stop(TIMEOUT).unwrap();
         assert_eq!(ending.status.code(), Some(0));
@@ -359,13 +361,13 @@ fn read_until(client: &mut TcpStream, ends: &[&str]) -> Option<String> {
 #[test]
 fn clients_learn_that_a_key_has_moved() {
     let mut cluster = Cluster::start();
-    // If a process stalls, the client gets an invalidate-all message before the key moves. Either way, it is
-    // notified.
+    // Retry if the client gets an invalidate-all message instead, which happens if a process stalls before
+    // the key moves.
     until("the message names the key", || {
         let (node, mut client) = tracking(&cluster);
         let ending = cluster.nodes[node].process.stop(TIMEOUT).unwrap();
         assert_eq!(ending.status.code(), Some(0));
-        let said = read_until(&mut client, &[DISCARD_KEY, DISCARD_ALL]).expect("the client is told");
+        let said = read_until(&mut client, &[DISCARD_KEY, DISCARD_ALL]).expect("it is invalidated");
         if said.contains(DISCARD_KEY) {
             return Some(());
         }
@@ -378,7 +380,7 @@ fn clients_learn_that_a_key_has_moved() {
 #[test]
 fn clients_learn_that_their_node_may_have_been_replaced() {
     let mut cluster = Cluster::start();
-    // If the key has moved before the pause, the client is told about that key only.
+    // Retry if only `key` is invalidated, which happens if it moves to another node before the pause.
     until("the message is about all keys", || {
         let (node, mut client) = tracking(&cluster);
         let others = [(node + 1) % 3, (node + 2) % 3];
@@ -387,7 +389,7 @@ fn clients_learn_that_their_node_may_have_been_replaced() {
             cluster.nodes[other].process.pause().unwrap();
         }
         client.write_all(b"GET key\r\n").unwrap();
-        let said = read_until(&mut client, &[DISCARD_KEY, DISCARD_ALL]).expect("the client is told");
+        let said = read_until(&mut client, &[DISCARD_KEY, DISCARD_ALL]).expect("it is invalidated");
         if said.contains(DISCARD_ALL) {
             return Some(());
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::cluster::Cluster;
 use crate::fixtures::wait::{TIMEOUT, until};
 
-/// A connection that may be closed, or may get no reply.
+/// A client connection whose reads tolerate a disconnect or a timeout.
 struct Listener(BufReader<TcpStream>);
 
 impl Listener {
@@ -117,7 +117,7 @@ fn million_members_are_copied_without_a_failover() {
             .map(|number| format!(" {number} member:{number}"))
             .collect::<Vec<_>>()
             .concat();
-        // A request that is repeated after a lost reply adds nothing, so only the total is checked.
+        // Ignore the reply, because a retried `ZADD` reports 0 new members. The total is checked below.
         cluster.ask(format!("ZADD large{members}\r\n").as_bytes());
     }
     cluster.until_whole();

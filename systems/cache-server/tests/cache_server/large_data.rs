@@ -20,7 +20,8 @@ fn load(cluster: &Cluster, count: usize, key: impl Fn(usize) -> String, statemen
     }
 }
 
-/// Adds up a number in the nodes' `INFO`. Unlike `DBSIZE`, that command doesn't remove expired keys.
+/// Sums the `INFO` field that follows `prefix` over all nodes. Unlike `DBSIZE`, `INFO` doesn't remove expired
+/// keys.
 fn total(cluster: &Cluster, prefix: &str) -> usize {
     let values = cluster.nodes.iter().map(|node| {
         let info = node.ask(b"INFO\r\n");
@@ -65,7 +66,7 @@ fn rolling_restart_keeps_a_gigabyte() {
     let statement = "redis.call('SET', KEYS[1] .. i, string.rep('x', 1000))";
     load(&cluster, 1_000_000, |first| format!("{{{first}}}"), statement);
     restart_under_load(&mut cluster);
-    // A shard can be counted twice or not at all during a handover.
+    // Poll, because a shard can be counted twice or not at all during a handover.
     until("all keys are there", || (total(&cluster, "db0:keys=") == 1_000_001).then_some(()));
 }
 
@@ -120,7 +121,8 @@ fn rolling_restart_keeps_five_million_unsharded_keys_without_a_failover() {
     }
 }
 
-/// At a fixed 20 keys per tick, this would take longer than the tests' timeout.
+/// Expiry must scale with the number of expired keys. With a fixed limit of 20 keys per tick, this test would
+/// time out.
 #[test]
 fn many_expired_keys_in_one_shard_are_removed_on_all_nodes() {
     let cluster = Cluster::start_with(&[]);

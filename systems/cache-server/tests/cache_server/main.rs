@@ -1,5 +1,5 @@
 //! Tests of the program from outside: processes, sockets, signals and exit codes.
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+#![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 mod acl;
 mod against_redis;

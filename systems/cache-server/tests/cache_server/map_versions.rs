@@ -24,6 +24,7 @@ fn collections_need_level_2_and_survive_a_snapshot() {
     let mut restored = Machine::new(1, cache::bug::Bugs::default());
     restored.restore(&mut machine.freeze()).unwrap();
     assert!(restored.map().has_collections());
-    // Release 0.1.4 reads versions up to 3.
+    // The first byte is the snapshot's format version. It must stay at 3 until collections are enabled, so
+    // that release 0.1.4 can read it.
     assert_eq!((earlier_snapshot[0], machine.freeze().next().unwrap()[0]), (3, 5));
 }

@@ -17,7 +17,7 @@ const PASSWORD: &str = "sesame";
 const WRONG: &str = "sesame-2";
 const DIFFER: &str = "the two nodes have different passwords";
 
-/// The peer ports and the data of two founders, and of a third node that joins.
+/// The peer ports and data directories for two initial nodes, and for a third node that joins later.
 struct Cluster {
     peers: [Port; 3],
     data: TempDir,
@@ -45,7 +45,7 @@ impl Cluster {
         node
     }
 
-    /// Asserts that a new node exits with a one-sentence error.
+    /// Asserts that a new node with the wrong password exits with a one-line error.
     ///
     /// An initial member starts anyway if its peers don't respond within a second, so slower attempts are
     /// retried.
@@ -114,8 +114,8 @@ fn restart_with_wrong_password_is_logged_once() {
     second.process.kill().unwrap();
     let second = cluster.start(2, WRONG);
     second.until_logged("stream rejected");
-    // Each side logs that it rejects links, and that its own link is rejected. The second node also rejects
-    // streams.
+    // Each node logs one line for the incoming Raft connection and one for the outgoing connection. The
+    // second node also logs a rejected replication stream.
     let lines = || [&first, &second].map(|node| node.log().matches(DIFFER).count());
     until("both sides log it", || (lines() == [2, 3]).then_some(()));
     std::thread::sleep(Duration::from_secs(2));

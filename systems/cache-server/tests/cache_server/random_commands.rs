@@ -1,13 +1,14 @@
-//! Two clients send random commands of all kinds to this server and to Redis. A sequence with different
-//! replies is minimized.
+//! Sends the same random commands from two clients to this server and to Redis. If the replies differ, the
+//! sequence is reduced to a short example.
 
 use crate::against_redis::{Random, Server, start};
 use crate::client::{Client, Reply};
 
-/// Commands for keys, which a script can call, too. A word in lower case stands for one of its [`CHOICES`].
+/// Command templates for strings, hashes and generic keys. Each lowercase word is a placeholder from
+/// [`CHOICES`].
 ///
-/// The last operation of `BITFIELD` always succeeds. If all of them fail, Redis extends the string but tells
-/// no watcher.
+/// The `BITFIELD` template ends with an operation that always succeeds. This avoids a Redis quirk: if all
+/// operations fail, it extends the string without triggering `WATCH`.
 pub(crate) const OF_KEYS: &str = "GET key, SET key value, SET key value how, SET key value PXAT time, APPEND key value, \
     BITFIELD key OVERFLOW overflow INCRBY type offset number SET type offset number GET type offset \
     OVERFLOW WRAP INCRBY u1 0 0, \
@@ -64,7 +65,7 @@ pub(crate) const OF_STREAMS: &str = "XADD stream new_id field value, XADD stream
     RENAME stream stream, TYPE stream, DEL stream, PEXPIREAT stream time, PEXPIRETIME stream, LLEN stream, \
     SCAN 0 COUNT 10000 TYPE STREAM";
 
-/// Scripts that make collections large enough for several blocks.
+/// Scripts that add 300 elements, so that a collection spans several of the store's internal blocks.
 const FILLS: &str =
     "EVAL fill_list 1 list, EVAL fill_set 1 set, EVAL fill_zset 1 zset, EVAL fill_stream 1 stream";
 
@@ -132,7 +133,7 @@ const CHOICES: &[(&str, &str)] = &[
     ),
 ];
 
-/// A client and its command.
+/// The index of a client, and the command that it sends.
 type Step = (usize, String);
 
 /// Chooses one of these command templates, and fills it in.
@@ -196,7 +197,8 @@ fn replies(server: &Server, steps: &[Step]) -> Vec<String> {
 #[test]
 fn random_commands_get_the_replies_of_redis() {
     let folder = tempfile::tempdir().unwrap();
-    // Redis checks the timeouts of blocking commands only `hz` times per second.
+    // Raise `hz` so that blocking commands time out quickly. Redis only checks their timeouts `hz` times per
+    // second.
     let Some(redis) = start("redis-server", folder.path(), &["--save", "", "--hz", "500"]) else {
         return println!("skipped: redis-server is not installed");
     };

@@ -24,7 +24,8 @@ const CHANNEL_PATTERNS: [&str; 5] = ["news*", "news.*", "news.?", "chat", "?*"];
 /// Starts Redis with the same ACL file as the node.
 fn start_redis(node: &Node) -> Option<Server> {
     let directory = node.file.parent().unwrap();
-    // Redis checks the timeouts of blocked clients `hz` times per second.
+    // Raise `hz` so that blocking commands time out quickly. Redis only checks their timeouts `hz` times per
+    // second.
     start(
         "redis-server",
         directory,
@@ -41,7 +42,7 @@ fn pick<T: Copy>(random: &mut Random, choices: &[T]) -> T {
     choices[random.below(choices.len())]
 }
 
-/// Generates the rules of one selector. `commands` has command names and categories.
+/// Generates random ACL rules for one selector, from these command names and categories.
 fn random_selector(random: &mut Random, commands: &[&str], categories: &[&str]) -> String {
     let mut rules = Vec::new();
     for _ in 0..=random.below(4) {
@@ -104,8 +105,8 @@ fn random_requests_get_the_same_decisions_as_in_redis() {
         }
         users.push(line);
     }
-    // Redis disconnects a client that has unsent replies when `RESET` logs it out, so the default user needs
-    // no password.
+    // Give the default user `nopass`, so that `RESET` doesn't log the client out. Redis would disconnect a
+    // logged-out client that has unsent replies.
     let others = "user default on nopass\nuser admin on >admin-sesame ~* &* +@all";
     fs::write(&node.file, format!("{}\n{others}", users.join("\n"))).unwrap();
     assert_eq!(node.log_in("admin").ask("ACL LOAD"), "+OK");

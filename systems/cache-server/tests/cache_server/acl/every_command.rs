@@ -71,7 +71,7 @@ fn every_command_checks_the_login_and_the_permissions() {
         let is_public = PUBLIC.contains(&name.as_str());
         let request = template.fill(|_| "own:*");
 
-        // `HELLO` without credentials is public only in the sense that it explains how to log in.
+        // `HELLO` needs no permission, but without credentials it still fails with `NOAUTH`.
         let expected = if is_public && name != "hello" { "allowed" } else { "NOAUTH" };
         assert_eq!(decision(&mut node.anonymous(), &request), expected, "anonymous: {request}");
         if name != "quit" {

@@ -16,14 +16,14 @@ use crate::running::Running;
 
 const SHOP: &str = "user shop on >shop-sesame ~shop:* +@all -@admin";
 
-/// Runs the program to its end. Returns its exit code and its output.
+/// Runs `cache-server` until it exits. Returns its exit code and its output.
 fn run(directory: &Path, arguments: &[&str]) -> (i32, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_cache-server"));
     let output = command.current_dir(directory).args(arguments).output().unwrap();
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
-/// Asserts that no file under this path has a password.
+/// Asserts that no file under this path contains a test password. They all include `sesame`.
 fn assert_no_password_in(path: &Path) {
     if path.is_dir() {
         for entry in fs::read_dir(path).unwrap() {
@@ -136,7 +136,7 @@ fn ignored_password_is_logged_once() {
     let running = Running::start();
     let mut client = Client::of(running.address);
     assert_eq!(client.ask("AUTH default sesame; HELLO 2 AUTH default sesame; AUTH default sesame"), "+OK");
-    // The log is written in order, so a later line shows that it is complete.
+    // Trigger another log message and wait for it, so that all earlier messages have been written.
     expect(&mut client, &[("ACL LOAD", "-ERR this server has no ACL file")]);
     running.until_logged("failed to load the ACL file");
     assert_eq!(running.log().matches("a client sent a password, which was ignored").count(), 1);
@@ -168,7 +168,7 @@ fn unsafe_setup_is_a_startup_error() {
     write("shop.password", "shop-sesame\n");
     write("empty.password", "");
 
-    // The port is in use, so a server that wrongly accepts its flags exits too, before it listens anywhere.
+    // Pass a port that is in use, so that the server still exits if it wrongly accepts an unsafe setup.
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = format!("--port={}", taken.local_addr().unwrap().port());
     let cluster = "--name=n1 --initial-cluster=n1=http://127.0.0.1:1,n2=http://127.0.0.1:2";
