@@ -15,7 +15,7 @@ use crate::reader::Flaw;
 use crate::records::decode_json;
 
 /// The chunk size in bytes. The lines of a larger chunk would not fit in the CPU cache.
-const PIECE: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// The result of parsing a line. `Ok(None)` means that the line is blank. An error includes its column, if
 /// known.
@@ -30,17 +30,17 @@ pub(crate) struct Ahead {
     busy: VecDeque<Worker>,
     idle: Vec<Worker>,
     /// The chunk that the caller is consuming.
-    current: Piece,
+    current: Chunk,
     /// Consumed chunks whose buffers can be reused. Allocating a large buffer for each chunk would slow down
     /// the parser's many small allocations.
-    spare: Vec<Piece>,
+    spare: Vec<Chunk>,
     /// The incomplete line that follows the last chunk.
     pub(crate) rest: Vec<u8>,
 }
 
 /// A chunk of complete lines, in raw and parsed form.
 #[derive(Debug, Default)]
-struct Piece {
+struct Chunk {
     text: Vec<u8>,
     lines: VecDeque<Parsed>,
 }
@@ -54,10 +54,10 @@ impl Ahead {
                 return Some(line);
             }
             while self.busy.len() < self.threads
-                && let Some(piece) = self.read(from)
+                && let Some(chunk) = self.read(from)
             {
                 let worker = self.idle.pop().unwrap_or_else(|| Worker::start(parser.cloned()));
-                worker.input.send(piece).expect("an idle worker waits for a chunk");
+                worker.input.send(chunk).expect("an idle worker waits for a chunk");
                 self.busy.push_back(worker);
             }
             let worker = self.busy.pop_front()?;
@@ -69,36 +69,36 @@ impl Ahead {
     }
 
     /// Reads the next chunk of complete lines.
-    fn read(&mut self, from: &mut impl Read) -> Option<Piece> {
+    fn read(&mut self, from: &mut impl Read) -> Option<Chunk> {
         // Errors can be ignored here: the caller resumes at the same position and hits the error again.
-        self.rest.reserve(PIECE);
-        let _ = Read::take(&mut *from, PIECE as u64).read_to_end(&mut self.rest);
+        self.rest.reserve(CHUNK_BYTES);
+        let _ = Read::take(&mut *from, CHUNK_BYTES as u64).read_to_end(&mut self.rest);
         let end = self.rest.iter().rposition(|&byte| byte == b'\n')? + 1;
 
-        let mut piece = self.spare.pop().unwrap_or_default();
-        mem::swap(&mut piece.text, &mut self.rest);
+        let mut chunk = self.spare.pop().unwrap_or_default();
+        mem::swap(&mut chunk.text, &mut self.rest);
         self.rest.clear();
-        self.rest.extend(piece.text.drain(end..));
-        Some(piece)
+        self.rest.extend(chunk.text.drain(end..));
+        Some(chunk)
     }
 }
 
 /// A handle to a thread that parses chunks. The thread exits when the handle is dropped.
 #[derive(Debug)]
 struct Worker {
-    input: Sender<Piece>,
+    input: Sender<Chunk>,
     /// Receives the parsed chunks. The mutex is only there to keep the public `Reader` type `Sync`.
-    output: Mutex<Receiver<Piece>>,
+    output: Mutex<Receiver<Chunk>>,
 }
 
 impl Worker {
     fn start(mut parser: Option<StepParser>) -> Worker {
-        let (input, pieces) = channel::<Piece>();
+        let (input, chunks) = channel::<Chunk>();
         let (parsed, output) = channel();
         thread::spawn(move || {
-            for mut piece in pieces {
-                piece.parse(parser.as_mut());
-                if parsed.send(piece).is_err() {
+            for mut chunk in chunks {
+                chunk.parse(parser.as_mut());
+                if parsed.send(chunk).is_err() {
                     return;
                 }
             }
@@ -107,7 +107,7 @@ impl Worker {
     }
 }
 
-impl Piece {
+impl Chunk {
     fn parse(&mut self, mut parser: Option<&mut StepParser>) {
         let mut text = self.text.as_slice();
         while !text.is_empty() {

@@ -7,7 +7,7 @@
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 
-use crate::modifiers::{ABOUT_TIME, KNOWN};
+use crate::modifiers::{TIME_MARKERS, KNOWN};
 use crate::observation::{Kind, Line, Observation};
 use crate::ops::Answered;
 use crate::ops::plain::Plain;
@@ -44,7 +44,7 @@ impl Extras {
             return Err(format!("the time at index {index} is earlier than that of the line before"));
         }
         let has_meaning = |name: &&str| {
-            KNOWN.contains(name) || (matches!(kind, Kind::Invoke(_)) && !ABOUT_TIME.contains(name))
+            KNOWN.contains(name) || (matches!(kind, Kind::Invoke(_)) && !TIME_MARKERS.contains(name))
         };
         if let Some(name) = self.modifiers.iter().map(String::as_str).find(has_meaning) {
             return Err(format!(

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::names::Key;
 
 /// The size of the per-clone cache, which avoids taking the lock.
-const RECENT: usize = 256;
+const CACHE_SIZE: usize = 256;
 
 /// The interned keys of one history. Clones share the set and may be used on other threads.
 #[derive(Clone, Debug)]
@@ -18,13 +18,13 @@ pub(crate) struct Keys {
 
 impl Keys {
     pub(crate) fn new() -> Keys {
-        Keys { all: Arc::default(), recent: vec![None; RECENT] }
+        Keys { all: Arc::default(), recent: vec![None; CACHE_SIZE] }
     }
 
     /// Returns the key with this name, interning it on first use.
     pub(crate) fn named(&mut self, name: &str) -> Key {
         let hash = name.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(11).wrapping_add(byte.into()));
-        let recent = &mut self.recent[hash % RECENT];
+        let recent = &mut self.recent[hash % CACHE_SIZE];
         if let Some(key) = recent.as_ref().filter(|key| key.as_str() == name) {
             return key.clone();
         }

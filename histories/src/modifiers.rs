@@ -28,7 +28,7 @@ pub(crate) const AFTER_UNTIMED: &str = "after-untimed?";
 pub(crate) const TIME_DECREASES: &str = "time-decreases?";
 
 /// The markers that format conversion adds to a line to record problems with its original timestamp.
-pub(crate) const ABOUT_TIME: [&str; 4] = [GUESSED_SECONDS, UNTIMED, AFTER_UNTIMED, TIME_DECREASES];
+pub(crate) const TIME_MARKERS: [&str; 4] = [GUESSED_SECONDS, UNTIMED, AFTER_UNTIMED, TIME_DECREASES];
 
 /// Returns the canonical modifier name for `field`, or `None` if it is not a modifier. Supported modifiers
 /// may omit the question mark and use underscores, as in `seek_to_beginning`.

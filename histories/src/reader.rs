@@ -28,7 +28,7 @@ use crate::formats::line::NotALine;
 use crate::formats::reading::{CasErrors, NilReads, Reading};
 use crate::json::{Actor, RawLine, Type, misspelt_field};
 use crate::keys::Keys;
-use crate::modifiers::{self, ABOUT_TIME, AFTER_UNTIMED, GUESSED_SECONDS, TIME_DECREASES, UNTIMED};
+use crate::modifiers::{self, TIME_MARKERS, AFTER_UNTIMED, GUESSED_SECONDS, TIME_DECREASES, UNTIMED};
 use crate::names::{Key, Moment, NodeId, Process};
 use crate::observation::{Kind, Line, NemesisOp, Observation, Outcome};
 use crate::ops::plain::Plain;
@@ -414,7 +414,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
     /// sets them for the output line.
     fn time_of(&mut self, raw: &mut RawLine) -> Result<Option<u64>, String> {
         let mut follows_untimed = self.times.has_untimed_lines && !self.times.has_any;
-        for modifier in raw.extras.modifiers.extract_if(.., |name| ABOUT_TIME.contains(&name.as_str())) {
+        for modifier in raw.extras.modifiers.extract_if(.., |name| TIME_MARKERS.contains(&name.as_str())) {
             match modifier.as_str() {
                 GUESSED_SECONDS => raw.written = raw.written.map(|time| self.times.before_conversion(time)),
                 UNTIMED => raw.written = None,
@@ -444,7 +444,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         self.nil_reads.restore::<O>(raw);
         self.has_ambiguous_lines |= raw.is_ambiguous;
         self.has_skipped_ambiguous_lines |= raw.is_ambiguous && raw.kind == Type::Fail;
-        if self.records.reads_refusals() {
+        if self.records.infers_cas_mismatches() {
             self.cas_errors.add(raw);
         }
         if O::TXN.is_some() {

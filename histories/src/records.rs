@@ -20,7 +20,7 @@ use crate::formats::porcupine_kv;
 use crate::formats::reading::Reading;
 use crate::input::Input;
 use crate::json::{self, Actor, JsonLine, RawLine};
-use crate::lines::{MOST_BYTES, read_line};
+use crate::lines::{MAX_LINE_BYTES, read_line};
 use crate::reader::Flaw;
 use crate::{flat_edn, flat_json};
 
@@ -106,7 +106,7 @@ impl<R: BufRead> Records<R> {
     }
 
     /// True if a failed compare-and-set may be interpreted as a value mismatch.
-    pub(crate) fn reads_refusals(&self) -> bool {
+    pub(crate) fn infers_cas_mismatches(&self) -> bool {
         matches!(self.format, Format::JepsenEdn | Format::JepsenLog) && self.reading() == Reading::Literal
     }
 
@@ -160,7 +160,7 @@ impl<R: BufRead> Records<R> {
             }
             bytes.clear();
             bytes.append(&mut ahead.rest);
-            if read_line(from, bytes, MOST_BYTES).map_err(Flaw::Io)? == 0 && bytes.is_empty() {
+            if read_line(from, bytes, MAX_LINE_BYTES).map_err(Flaw::Io)? == 0 && bytes.is_empty() {
                 return Ok(None);
             }
             if bytes.trim_ascii().is_empty() {
@@ -186,7 +186,7 @@ impl<R: BufRead> Records<R> {
         let foreign = |why| (None, Flaw::Foreign { format, why });
         let text = || str::from_utf8(bytes).map_err(|_| NotALine::NotText);
         let decoded = match format {
-            _ if bytes.len() > MOST_BYTES => return Err(foreign(NotALine::TooLong).1),
+            _ if bytes.len() > MAX_LINE_BYTES => return Err(foreign(NotALine::TooLong).1),
             Format::JsonLines => {
                 decode_json(bytes, self.parser.as_mut()).map(|line| Some(line.with_index(next)))
             }

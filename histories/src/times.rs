@@ -42,18 +42,18 @@ pub(crate) enum Written {
 }
 
 /// The shortest plausible op duration in nanoseconds. Shorter ops suggest that the unit is wrong.
-const SHORTEST: u64 = 5_000;
+const MIN_OP_DURATION: u64 = 5_000;
 
 /// A duration in nanoseconds. If most ops appear shorter than this, the timestamps may really be in
 /// microseconds.
-const QUICK: u64 = 50_000;
+const FAST_OP_DURATION: u64 = 50_000;
 
 /// The years 2001 to 2096, in nanoseconds since 1970.
 const THIS_CENTURY: Range<u64> = 1_000_000_000_000_000_000..4_000_000_000_000_000_000;
 
 /// Op durations in nanoseconds, used to judge which time units are plausible. The last two entries are how
 /// long an op of `MIN_OP_DURATION` appears if milliseconds or microseconds are misread as seconds.
-const LIMITS: [u64; 4] = [SHORTEST, QUICK, SHORTEST * 1_000, SHORTEST * 1_000_000];
+const LIMITS: [u64; 4] = [MIN_OP_DURATION, FAST_OP_DURATION, MIN_OP_DURATION * 1_000, MIN_OP_DURATION * 1_000_000];
 
 /// Statistics about the timestamps read so far.
 #[derive(Debug, Default)]

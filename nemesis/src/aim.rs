@@ -121,7 +121,7 @@ impl Aim {
     pub fn telling(kind: Kind) -> Aim {
         match kind {
             Kind::Partition => Aim::Partition { shape: Shape::IsolateLeader, sever: Sever::Hold },
-            Kind::Packets => Aim::Packets { route: Route::Leader, weather: random::telling_conditions() },
+            Kind::Packets => Aim::Packets { route: Route::Leader, weather: random::default_conditions() },
             Kind::Membership => Aim::Membership { who: Who::Leader },
             _ => {
                 Aim::Harm { who: Who::Leader, harm: kind.spec().harm.expect("every other kind harms nodes") }
@@ -131,7 +131,7 @@ impl Aim {
 
     /// Like [`Aim::telling`] for [`Kind::Packets`], but only uses conditions that a TCP proxy can apply.
     pub(crate) fn telling_on_connections() -> Aim {
-        Aim::Packets { route: Route::Leader, weather: random::telling_conditions_of_connections() }
+        Aim::Packets { route: Route::Leader, weather: random::default_tcp_conditions() }
     }
 
     /// Like [`Aim::random`] for [`Kind::Packets`], but only uses conditions that a TCP proxy can apply.
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn telling_form_needs_a_leader_and_hits_it() {
+    fn default_aim_requires_and_targets_the_leader() {
         let nodes = cluster(3);
         let mut rng = ChaCha8Rng::seed_from_u64(3);
         for kind in Kind::ALL {

@@ -17,7 +17,7 @@ use crate::schedule::{AppliedFault, Schedule, Step};
 
 /// The placeholder for a user-defined fault in the old API, because [`Kind`], [`Aim`] and [`Fault`] can't
 /// gain variants. The fault's real name is stored in [`Targets`](targets::Targets).
-const STAND_IN: Kind = Kind::Transfer;
+const PLACEHOLDER_KIND: Kind = Kind::Transfer;
 
 fn released_fault(fault: AnyFault) -> Fault {
     match fault.0 {

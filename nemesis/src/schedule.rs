@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn draw_begins_with_the_telling_form_of_each_kind() {
+    fn draw_begins_with_the_default_form_of_each_kind() {
         let schedule = draw(7, &[Kind::Kill, Kind::Partition], 30);
         let steps: Vec<String> = schedule
             .steps

@@ -34,7 +34,7 @@ pub(crate) struct Meter {
     /// The number of steps taken so far, shared with all derived meters.
     steps: Arc<AtomicU64>,
     /// The limit for `steps`.
-    most_steps: u64,
+    max_steps: u64,
     memory: usize,
     used: AtomicUsize,
     /// The position in the checking order of the first key found invalid, or [`NONE`].
@@ -106,7 +106,7 @@ impl Meter {
             // If the deadline overflows `Instant`, there is no time limit.
             deadline: Instant::now().checked_add(budget.time),
             steps: Arc::default(),
-            most_steps: budget.steps,
+            max_steps: budget.steps,
             memory: budget.memory,
             used: AtomicUsize::new(0),
             invalid: Arc::new(AtomicUsize::new(NONE)),
@@ -131,9 +131,9 @@ impl Meter {
         let now = Instant::now();
         let time = self.deadline.map_or(Duration::MAX, |deadline| deadline.saturating_duration_since(now));
         let spent = self.steps.load(Ordering::Relaxed);
-        let most_steps = spent + self.most_steps.saturating_sub(spent) / u64::from(part);
+        let max_steps = spent + self.max_steps.saturating_sub(spent) / u64::from(part);
         let meter = self.meter_for(time / part, memory);
-        Ok(Lent { from: self, meter: Meter { most_steps, invalid: Arc::clone(&self.invalid), ..meter } })
+        Ok(Lent { from: self, meter: Meter { max_steps, invalid: Arc::clone(&self.invalid), ..meter } })
     }
 
     /// Returns reserved memory after it was freed.
@@ -150,7 +150,7 @@ impl Meter {
         if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             return Err(Stop::Budget(Why::OutOfTime));
         }
-        if self.steps.fetch_add(STRIDE.into(), Ordering::Relaxed) >= self.most_steps {
+        if self.steps.fetch_add(STRIDE.into(), Ordering::Relaxed) >= self.max_steps {
             return Err(Stop::Budget(Why::OutOfTime));
         }
         Ok(())
@@ -164,7 +164,7 @@ impl Meter {
     /// A new meter that shares the counter of steps.
     fn meter_for(&self, time: Duration, memory: usize) -> Meter {
         let steps = Arc::clone(&self.steps);
-        Meter { steps, ..Meter::new(&Budget { time, memory, steps: self.most_steps }) }
+        Meter { steps, ..Meter::new(&Budget { time, memory, steps: self.max_steps }) }
     }
 
     /// Returns a meter for a subtask. It has the whole remaining budget, but at most `time` to run.

@@ -35,13 +35,13 @@ pub(crate) enum Found<S> {
         stuck: u64,
         /// The last line of a prefix that is known not to be linearizable.
         bad: u64,
-        /// Up to [`MOST_STATES`] of the states in which the search reached `stuck`.
+        /// Up to [`MAX_REPORTED_STATES`] of the states in which the search reached `stuck`.
         states: Vec<S>,
     },
 }
 
 /// The maximum number of model states to include in the report of a violation.
-pub(crate) const MOST_STATES: usize = 8;
+pub(crate) const MAX_REPORTED_STATES: usize = 8;
 
 /// The input of a search.
 pub(crate) struct Task<'a, M: Model> {

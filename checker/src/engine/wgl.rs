@@ -35,7 +35,7 @@ use crate::engine::events::Event;
 use crate::engine::memo::{Bits, Memo};
 use crate::engine::meter::{Meter, STRIDE, Stop};
 use crate::engine::numbering::{Next, Op, StateId, States};
-use crate::engine::{MOST_STATES, Problem, Solution};
+use crate::engine::{MAX_REPORTED_STATES, Problem, Solution};
 use crate::evidence::certificate::small;
 use crate::testing::Mutant;
 
@@ -227,7 +227,7 @@ impl<'a> Search<'a> {
             self.farthest_states.clear();
         }
         if end == self.farthest
-            && self.farthest_states.len() < MOST_STATES
+            && self.farthest_states.len() < MAX_REPORTED_STATES
             && !self.farthest_states.contains(&self.state)
         {
             self.farthest_states.push(self.state);

@@ -92,7 +92,7 @@ pub(crate) fn by_states<O: Operation>(culprit: &Span<'_, O>, states: &[String]) 
 /// Explains a contradiction without knowledge of the data type. This is the default for [`Model::explain`].
 pub(crate) fn in_general<M: Model>(refuted: &Refuted<'_, M>) -> Explanation {
     let statement = |span: &Span<'_, M::Op>| answered_op(span, |op, ret| refuted.model.show_answer(op, ret));
-    if let Some(explanation) = among_themselves(refuted, statement) {
+    if let Some(explanation) = by_listing_ops(refuted, statement) {
         return explanation;
     }
     let culprit = refuted.culprit();
@@ -112,7 +112,7 @@ const MAX_LISTED: usize = 8;
 /// Explains a contradiction by listing the ops that form it. Returns `None` if the prefix hasn't been reduced
 /// to those ops yet. This works for every data type, but a sentence written for a specific anomaly is
 /// clearer.
-pub(crate) fn among_themselves<M: Model>(
+pub(crate) fn by_listing_ops<M: Model>(
     refuted: &Refuted<'_, M>,
     statement: impl Fn(&Span<'_, M::Op>) -> String,
 ) -> Option<Explanation> {

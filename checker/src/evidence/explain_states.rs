@@ -3,7 +3,7 @@
 //! For example, a stale balance is wrong only because of all the transfers before it, and a list of forty ops
 //! is unreadable. It is shorter to list the states that were possible where the search got stuck.
 
-use crate::evidence::explain::{Explanation, Refuted, among_themselves};
+use crate::evidence::explain::{Explanation, Refuted, by_listing_ops};
 use crate::interface::Model;
 use crate::span::Span;
 
@@ -18,7 +18,7 @@ pub(crate) fn few_ops_or_states<M: Model>(
     statement: impl Fn(&Span<'_, M::Op>) -> String,
 ) -> Option<Explanation> {
     let few = refuted.contradiction.as_ref().is_some_and(|found| found.needed.len() <= FEW_OPS);
-    let by_ops = || among_themselves(refuted, &statement);
+    let by_ops = || by_listing_ops(refuted, &statement);
     if few {
         return by_ops();
     }

@@ -80,13 +80,13 @@ fn hidden_events<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
 
 /// The kinds of op seen so far.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-struct Sorts {
+struct OpKinds {
     any: bool,
     read: bool,
     write: bool,
 }
 
-impl Sorts {
+impl OpKinds {
     fn add<O: Operation>(&mut self, op: &O) {
         self.any = true;
         self.read = self.read || op.is_read();
@@ -98,10 +98,10 @@ impl Sorts {
 /// no write succeeded. To check all conditions of [`unproven`] incrementally, use [`Excerpt`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
-    asked: Sorts,
-    acknowledged: Sorts,
+    asked: OpKinds,
+    acknowledged: OpKinds,
     /// The kinds of op that returned a rejection.
-    refused: Sorts,
+    refused: OpKinds,
 }
 
 impl Tally {
@@ -601,7 +601,7 @@ mod tests {
     }
 
     #[test]
-    fn dead_bystander_does_not_explain_a_silent_service() {
+    fn killing_an_unused_node_does_not_justify_an_outage() {
         let roles = json!({ "app": ["n1", "n2"], "other": ["n3"], "db": ["n4"] });
         let reason = |calls| reason_for_kill(&[(ROLES, roles.clone()), (CALLS, calls)], false);
         assert!(reason(json!(["n1→n4"])).unwrap().contains("left a majority"));

@@ -64,7 +64,7 @@ const TEST_SHARE: u32 = 4;
 
 /// The reduction gives up once the contradiction is known to need more than this many ops, because the result
 /// would be unreadable.
-pub(crate) const MOST_NEEDED: usize = 64;
+pub(crate) const MAX_NEEDED: usize = 64;
 
 /// The state of one reduction. It holds only the ops' intervals, and reaches the model through `tests`.
 pub(crate) struct Shrink<'s> {
@@ -161,7 +161,7 @@ impl Shrink<'_> {
         }
         // Start from the `known` contradiction only if it is short. Otherwise, look for a contradictory
         // suffix first, because a long contradiction usually contains a short one near its end.
-        let is_short = known.as_ref().is_some_and(|known| known.needed.len() <= MOST_NEEDED);
+        let is_short = known.as_ref().is_some_and(|known| known.needed.len() <= MAX_NEEDED);
         let latest = if is_short { None } else { self.latest() };
         let start = match (latest, known) {
             (Some(scope), _) => Some((self.candidates(&scope), scope)),
@@ -352,7 +352,7 @@ impl Shrink<'_> {
 
     /// Whether the budget ran out, or the contradiction is too large to be readable.
     fn is_exhausted(&self) -> bool {
-        self.known_needed.get() > MOST_NEEDED || self.meter.left().is_zero()
+        self.known_needed.get() > MAX_NEEDED || self.meter.left().is_zero()
     }
 }
 

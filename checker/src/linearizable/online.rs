@@ -22,7 +22,7 @@ use std::rc::Rc;
 use history::{Attempt, Key, Kind, Line, Moment, Observation, Outcome, Process};
 use rustc_hash::FxHashMap;
 
-use crate::engine::MOST_STATES;
+use crate::engine::MAX_REPORTED_STATES;
 use crate::engine::frontier::{Precision, Progress, Sweep};
 use crate::engine::meter::{Meter, Stop};
 use crate::engine::numbering::{Numbering, Op, Reached, States};
@@ -45,7 +45,7 @@ const MAX_CONFIGS: usize = 1 << 16;
 const OVERHEAD: usize = 32;
 
 /// The number of keys with an active search above which idle keys are deactivated to save memory.
-const MAX_READY: usize = 64;
+const MAX_ACTIVE_KEYS: usize = 64;
 
 /// The type-erased part of the online check. It refers to keys and ops by index, and [`Content`] holds their
 /// data.
@@ -205,7 +205,7 @@ impl OnlineCheck<'_, '_> {
         if let KeyState::Followed(followed) = &mut self.keys[key]
             && culprit.is_none()
         {
-            if self.followed > MAX_READY && followed.ops == 0 && followed.sweep.is_idle() {
+            if self.followed > MAX_ACTIVE_KEYS && followed.ops == 0 && followed.sweep.is_idle() {
                 followed.sweep.report(usize::MAX);
                 self.content.rest(key);
                 self.keys[key] = KeyState::AtRest;
@@ -295,7 +295,7 @@ impl OnlineCheck<'_, '_> {
         let ops: Vec<usize> = ops.into_iter().map(|(_, op)| op).collect();
         let cut = ops.iter().filter_map(|&op| self.ops[op].to).max();
         let cut = cut.expect("the unexplained op was acknowledged");
-        followed.sweep.report(MOST_STATES);
+        followed.sweep.report(MAX_REPORTED_STATES);
         let (sentence, ops, states) = self.content.explain(key, &ops, culprit, cut);
         let witness = Witness {
             sentence,

@@ -16,7 +16,7 @@ use super::bisect::Bisection;
 use super::key::{Clue, KeyCheck, Refutation};
 use crate::engine::{self, Found, Task};
 use crate::evidence::explain::{Explanation, Refuted, witness_op};
-use crate::evidence::shrink::{Contradiction, MOST_NEEDED, Methods, smallest};
+use crate::evidence::shrink::{Contradiction, MAX_NEEDED, Methods, smallest};
 use crate::interface::Model;
 use crate::span::Span;
 use crate::verdict::{By, Witness, WitnessOp};
@@ -83,7 +83,7 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         if cut < bisection.cut() {
             refuted = self.refuted(cut, bisection);
         }
-        let few = contradiction.needed.len() <= MOST_NEEDED;
+        let few = contradiction.needed.len() <= MAX_NEEDED;
         let needed = if few { contradiction.needed.clone() } else { Vec::new() };
         let since = if few { contradiction.since } else { None };
         let minimal = contradiction.minimal && few;
@@ -191,11 +191,11 @@ fn shown<M: Model>(
 }
 
 /// Returns the ops that ended last, given `(last line, op index)` pairs. Goes back to line `first_suspect`,
-/// but takes at least `SHOWN_IF_NOT_REDUCED` and at most `MOST_NEEDED` ops.
+/// but takes at least `SHOWN_IF_NOT_REDUCED` and at most `MAX_NEEDED` ops.
 fn last_ops(mut ops: Vec<(u64, usize)>, first_suspect: u64) -> Vec<usize> {
     ops.sort_unstable();
     let suspects = ops.len() - ops.partition_point(|&(line, _)| line < first_suspect);
-    let count = suspects.clamp(SHOWN_IF_NOT_REDUCED, MOST_NEEDED);
+    let count = suspects.clamp(SHOWN_IF_NOT_REDUCED, MAX_NEEDED);
     ops.iter().rev().take(count).map(|&(_, op)| op).collect()
 }
 

@@ -206,10 +206,10 @@ fn audit(history: &History<Op, Ret>) -> Option<Caveat> {
         return repeated;
     }
     let asked: Vec<&Attempted> = history.attempts.iter().filter(|attempt| attempt.op == Op::Losses).collect();
-    let told: Vec<&Ret> = asked.iter().filter_map(|attempt| attempt.ret()).collect();
-    let why = if told.is_empty() && !asked.is_empty() {
+    let results: Vec<&Ret> = asked.iter().filter_map(|attempt| attempt.ret()).collect();
+    let why = if results.is_empty() && !asked.is_empty() {
         "no `losses` returned, so the number of lost adds was not checked"
-    } else if told.windows(2).any(|pair| pair[0] != pair[1]) {
+    } else if results.windows(2).any(|pair| pair[0] != pair[1]) {
         "`losses` returned different results, and only the last one is checked: call it once, after the last reads"
     } else {
         return None;

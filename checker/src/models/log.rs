@@ -97,11 +97,11 @@ impl Operation for Op {
     }
 
     fn is_impossible(&self, answered: &Answered) -> bool {
-        let is_of_the_system = answered.result.as_ref().is_some_and(|result| match self {
+        let has_expected_type = answered.result.as_ref().is_some_and(|result| match self {
             Op::Append(_) => result.is_i64(),
             Op::Read { .. } => is_list(result),
         });
-        is_of_the_system && fields::same_argument(self, answered).is_ok()
+        has_expected_type && fields::same_argument(self, answered).is_ok()
     }
 }
 

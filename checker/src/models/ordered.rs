@@ -8,7 +8,7 @@ use crate::verdict::{By, Verdict, Witness};
 
 /// The text that tells the user why an event history can be checked without a search, as in "Checked by
 /// order, since every event has a position".
-pub(crate) const EVERY: &str = "every event has a position";
+pub(crate) const NO_SEARCH_REASON: &str = "every event has a position";
 
 /// A contradiction: its explanation, and the span indexes of the ops involved.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -21,7 +21,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::{Value, json};
 
 use crate::interface::{Audit, Budget, Caveat, Checker};
-use crate::models::ordered::{self, Clash, EVERY};
+use crate::models::ordered::{self, Clash, NO_SEARCH_REASON};
 use crate::models::{bad, fields, unique_values};
 use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
@@ -171,7 +171,7 @@ impl Checker<Op, Ret> for Projection {
     }
 
     fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {
-        ordered::check(history, EVERY, |spans| contradiction(spans).err())
+        ordered::check(history, NO_SEARCH_REASON, |spans| contradiction(spans).err())
     }
 
     fn audit(&self) -> Option<Audit<Op, Ret>> {
@@ -597,7 +597,7 @@ mod tests {
     }
 
     #[test]
-    fn ops_and_answers_survive_as_json() {
+    fn ops_and_results_round_trip_through_json() {
         let all = Ret::Transfers(Arc::new(vec![(3, moved(1)), (5, moved(2))]));
         for (op, ret) in [
             (Op::Transfer(moved(7)), Ret::Appended { position: 9 }),

@@ -10,7 +10,7 @@ use super::reduce::{Blame, Contradiction, Correction};
 use crate::assessment::Assessment;
 use crate::evidence::draw::text::{UNNAMED, label, shortened};
 use crate::evidence::explain::witness_op;
-use crate::evidence::shrink::MOST_NEEDED;
+use crate::evidence::shrink::MAX_NEEDED;
 use crate::shared_sort::SharedSort as _;
 use crate::span::span_at;
 use crate::verdict::{By, Standing, Verdict, Witness, WitnessOp};
@@ -54,7 +54,7 @@ pub(super) fn violation(history: &History<Plain, Answered>, contradiction: &Cont
         prefix.clone().map(|op| witness_op(&span_at(op, end), false, false)).collect();
 
     let last_failed = ops.iter().rfind(|op| op.standing == Standing::Failed).map(describe);
-    let reduced = contradiction.blame.as_ref().filter(|blame| blame.conflicting.len() < MOST_NEEDED);
+    let reduced = contradiction.blame.as_ref().filter(|blame| blame.conflicting.len() < MAX_NEEDED);
     let mut sentences = if let Some(blame) = reduced {
         let changes = blame.correction.as_ref().map_or(&[][..], |correction| &correction.changes);
         for op in &mut ops {

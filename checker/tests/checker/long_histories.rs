@@ -255,14 +255,14 @@ fn impossible_response_is_blamed_in_long_histories_under_load() {
 // --- counters -------------------------------------------------------------------------------------
 
 /// A correct history of a counter, in which a tenth of the adds time out.
-fn correct_counter(ops: usize, clients: usize, least_delta: i64) -> History<counter::Op, counter::Ret> {
+fn correct_counter(ops: usize, clients: usize, min_delta: i64) -> History<counter::Op, counter::Ret> {
     let respond = |sum: &i64, op: &counter::Op| match op {
         counter::Op::Add(_) => counter::Ret::Added,
         counter::Op::Read => counter::Ret::Value(*sum),
     };
     let mut simulation = Clients::new(Counter, respond, 1);
     simulation.run(ops, clients, &mut |rng| {
-        let add = counter::Op::Add(rng.random_range(least_delta..=5));
+        let add = counter::Op::Add(rng.random_range(min_delta..=5));
         if rng.random_bool(0.3) { (counter::Op::Read, false) } else { (add, rng.random_bool(0.1)) }
     });
     simulation.history
@@ -273,10 +273,10 @@ fn counter_with_many_timeouts_is_valid() {
     // This budget is far too small for the general search, so the test passes only if the counter's fast path
     // decides.
     let budget = Budget { steps: 1_000_000, ..Budget::default() };
-    for (clients, least_delta) in [(2, 1), (2, -5), (10, 1), (10, -5), (30, 1), (30, -5)] {
-        let history = correct_counter(1500, clients, least_delta);
+    for (clients, min_delta) in [(2, 1), (2, -5), (10, 1), (10, -5), (30, 1), (30, -5)] {
+        let history = correct_counter(1500, clients, min_delta);
         let Verdict::Valid { linearization } = counter().check(&history, &budget) else {
-            panic!("not valid with {clients} clients and adds from {least_delta} to 5")
+            panic!("not valid with {clients} clients and adds from {min_delta} to 5")
         };
         checker::verify_linearization(&Counter, &history, &linearization.unwrap()).unwrap();
     }

@@ -124,8 +124,8 @@ impl Search {
                     if !members.contains(&edge.to) {
                         continue;
                     }
-                    let most = best.as_ref().map_or(usize::MAX, Vec::len);
-                    if let Some(cycle) = self.cycle(graph, &members, (from, edge), most, &mut budget) {
+                    let length_limit = best.as_ref().map_or(usize::MAX, Vec::len);
+                    if let Some(cycle) = self.cycle(graph, &members, (from, edge), length_limit, &mut budget) {
                         best = Some(cycle);
                     }
                     if budget == 0 || best.as_ref().is_some_and(|best| best.len() == 2) {
@@ -137,14 +137,14 @@ impl Search {
         best
     }
 
-    /// Returns the shortest cycle that begins with the edge `first`, if it has fewer than `most`
+    /// Returns the shortest cycle that begins with the edge `first`, if it has fewer than `length_limit`
     /// transactions.
     fn cycle(
         &self,
         graph: &Graph,
         members: &FxHashSet<Node>,
         (from, first): (Node, &Edge),
-        most: usize,
+        length_limit: usize,
         budget: &mut usize,
     ) -> Option<Vec<Step>> {
         let [begin, end] = self.layers;
@@ -155,7 +155,7 @@ impl Search {
         while let Some(state) = next.pop_front() {
             let (node, layer) = state;
             let length = reached[&state].2 + usize::from(node < graph.transactions);
-            if length > most {
+            if length > length_limit {
                 return None;
             }
             for edge in graph.edges(node) {
@@ -179,7 +179,7 @@ impl Search {
                     path.push((from, *first));
                     path.reverse();
                     let cycle = steps(graph, &path);
-                    if is_simple(&cycle) && cycle.len() < most {
+                    if is_simple(&cycle) && cycle.len() < length_limit {
                         return Some(cycle);
                     }
                 } else if let Entry::Vacant(new) = reached.entry(to) {

@@ -40,7 +40,7 @@ struct Replay<'a> {
     /// For each version (length) of each list, the number of reads of it that have yet to be replayed.
     readers: Vec<u32>,
     /// Maps the (list, element) of each indeterminate append to whether any read observed it.
-    in_doubt: FxHashMap<(u32, i64), bool>,
+    indeterminate: FxHashMap<(u32, i64), bool>,
     /// How many steps may still be tried.
     budget: usize,
 }
@@ -82,13 +82,13 @@ impl<'a> Replay<'a> {
         }
 
         let mut readers = vec![0; versions];
-        let mut in_doubt = FxHashMap::default();
+        let mut indeterminate = FxHashMap::default();
         for entry in &packed.entries {
             for step in packed.steps(entry) {
                 match *step {
                     Step::Write(..) | Step::Value(..) | Step::Other(..) => return None,
                     Step::Append(list, element) if matches!(entry.end, End::Open | End::Info(_)) => {
-                        in_doubt.insert((list, element), false);
+                        indeterminate.insert((list, element), false);
                     }
                     _ => {}
                 }
@@ -100,16 +100,16 @@ impl<'a> Replay<'a> {
 
         for (list, order) in (0..).zip(&packed.longest) {
             for element in order {
-                in_doubt.entry((list, *element)).and_modify(|is_shown| *is_shown = true);
+                indeterminate.entry((list, *element)).and_modify(|is_shown| *is_shown = true);
             }
         }
-        Some(Replay { packed, lists, readers, in_doubt, budget: MIN_TRIES + TRIES_PER_STEP * packed.size() })
+        Some(Replay { packed, lists, readers, indeterminate, budget: MIN_TRIES + TRIES_PER_STEP * packed.size() })
     }
 
     /// True if a read observed an append of this indeterminate transaction.
     fn took_effect(&self, entry: &Entry) -> bool {
         let is_shown =
-            |step: &Step| matches!(*step, Step::Append(list, element) if self.in_doubt[&(list, element)]);
+            |step: &Step| matches!(*step, Step::Append(list, element) if self.indeterminate[&(list, element)]);
         self.packed.steps(entry).iter().any(is_shown)
     }
 

@@ -70,7 +70,7 @@ fn misquoted(page: &Path, text: &str) -> Vec<String> {
         let (_, block) = block.split_once('\n').unwrap();
         let (block, _) = block.split_once("```").unwrap();
         match fs::read_to_string(root().join(path)) {
-            Ok(source) if block.contains(char::is_alphanumeric) && stands_in(block, &source) => {}
+            Ok(source) if block.contains(char::is_alphanumeric) && appears_in(block, &source) => {}
             Ok(_) => wrong.push(format!("{}: not what {path} says:\n{block}", page.display())),
             Err(error) => wrong.push(format!("{}: {path}: {error}", page.display())),
         }
@@ -79,7 +79,7 @@ fn misquoted(page: &Path, text: &str) -> Vec<String> {
 }
 
 /// True if the groups of lines between `…` markers all appear in `source`, in order.
-fn stands_in(block: &str, source: &str) -> bool {
+fn appears_in(block: &str, source: &str) -> bool {
     let source: Vec<&str> = source.lines().map(str::trim).collect();
     let lines: Vec<&str> = block.lines().map(str::trim).collect();
     let mut from = 0;
@@ -152,7 +152,7 @@ fn book_has_every_page() {
 }
 
 #[test]
-fn quotes_are_what_the_source_says() {
+fn quotes_match_their_source() {
     let wrong: Vec<String> = pages().iter().flat_map(|(page, text)| misquoted(page, text)).collect();
     assert_eq!(wrong, Vec::<String>::new());
 }
@@ -165,6 +165,6 @@ fn a_dead_link_and_a_wrong_quote_are_noticed() {
     let quote = |line: &str| format!("<!-- quote: Cargo.toml -->\n```toml\n{line}\n```\n");
     assert_eq!(misquoted(&page, &quote("resolver = \"3\"")).len(), 0);
     assert_eq!(misquoted(&page, &quote("resolver = \"1\"")).len(), 1);
-    assert!(stands_in("a\n…\nc", "a\nb\nc"));
-    assert!(!stands_in("c\n…\na", "a\nb\nc"));
+    assert!(appears_in("a\n…\nc", "a\nb\nc"));
+    assert!(!appears_in("c\n…\na", "a\nb\nc"));
 }

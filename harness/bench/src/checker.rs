@@ -30,11 +30,11 @@ use serde_json::json;
 
 use super::progress;
 use ablation::{Ablated, Cell, Table};
-use corpus::Folder;
+use corpus::HistoryDir;
 use measure::Options;
 use peer::{Compared, Files, Peer};
 use report::RowReport;
-use rows::{Checks, MOST_COMPARED, Row, What};
+use rows::{Checks, MAX_COMPARED_OPS, Row, Measurement};
 use typed_history::TypedHistory;
 
 /// Benchmark the checker's time and memory use on generated and recorded histories.
@@ -97,7 +97,7 @@ pub(super) struct CheckerArgs {
 /// The selected benchmark cases, and the options for measuring them.
 struct Bench {
     rows: Vec<Row>,
-    folders: Vec<Folder>,
+    dirs: Vec<HistoryDir>,
     options: Options,
     threads: usize,
     quick: bool,
@@ -117,9 +117,9 @@ pub(super) fn bench(args: CheckerArgs) -> Result<Exit, Refusal> {
     if let Some(name) = &args.row {
         return one_row(name, args.variant.as_deref(), &options, args.quick);
     }
-    let folders = args.histories.as_deref().map_or(Ok(Vec::new()), corpus::read)?;
-    let (rows, folders) = chosen(rows::rows(args.quick), folders, &args.only)?;
-    let bench = Bench { rows, folders, options, threads: args.threads, quick: args.quick };
+    let dirs = args.histories.as_deref().map_or(Ok(Vec::new()), corpus::read)?;
+    let (rows, dirs) = chosen(rows::rows(args.quick), dirs, &args.only)?;
+    let bench = Bench { rows, dirs, options, threads: args.threads, quick: args.quick };
     match args.against {
         _ if args.ablation => bench.ablation(args.json),
         Some(peer) => bench.against(&peer, args.json),
@@ -147,30 +147,30 @@ fn one_row(name: &str, variant: Option<&str>, options: &Options, quick: bool) ->
 /// Keeps the generated cases and history directories that `--only` names, or all of them if `only` is empty.
 fn chosen(
     mut rows: Vec<Row>,
-    mut folders: Vec<Folder>,
+    mut dirs: Vec<HistoryDir>,
     only: &[String],
-) -> Result<(Vec<Row>, Vec<Folder>), Refusal> {
+) -> Result<(Vec<Row>, Vec<HistoryDir>), Refusal> {
     if only.is_empty() {
-        return Ok((rows, folders));
+        return Ok((rows, dirs));
     }
-    let names = rows.iter().map(|row| row.name).chain(folders.iter().map(|folder| folder.name.as_str()));
+    let names = rows.iter().map(|row| row.name).chain(dirs.iter().map(|dir| dir.name.as_str()));
     let names: BTreeSet<&str> = names.collect();
     if let Some(unknown_name) = only.iter().find(|name| !names.contains(name.as_str())) {
         let names: Vec<&str> = names.into_iter().collect();
         return Err(unknown("--only", "row", unknown_name, &names));
     }
     rows.retain(|row| only.iter().any(|name| name == row.name));
-    folders.retain(|folder| only.contains(&folder.name));
-    Ok((rows, folders))
+    dirs.retain(|dir| only.contains(&dir.name));
+    Ok((rows, dirs))
 }
 
 impl Bench {
     /// Runs the default benchmark on all recorded and generated histories, and prints the results.
     fn plain(&self, as_json: bool) -> Result<Exit, Refusal> {
         let mut outcome = Outcome::default();
-        for folder in &self.folders {
-            progress(&format!("{} …", folder.name));
-            outcome.push(corpus::measure(folder, &self.options));
+        for dir in &self.dirs {
+            progress(&format!("{} …", dir.name));
+            outcome.push(corpus::measure(dir, &self.options));
         }
         for row in &self.rows {
             progress(&format!("{} …", row.name));
@@ -197,10 +197,10 @@ impl Bench {
     }
 
     /// Returns the cases to use for `--against` and `--ablation`: those that time a check of at most
-    /// [`MOST_COMPARED`] ops.
+    /// [`MAX_COMPARED_OPS`] ops.
     fn compared(&self) -> impl Iterator<Item = (&Row, &Checks)> {
         self.rows.iter().filter_map(|row| match &row.what {
-            What::Checks(checks) if checks.plan.ops <= MOST_COMPARED => Some((row, checks)),
+            Measurement::Checks(checks) if checks.plan.ops <= MAX_COMPARED_OPS => Some((row, checks)),
             _ => None,
         })
     }
@@ -210,14 +210,14 @@ impl Bench {
         let variants = ablation::variants();
         let mut outcome = Outcome::default();
         let mut table = Vec::new();
-        for folder in &self.folders {
+        for dir in &self.dirs {
             let mut cells = Vec::new();
             for variant in &variants {
-                progress(&format!("{}, {} …", folder.name, variant.name));
+                progress(&format!("{}, {} …", dir.name, variant.name));
                 let options = Options { setup: variant.setup, brief: true, ..self.options };
-                cells.push(outcome.cell(&corpus::measure(folder, &options), "check, sum"));
+                cells.push(outcome.cell(&corpus::measure(dir, &options), "check, sum"));
             }
-            table.push(Ablated { name: folder.name.clone(), cells });
+            table.push(Ablated { name: dir.name.clone(), cells });
         }
         for (row, _) in self.compared() {
             let mut cells = Vec::new();
@@ -259,14 +259,14 @@ impl Bench {
     /// Implements `--against`: runs our checker and the external checker `peer` on the same histories, and
     /// prints the results.
     fn against(&self, peer: &Peer, as_json: bool) -> Result<Exit, Refusal> {
-        peer.is_there()?;
+        peer.check_exists()?;
         let place = tempfile::tempdir().map_err(Refusal::broken)?;
         let mut outcome = Outcome::default();
-        for folder in &self.folders {
-            progress(&format!("{} …", folder.name));
-            let mut report = RowReport::new(&folder.name, "recorded histories with expected verdicts");
+        for dir in &self.dirs {
+            progress(&format!("{} …", dir.name));
+            let mut report = RowReport::new(&dir.name, "recorded histories with expected verdicts");
             let mut all = Vec::new();
-            for known in &folder.files {
+            for known in &dir.files {
                 let compared = self.compare(peer, &known.history, place.path())?;
                 let compared =
                     compared.inspect_err(|why| outcome.missing.push(format!("{}: {why}", known.file)));

@@ -35,7 +35,7 @@ use workload::registry::{self, Choice, Definition, Entry, Flag, Visitor};
 use workload::{Workload, application};
 
 use crate::args::CheckArgs;
-use found::{DEFAULT_TIME_LIMIT, Findings, Loaded, at_once, by_line, load, load_untimed};
+use found::{DEFAULT_TIME_LIMIT, Findings, Loaded, check_whole, check_online, load, load_untimed};
 use report::Checked;
 
 /// Checks every file and prints the results. The exit code is that of the worst one.
@@ -281,10 +281,10 @@ impl Context<'_> {
         let Context { args, budget } = *self;
         self.report(checker.name(), source, |source, run| {
             if args.online && !checker.needs_whole_history() {
-                return by_line(checker, args, source, run, budget, knows);
+                return check_online(checker, args, source, run, budget, knows);
             }
-            let found = at_once(checker, args, load(checker.name(), args, source, knows)?, run, budget)?;
-            Ok(found.noting_idle_online(args))
+            let found = check_whole(checker, args, load(checker.name(), args, source, knows)?, run, budget)?;
+            Ok(found.with_unused_online_note(args))
         })
     }
 
@@ -323,7 +323,7 @@ impl Context<'_> {
             let Loaded { path, history, lines, remarks } =
                 load::<Plain>(model.name(), self.args, source, |_| true)?;
             let loaded = Loaded { path, history: application::calls_of(history), lines, remarks };
-            Ok(at_once(&model, self.args, loaded, run, self.budget)?.noting_idle_online(self.args))
+            Ok(check_whole(&model, self.args, loaded, run, self.budget)?.with_unused_online_note(self.args))
         })
     }
 
@@ -338,7 +338,7 @@ impl Context<'_> {
             let loaded = if source.is_untimed() {
                 load_untimed(args, source)?
             } else if args.online {
-                return by_line(check, args, source, run, budget, |_| true);
+                return check_online(check, args, source, run, budget, |_| true);
             } else {
                 match packed::prove_or_load(check, args, source, budget)? {
                     ControlFlow::Break(found) => return Ok(found),
@@ -353,7 +353,7 @@ impl Context<'_> {
             // Don't suggest `--initial` for a run of the harness, which always starts with an empty database.
             let may_have_initial = args.initial.is_none() && run.is_none();
             let likely = if may_have_initial { Check::likely_initial(&loaded.history) } else { None };
-            let mut found = at_once(check, args, loaded, run, budget)?;
+            let mut found = check_whole(check, args, loaded, run, budget)?;
             if let Some(value) = likely.map(show_value) {
                 let word = quote(&value);
                 found.notes.push(format!(

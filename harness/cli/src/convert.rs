@@ -32,12 +32,12 @@ pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, Refusal> {
         Target::Edn => copy(&mut reader, Writer::edn(Unflushed(&mut out))),
         Target::PorcupineJson => operations(&mut reader, &mut out),
     };
-    let written = written.and_then(|()| out.flush().map_err(Failed::Out));
+    let written = written.and_then(|()| out.flush().map_err(ConvertError::Out));
     match written {
-        Err(Failed::Read(error)) => Err(source::unreadable(&path, format, &error)),
-        Err(Failed::Unfit(why)) => Err(source::refuse(&path, why)),
+        Err(ConvertError::Read(error)) => Err(source::unreadable(&path, format, &error)),
+        Err(ConvertError::Unrepresentable(why)) => Err(source::refuse(&path, why)),
         // A closed pipe (`| head`) is not an error.
-        Err(Failed::Out(error)) if error.kind() != io::ErrorKind::BrokenPipe => {
+        Err(ConvertError::Out(error)) if error.kind() != io::ErrorKind::BrokenPipe => {
             Err(Refusal::broken(format_args!("standard output: {error}")))
         }
         _ => {
@@ -55,39 +55,39 @@ pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, Refusal> {
 }
 
 /// Why the conversion stopped.
-enum Failed {
+enum ConvertError {
     Read(history::ReadError),
     /// The target format can't represent one of the history's lines.
-    Unfit(String),
+    Unrepresentable(String),
     Out(io::Error),
 }
 
 fn copy<W: Write>(
     reader: &mut Reader<impl io::BufRead, Plain>,
     mut writer: Writer<W, Plain>,
-) -> Result<(), Failed> {
+) -> Result<(), ConvertError> {
     while let Some(line) = reader.next() {
-        writer.copy(line.map_err(Failed::Read)?, reader.take_extras()).map_err(|error| match error {
-            WriteError::Io(error) => Failed::Out(error),
-            other => Failed::Out(io::Error::other(other)),
+        writer.copy(line.map_err(ConvertError::Read)?, reader.take_extras()).map_err(|error| match error {
+            WriteError::Io(error) => ConvertError::Out(error),
+            other => ConvertError::Out(io::Error::other(other)),
         })?;
     }
     Ok(())
 }
 
-fn operations(reader: &mut Reader<impl io::BufRead, Plain>, out: &mut impl Write) -> Result<(), Failed> {
+fn operations(reader: &mut Reader<impl io::BufRead, Plain>, out: &mut impl Write) -> Result<(), ConvertError> {
     let mut pairing = Pairing::default();
     while let Some(line) = reader.next() {
-        let mut line = line.map_err(Failed::Read)?;
+        let mut line = line.map_err(ConvertError::Read)?;
         // Porcupine's format can only store extra fields inside an op's input and output.
         let merged = reader.take_extras().merge_into(&mut line);
         merged.map_err(|why| {
-            Failed::Unfit(format!("{why}, which Porcupine's JSON cannot represent; use jsonl or edn"))
+            ConvertError::Unrepresentable(format!("{why}, which Porcupine's JSON cannot represent; use jsonl or edn"))
         })?;
         pairing.push(line);
     }
     let history: History<Plain, _> = pairing.finish();
-    write_porcupine(out, &history).map_err(Failed::Out)
+    write_porcupine(out, &history).map_err(ConvertError::Out)
 }
 
 /// A writer that ignores `flush`. The history writer flushes after each line to survive a kill, which would

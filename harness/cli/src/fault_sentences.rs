@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn moment_needs_no_knowledge_of_schedules() {
+    fn trigger_is_described_in_plain_english() {
         let describe = |activity, pattern: &str, nth| {
             let mut moment = Moment::random(&mut rand::rng());
             moment.activity = activity;

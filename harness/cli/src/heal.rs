@@ -28,7 +28,7 @@ pub(crate) fn heal(args: &HealArgs) -> Result<Exit, Refusal> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Refusal::broken)?;
     // Ignore output errors, so that the cleanup continues even if stdout is closed.
-    let tell = |line: &str| drop(render::text(&format!("{}\n", history::printable(line))));
-    runtime.block_on(runner::heal(&args.folder, &tell)).map_err(|error| refusal(&error))?;
+    let print_line = |line: &str| drop(render::text(&format!("{}\n", history::printable(line))));
+    runtime.block_on(runner::heal(&args.folder, &print_line)).map_err(|error| refusal(&error))?;
     Ok(Exit::Valid)
 }

@@ -54,15 +54,15 @@ pub(crate) fn init(args: InitArgs) -> Result<Exit, Refusal> {
     }
     let template = template_named(&args.name)?;
     let folder = args.folder.unwrap_or_else(|| args.name.into());
-    let refuse = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", folder.display()));
+    let invalid = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", folder.display()));
     if fs::read_dir(&folder).is_ok_and(|mut files| files.next().is_some()) {
-        return Err(refuse(&"this directory is not empty; choose another one"));
+        return Err(invalid(&"this directory is not empty; choose another one"));
     }
     let text = match template {
         Template::System(entry) => copy_system(entry, &folder),
         Template::Example(example) => copy_example(example, &folder),
     };
-    render::text(&text.map_err(|error| refuse(&error))?)?;
+    render::text(&text.map_err(|error| invalid(&error))?)?;
     Ok(Exit::Valid)
 }
 

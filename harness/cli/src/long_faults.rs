@@ -12,7 +12,7 @@ use nemesis::{AnySchedule, AnyStep, End, Sever, Span, Start, Time, Wait};
 const FACTOR: u32 = 20;
 /// The minimum time to hold a connection after a lost request or response. The original fault often resets
 /// the connection quickly, which would never trigger a timeout.
-const SILENCE: Duration = Duration::from_secs(10);
+const MIN_HOLD_TIME: Duration = Duration::from_secs(10);
 const MAX_LENGTH: Duration = Duration::from_mins(1);
 /// The total duration to divide among all lengthened faults. An unreduced run can have dozens of faults, and
 /// must still fit into a recheck.
@@ -61,7 +61,7 @@ impl LongFaults {
                 length = lengthen(wait.mean().duration());
                 if step.sever.is_some() {
                     step.sever = Some(Sever::Hold);
-                    length = length.max(SILENCE.min(limit));
+                    length = length.max(MIN_HOLD_TIME.min(limit));
                 }
                 *wait = Wait::Exactly(span(length));
                 extra_time += length;
@@ -115,12 +115,12 @@ mod tests {
     }
 
     #[test]
-    fn reset_at_a_request_becomes_a_long_silence() {
+    fn reset_at_a_request_becomes_a_long_hold() {
         let role = |name, node| Role::new(name, [NodeId(node)].into(), &Kind::ALL, false);
         let roles = Roles::new(vec![role("api", 1), role("db", 2)], 0);
         let text = "[[step]]\nfault = 'lose-response'\nnodes = 'api'\non.response = '*'\nsever = 'cut'\nlasting = '10ms'";
         let long = LongFaults::new(AnySchedule::parse(text, &roles).unwrap()).unwrap();
-        assert_eq!((long.schedule.steps[0].sever, long.longest), (Some(Sever::Hold), SILENCE));
+        assert_eq!((long.schedule.steps[0].sever, long.longest), (Some(Sever::Hold), MIN_HOLD_TIME));
     }
 
     #[test]

@@ -289,11 +289,11 @@ impl Search<'_> {
 
 fn per_second(figures: Figures, took: Duration) -> f64 {
     let seconds = took.as_secs_f64();
-    if seconds > 0.0 { precise(figures.unique) / seconds } else { 0.0 }
+    if seconds > 0.0 { to_f64(figures.unique) / seconds } else { 0.0 }
 }
 
 /// Converts a count to `f64`. Counts above 2^53 are rounded.
 #[expect(clippy::cast_precision_loss, reason = "only used for display")]
-fn precise(number: u64) -> f64 {
+fn to_f64(number: u64) -> f64 {
     number as f64
 }

@@ -14,22 +14,22 @@ use crate::case::{Case, variable_for};
 
 /// The commands that forward arguments to the user's programs. Passwords in these arguments must not be
 /// removed.
-const PASSING_ON: [&str; 4] = ["crash", "maelstrom", "challenge", "course"];
+const FORWARDING_COMMANDS: [&str; 4] = ["crash", "maelstrom", "challenge", "course"];
 /// The flags whose values are forwarded to other programs, and so must keep their passwords.
-const FLAGS_PASSING_ON: [&str; 3] = ["--set", "--toxiproxy", "--model-program"];
+const FORWARDING_FLAGS: [&str; 3] = ["--set", "--toxiproxy", "--model-program"];
 
 /// Removes the password from the URL of `--system`, and returns it. Also removes it from a misplaced URL,
 /// because the usage error would print that URL.
 pub(crate) fn take(arguments: &mut [OsString]) -> Result<Option<Password>, Refusal> {
     let is_drop_in = arguments.first().is_some_and(|name| name.to_string_lossy().ends_with("maelstrom"));
     let command = arguments.get(1).map(|command| command.to_string_lossy());
-    let passes_on = is_drop_in || command.is_some_and(|command| PASSING_ON.contains(&&*command));
+    let passes_on = is_drop_in || command.is_some_and(|command| FORWARDING_COMMANDS.contains(&&*command));
 
     let mut password = None;
     let mut previous = String::new();
     for argument in arguments.iter_mut().take_while(|argument| !passes_on || *argument != "--") {
         let word = argument.to_string_lossy().into_owned();
-        let is_value = passes_on || FLAGS_PASSING_ON.contains(&previous.as_str());
+        let is_value = passes_on || FORWARDING_FLAGS.contains(&previous.as_str());
         let is_stray = !is_value && !word.starts_with('-') && word.contains("://");
         let system = match word.strip_prefix("--system=") {
             Some(value) => Some(value),
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn only_words_for_programs_keep_their_password() {
+    fn only_forwarded_arguments_keep_their_password() {
         for line in [
             "run --system URL",
             "run --system=URL",

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn search_stands_for_its_bug_reports_and_its_other_findings() {
+    fn search_directory_yields_bug_reports_and_unreported_findings() {
         let report =
             r#"{"format": 1, "engine": "run", "name": "history: lost write", "faults": [], "threads": 1}"#;
         let crash = LOST_WRITE.replace("history: lost write", "crash");

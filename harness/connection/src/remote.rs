@@ -73,7 +73,7 @@ impl Remote {
     pub fn explain(&self, why: &str) -> String {
         let has = |words: &[&str]| words.iter().any(|word| why.to_lowercase().contains(word));
         let is_about_login = has(&["password", "noauth", "access denied", "user name is empty"]);
-        let remedy = if has(&["unknownissuer", "badsignature", "causedasendentity"]) {
+        let hint = if has(&["unknownissuer", "badsignature", "causedasendentity"]) {
             return "its certificate is not signed by a trusted CA; name that CA, or a self-signed \
                  certificate, with ?ca=FILE"
                 .to_owned();
@@ -90,7 +90,7 @@ impl Remote {
         } else {
             String::new()
         };
-        format!("{}{remedy}", why.trim_end_matches('.'))
+        format!("{}{hint}", why.trim_end_matches('.'))
     }
 }
 

@@ -39,11 +39,11 @@ impl Tls {
             reason = "the other provider adds post-quantum key exchange, and minutes of C to the build"
         )]
         let provider = Arc::new(ring::default_provider());
-        let usual =
+        let standard =
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build();
-        let usual = usual.map_err(|_| Problem::NoAuthority)?;
+        let standard = standard.map_err(|_| Problem::NoAuthority)?;
         let pinned = if settings.ca.is_some() { trusted.clone() } else { Vec::new() };
-        let verifier = Arc::new(Verifier { usual, pinned, ignores_name: settings.ignores_name });
+        let verifier = Arc::new(Verifier { standard, pinned, ignores_name: settings.ignores_name });
 
         // Add the client certificate, if there is one.
         let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
@@ -78,7 +78,7 @@ impl Tls {
         let connected = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
         let stream = connected.map_err(|error| io::Error::new(error.kind(), format!("TLS: {error}")))?;
         let (_, connection) = stream.get_ref();
-        let certificate = connection.peer_certificates().and_then(<[_]>::first).map(|shown| shown.to_vec());
+        let certificate = connection.peer_certificates().and_then(<[_]>::first).map(|presented| presented.to_vec());
         Ok(Secured { stream: Box::new(stream), certificate })
     }
 
@@ -114,7 +114,7 @@ fn unreadable(path: &Path, why: impl Into<Box<dyn std::error::Error + Send + Syn
 /// `ignores_name` skips the host name check.
 #[derive(Debug)]
 struct Verifier {
-    usual: Arc<WebPkiServerVerifier>,
+    standard: Arc<WebPkiServerVerifier>,
     /// The certificates in `ca`. A server may present one of them directly, as a self-signed PostgreSQL does.
     /// That identifies the server, so the host name need not match.
     pinned: Vec<CertificateDer<'static>>,
@@ -124,18 +124,18 @@ struct Verifier {
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        presented: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let result = self.usual.verify_server_cert(shown, intermediates, name, ocsp, now);
+        let result = self.standard.verify_server_cert(presented, intermediates, name, ocsp, now);
         let Err(Error::InvalidCertificate(error)) = &result else { return result };
         // The standard verifier checks the validity period first and the host name last. Accepting the errors
         // below therefore never admits an expired certificate.
-        let is_pinned = self.pinned.contains(shown);
-        let is_excused = match error {
+        let is_pinned = self.pinned.contains(presented);
+        let is_exempt = match error {
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
                 self.ignores_name || is_pinned
             }
@@ -144,7 +144,7 @@ impl ServerCertVerifier for Verifier {
             CertificateError::Other(why) => is_pinned && format!("{why:?}").contains("CaUsedAsEndEntity"),
             _ => false,
         };
-        if is_excused { Ok(ServerCertVerified::assertion()) } else { result }
+        if is_exempt { Ok(ServerCertVerified::assertion()) } else { result }
     }
 
     fn verify_tls12_signature(
@@ -153,7 +153,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls12_signature(message, certificate, signature)
+        self.standard.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -162,10 +162,10 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls13_signature(message, certificate, signature)
+        self.standard.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
+        self.standard.supported_verify_schemes()
     }
 }

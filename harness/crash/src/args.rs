@@ -70,7 +70,7 @@ impl Settings {
                 "--check: the command must contain {data}, the directory with the files to check",
             ));
         }
-        refuse_misspelled_output(&case.check)?;
+        reject_misspelled_output(&case.check)?;
         if !(1..=MAX_STATES).contains(&case.max_states) {
             let states = case.max_states;
             return Err(Refusal::wrong(format_args!(
@@ -135,7 +135,7 @@ impl Settings {
 
 /// Rejects a misspelled `{output}`, such as `{ouput}`, with which the check would see no output and could
 /// pass every state. Other braces are allowed, since they may be shell or program syntax.
-fn refuse_misspelled_output(check: &str) -> Result<(), Refusal> {
+fn reject_misspelled_output(check: &str) -> Result<(), Refusal> {
     for (start, _) in check.match_indices('{') {
         let Some((name, _)) = check[start + 1..].split_once('}') else { continue };
         let word = format!("{{{name}}}");

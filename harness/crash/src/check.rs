@@ -30,16 +30,16 @@ pub(crate) struct Fingerprint(u64);
 
 /// The result of checking a state.
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub(crate) enum CheckResult {
     Passed,
-    Failed(Arc<Complaint>),
+    Failed(Arc<CheckFailure>),
     /// The state wasn't checked, because the checker [has stopped](Checker::is_stopped).
     Skipped,
 }
 
 /// How a check failed.
 #[derive(Debug)]
-pub(crate) struct Complaint {
+pub(crate) struct CheckFailure {
     pub(crate) ending: Ending,
     /// True if the check was killed before it produced a result.
     pub(crate) is_undecided: bool,
@@ -57,7 +57,7 @@ pub(crate) struct Checker<'a> {
     commands: &'a Commands,
     /// The program's complete output.
     output: &'a [u8],
-    answers: Mutex<HashMap<Fingerprint, Answer>>,
+    cache: Mutex<HashMap<Fingerprint, CheckResult>>,
     runs: AtomicUsize,
     undecided: AtomicUsize,
     deadline: Mutex<Option<Instant>>,
@@ -71,7 +71,7 @@ impl<'a> Checker<'a> {
             settings,
             commands,
             output,
-            answers: Mutex::default(),
+            cache: Mutex::default(),
             runs,
             undecided,
             deadline: Mutex::default(),
@@ -116,27 +116,27 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks these files with the first `printed` bytes of output, or returns the cached result.
-    pub(crate) fn check(&self, image: &Image, printed: usize) -> Result<Answer, Refusal> {
+    pub(crate) fn check(&self, image: &Image, printed: usize) -> Result<CheckResult, Refusal> {
         let fingerprint = self.fingerprint(image, printed);
-        if let Some(known) = lock(&self.answers).get(&fingerprint) {
+        if let Some(known) = lock(&self.cache).get(&fingerprint) {
             return Ok(known.clone());
         }
         if self.is_stopped() {
-            return Ok(Answer::Skipped);
+            return Ok(CheckResult::Skipped);
         }
         let answer = self.check_again(image, printed)?;
-        lock(&self.answers).insert(fingerprint, answer.clone());
+        lock(&self.cache).insert(fingerprint, answer.clone());
         Ok(answer)
     }
 
     /// Runs the check even if its result is cached or too many checks were undecided.
-    pub(crate) fn check_again(&self, image: &Image, printed: usize) -> Result<Answer, Refusal> {
+    pub(crate) fn check_again(&self, image: &Image, printed: usize) -> Result<CheckResult, Refusal> {
         self.run(printed, |data| image.save(data))
     }
 
     /// Runs the check after overwriting every file of `image` with garbage.
-    pub(crate) fn check_ruined(&self, image: &Image, printed: usize) -> Result<Answer, Refusal> {
-        self.run(printed, |data| image.save(data).and_then(|()| ruin(data)))
+    pub(crate) fn check_corrupted(&self, image: &Image, printed: usize) -> Result<CheckResult, Refusal> {
+        self.run(printed, |data| image.save(data).and_then(|()| corrupt_directory(data)))
     }
 
     /// True if the check fails when these files of a state are overwritten, or when they are deleted.
@@ -146,14 +146,14 @@ impl<'a> Checker<'a> {
         printed: usize,
         files: &[PathBuf],
     ) -> Result<bool, Refusal> {
-        let damages: [fn(&Path) -> io::Result<()>; 2] = [ruin_file, |path| fs::remove_file(path)];
+        let damages: [fn(&Path) -> io::Result<()>; 2] = [corrupt_file, |path| fs::remove_file(path)];
         for damage in damages {
             let save = |data: &Path| {
                 image.save(data)?;
                 let mut paths = files.iter().map(|file| data.join(file)).filter(|path| !path.is_dir());
                 paths.try_for_each(|path| damage(&path))
             };
-            if matches!(self.run(printed, save)?, Answer::Failed(_)) {
+            if matches!(self.run(printed, save)?, CheckResult::Failed(_)) {
                 return Ok(true);
             }
         }
@@ -161,9 +161,9 @@ impl<'a> Checker<'a> {
     }
 
     /// Runs the check on the directory that `save` creates.
-    fn run(&self, printed: usize, save: impl FnOnce(&Path) -> io::Result<()>) -> Result<Answer, Refusal> {
+    fn run(&self, printed: usize, save: impl FnOnce(&Path) -> io::Result<()>) -> Result<CheckResult, Refusal> {
         if self.is_interrupted() {
-            return Ok(Answer::Skipped);
+            return Ok(CheckResult::Skipped);
         }
         // Give each check its own copy of the files, because the check may run recovery code that modifies
         // them.
@@ -180,13 +180,13 @@ impl<'a> Checker<'a> {
         let output_path = output.to_string_lossy();
         let command = self.settings.case.check.replace(DATA, &data_path).replace(OUTPUT, &output_path);
         let answer = match self.commands.shell(&command, &log, self.settings.check_timeout)? {
-            Ending::Exited(status) if status.success() => Answer::Passed,
-            Ending::Stopped => Answer::Skipped,
+            Ending::Exited(status) if status.success() => CheckResult::Passed,
+            Ending::Stopped => CheckResult::Skipped,
             ending => {
-                let said = end_of(&log).replace(&*data_path, DATA).replace(&*output_path, OUTPUT);
-                let complaint = Complaint::new(ending, &said);
-                self.undecided.fetch_add(usize::from(complaint.is_undecided), Ordering::Relaxed);
-                Answer::Failed(Arc::new(complaint))
+                let excerpt = end_of(&log).replace(&*data_path, DATA).replace(&*output_path, OUTPUT);
+                let check_failure = CheckFailure::new(ending, &excerpt);
+                self.undecided.fetch_add(usize::from(check_failure.is_undecided), Ordering::Relaxed);
+                CheckResult::Failed(Arc::new(check_failure))
             }
         };
 
@@ -197,20 +197,20 @@ impl<'a> Checker<'a> {
 }
 
 /// Recursively replaces the contents of each file in a directory with garbage. Symlinks are not followed.
-fn ruin(folder: &Path) -> io::Result<()> {
+fn corrupt_directory(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let kind = entry.file_type()?;
         if kind.is_dir() {
-            ruin(&entry.path())?;
+            corrupt_directory(&entry.path())?;
         } else if kind.is_file() {
-            ruin_file(&entry.path())?;
+            corrupt_file(&entry.path())?;
         }
     }
     Ok(())
 }
 
-fn ruin_file(path: &Path) -> io::Result<()> {
+fn corrupt_file(path: &Path) -> io::Result<()> {
     // Remove the file first, because it may be read-only.
     fs::remove_file(path)?;
     fs::write(path, [0xa5; 512])
@@ -220,8 +220,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Complaint {
-    fn new(ending: Ending, output: &str) -> Complaint {
+impl CheckFailure {
+    fn new(ending: Ending, output: &str) -> CheckFailure {
         let is_undecided = !matches!(ending, Ending::Exited(_));
         let message = title::from_output(output).chars().take(MAX_MESSAGE).collect::<String>();
 
@@ -234,12 +234,12 @@ impl Complaint {
         let site = Crash::find_all(output).last().map(Crash::signature).unwrap_or_default();
         let kind =
             if is_undecided { ending.to_string() } else { format!("{ending}: {} {site}", words.join(" ")) };
-        Complaint { ending, is_undecided, output: last_lines(output.as_bytes()), message, kind }
+        CheckFailure { ending, is_undecided, output: last_lines(output.as_bytes()), message, kind }
     }
 
     /// Returns the check's message and how it exited.
     pub(crate) fn summary(&self) -> String {
-        let said = if self.message.is_empty() { "the check printed nothing" } else { &self.message };
-        format!("{said} ({})", self.ending)
+        let excerpt = if self.message.is_empty() { "the check printed nothing" } else { &self.message };
+        format!("{excerpt} ({})", self.ending)
     }
 }

@@ -55,16 +55,16 @@ pub(crate) struct Running<'a> {
     process: Process,
     outputs: [PathBuf; 2],
     /// Dropped after `process`, because killing the process can leave orphans.
-    turn: Turn<'a>,
+    guard: OrphanGuard<'a>,
 }
 
 /// A guard that keeps a command's orphans from being killed until it is dropped.
-struct Turn<'a> {
+struct OrphanGuard<'a> {
     number: u64,
     commands: &'a Commands,
 }
 
-impl Drop for Turn<'_> {
+impl Drop for OrphanGuard<'_> {
     fn drop(&mut self) {
         self.commands.orphans().end_command(self.number);
     }
@@ -95,9 +95,9 @@ impl Commands {
 
     pub(crate) fn spawn(&self, launch: Launch) -> Result<Running<'_>, Refusal> {
         let outputs = [launch.stdout.clone(), launch.stderr.clone()];
-        let turn = Turn { number: self.orphans().begin_command(), commands: self };
+        let guard = OrphanGuard { number: self.orphans().begin_command(), commands: self };
         let process = self.supervisor.spawn(launch).map_err(Refusal::broken)?;
-        Ok(Running { process, outputs, turn })
+        Ok(Running { process, outputs, guard })
     }
 
     /// Runs a shell command, and writes its stdout and stderr to `log`.
@@ -117,7 +117,7 @@ impl Running<'_> {
     /// True if the command left processes running when it exited. No other command may be running during this
     /// call.
     pub(crate) fn was_outlived(&self) -> bool {
-        self.turn.commands.orphans().reap()
+        self.guard.commands.orphans().reap()
     }
 
     /// Waits until the command exits, exceeds a limit or should stop. This doesn't kill the command.
@@ -135,14 +135,14 @@ impl Running<'_> {
             if let Some(status) = self.process.ended().map_err(cannot("wait for a command"))? {
                 return Ok(Ending::Exited(status));
             }
-            if self.turn.commands.is_interrupted() || should_stop() {
+            if self.guard.commands.is_interrupted() || should_stop() {
                 return Ok(Ending::Stopped);
             }
             if began.elapsed() >= timeout {
                 return Ok(Ending::TimedOut(timeout));
             }
             if began.elapsed() >= MAX_POLL_INTERVAL {
-                self.turn.commands.orphans().reap();
+                self.guard.commands.orphans().reap();
                 if self.outputs.iter().any(is_too_long) {
                     return Ok(Ending::TooMuchOutput);
                 }

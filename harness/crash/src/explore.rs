@@ -10,9 +10,9 @@ use frontend::render::abridged;
 use rayon::iter::{ParallelBridge as _, ParallelIterator as _};
 
 use crate::MAX_KINDS;
-use crate::check::{Answer, Checker, Complaint};
-use crate::recording::{Moment, Recording};
-use crate::states::{self, Moments, State};
+use crate::check::{CheckResult, Checker, CheckFailure};
+use crate::recording::{CrashPoint, Recording};
+use crate::states::{self, CrashPointCounts, State};
 
 /// The width of the progress bar, in characters.
 const BAR_WIDTH: usize = 30;
@@ -46,8 +46,8 @@ pub(crate) struct Explored {
     /// The number of checked states that lost at least one op.
     pub(crate) lossy: usize,
     /// The number of crash points at which states were checked.
-    pub(crate) checked_moments: usize,
-    pub(crate) moments: Moments,
+    pub(crate) checked_points: usize,
+    pub(crate) moments: CrashPointCounts,
     /// Whether every possible state was checked.
     pub(crate) is_complete: bool,
     /// The failures, grouped by kind and ordered by increasing data loss. Groups whose check was killed come
@@ -58,9 +58,9 @@ pub(crate) struct Explored {
 /// The failures of one kind.
 pub(crate) struct Group {
     pub(crate) states: usize,
-    /// The state that loses the least data. `complaint` is its check result.
+    /// The state that loses the least data. `check_failure` is its check result.
     state: State,
-    pub(crate) complaint: Arc<Complaint>,
+    pub(crate) check_failure: Arc<CheckFailure>,
     rank: Rank,
 }
 
@@ -76,19 +76,19 @@ struct Rank {
 /// A state that fails the check.
 #[derive(Clone)]
 pub(crate) struct Example {
-    pub(crate) moment: Moment,
+    pub(crate) point: CrashPoint,
     pub(crate) picks: Vec<usize>,
     pub(crate) outcome: Outcome,
-    pub(crate) complaint: Arc<Complaint>,
+    pub(crate) check_failure: Arc<CheckFailure>,
 }
 
 impl Example {
     pub(crate) fn of(group: &Group, recording: &Recording) -> Example {
-        let moment = recording.replay().until(group.state.ops);
-        let crash = moment.files.crash();
+        let point = recording.replay().until(group.state.ops);
+        let crash = point.files.crash();
         let picks = group.state.loss.picks(&crash);
         let outcome = crash.outcome(&picks);
-        Example { moment, picks, outcome, complaint: Arc::clone(&group.complaint) }
+        Example { point, picks, outcome, check_failure: Arc::clone(&group.check_failure) }
     }
 }
 
@@ -106,10 +106,10 @@ struct Tally {
 impl Tally {
     fn add_failure(&mut self, single: Group) {
         self.failed += 1;
-        match self.groups.get_mut(&single.complaint.kind) {
+        match self.groups.get_mut(&single.check_failure.kind) {
             Some(group) if single.rank < group.rank => *group = Group { states: group.states + 1, ..single },
             Some(group) => group.states += 1,
-            None => drop(self.groups.insert(single.complaint.kind.clone(), single)),
+            None => drop(self.groups.insert(single.check_failure.kind.clone(), single)),
         }
     }
 
@@ -145,29 +145,29 @@ impl Explorer<'_> {
         let mut replay = recording.replay();
         let states = selection.states.iter().enumerate().take_while(|_| !is_done());
         let work = states.map(|(position, state)| (position, *state, replay.until(state.ops)));
-        work.par_bridge().try_for_each(|(position, state, moment)| -> Result<(), Refusal> {
-            let crash = moment.files.crash();
+        work.par_bridge().try_for_each(|(position, state, point)| -> Result<(), Refusal> {
+            let crash = point.files.crash();
             let outcome = crash.outcome(&state.loss.picks(&crash));
-            let answer = self.checker.check(&outcome.image, moment.printed)?;
+            let answer = self.checker.check(&outcome.image, point.printed)?;
 
             let mut tally = lock();
-            if !matches!(answer, Answer::Skipped) {
+            if !matches!(answer, CheckResult::Skipped) {
                 tally.checked += 1;
                 tally.lossy += usize::from(!outcome.lost_ops.is_empty());
                 tally.moments.insert(state.ops);
             }
-            if let Answer::Failed(complaint) = answer {
-                let is_new = !tally.groups.contains_key(&complaint.kind);
+            if let CheckResult::Failed(check_failure) = answer {
+                let is_new = !tally.groups.contains_key(&check_failure.kind);
                 if is_new && purpose == Purpose::Search && tally.groups.len() < MAX_KINDS {
                     self.board.line(&abridged(&format!(
                         "found a failure after op {}: {}",
                         state.ops,
-                        complaint.summary()
+                        check_failure.summary()
                     )));
                 }
                 let lost_bytes = outcome.lost_data.iter().map(LostData::bytes).sum();
                 let rank = Rank { lost_ops: outcome.lost_ops.len(), lost_bytes, position };
-                tally.add_failure(Group { states: 1, state, complaint, rank });
+                tally.add_failure(Group { states: 1, state, check_failure, rank });
             }
             self.board.state(|| match purpose {
                 Purpose::Search => format!("{}, {} failed", tally.progress(selected), tally.failed),
@@ -178,18 +178,18 @@ impl Explorer<'_> {
 
         let Tally { checked, failed, lossy, moments, groups } = std::mem::take(&mut *lock());
         let mut groups: Vec<Group> = groups.into_values().collect();
-        groups.sort_by_key(|group| (group.complaint.is_undecided, group.rank));
+        groups.sort_by_key(|group| (group.check_failure.is_undecided, group.rank));
         let is_complete = selection.is_complete && checked == selected;
         // A crash point whose states all duplicate earlier states still counts as checked.
         let planned = selection.moments;
-        let checked_moments =
+        let checked_points =
             if checked == selected { planned.total - planned.skipped } else { moments.len() };
         Ok(Explored {
             selected,
             checked,
             failed,
             lossy,
-            checked_moments,
+            checked_points,
             moments: planned,
             is_complete,
             groups,

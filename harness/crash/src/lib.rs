@@ -51,12 +51,12 @@ use itertools::Itertools as _;
 pub use crate::args::CrashArgs;
 use crate::args::Settings;
 pub use crate::case::CrashCase;
-use crate::check::{Answer, Checker};
+use crate::check::{CheckResult, Checker};
 use crate::commands::Commands;
 use crate::explore::{Example, Explorer, Group, Purpose};
 use crate::record::Recorded;
 use crate::recording::Recording;
-use crate::remedy::Remedy;
+use crate::remedy::SuggestedFix;
 use crate::report::{Blindness, Finding, Findings, Report};
 use crate::work::Work;
 
@@ -65,7 +65,7 @@ use crate::work::Work;
 const MAX_KINDS: usize = 8;
 /// If a check passes every state, it is given deliberately damaged files to see whether it can fail at all.
 /// The first pass tries this many crash points.
-const BLINDNESS_MOMENTS: usize = 8;
+const DAMAGE_TEST_POINTS: usize = 8;
 
 /// Runs `harness crash`. The command line `_argv` is ignored.
 pub fn crash(args: CrashArgs, _argv: &[String]) -> Result<Exit, Refusal> {
@@ -137,11 +137,11 @@ fn require_sound_check(recorded: &Recorded, checker: &Checker<'_>) -> Result<(),
     states.push((recording.start.image(), 0, before));
 
     for (image, printed, when) in states {
-        if let Answer::Failed(complaint) = checker.check(&image, printed)? {
-            let hint = if complaint.is_undecided { "; see --check-timeout" } else { "" };
+        if let CheckResult::Failed(check_failure) = checker.check(&image, printed)? {
+            let hint = if check_failure.is_undecided { "; see --check-timeout" } else { "" };
             let why = format!(
                 "--check fails without any power failure ({}{hint}), {when}\n{}",
-                complaint.ending, complaint.output
+                check_failure.ending, check_failure.output
             );
             return Err(Refusal::wrong(why.trim_end()));
         }
@@ -199,7 +199,7 @@ fn find_blindness(
     // Try several crash points, not just the last. A program may delete what it wrote, so the check may
     // rightly accept anything at the end.
     explorer.board.phase("testing whether the check can fail");
-    let at_first = blindness_at(&recording.critical_moments(), BLINDNESS_MOMENTS, recording, checker)?;
+    let at_first = blindness_at(&recording.crash_points(), DAMAGE_TEST_POINTS, recording, checker)?;
     if at_first != Some(Blindness::ToEverything) {
         return Ok(at_first);
     }
@@ -223,12 +223,12 @@ fn blindness_at(
     let mut replay = recording.replay();
     let mut blindness = Blindness::ToEverything;
     for ops in moments.iter().copied().rev().step_by(step).rev() {
-        let moment = replay.until(ops);
-        if !matches!(checker.check(&recording.start.image(), moment.printed)?, Answer::Passed) {
+        let point = replay.until(ops);
+        if !matches!(checker.check(&recording.start.image(), point.printed)?, CheckResult::Passed) {
             return Ok(None);
         }
         if blindness == Blindness::ToEverything
-            && !matches!(checker.check_ruined(&moment.files.image(), moment.printed)?, Answer::Passed)
+            && !matches!(checker.check_corrupted(&point.files.image(), point.printed)?, CheckResult::Passed)
         {
             blindness = Blindness::ToLosses;
         }
@@ -246,8 +246,8 @@ fn examine_failure(
     let checker = explorer.checker;
     let example = Example::of(group, recording);
     let mut finding =
-        Finding { example, states: group.states, is_certain: false, remedy: Remedy::NotSearched };
-    if group.complaint.is_undecided {
+        Finding { example, states: group.states, is_certain: false, remedy: SuggestedFix::NotSearched };
+    if group.check_failure.is_undecided {
         return Ok(finding);
     }
     let explains = settings.reduce_for.is_some();
@@ -257,17 +257,17 @@ fn examine_failure(
 
     // Confirm the failure by running its check alone, because concurrent checks can interfere with each
     // other.
-    let Example { outcome, moment, .. } = &finding.example;
-    match checker.check_again(&outcome.image, moment.printed)? {
-        Answer::Failed(complaint) if complaint.is_undecided => finding.example.complaint = complaint,
-        Answer::Failed(_) => {
+    let Example { outcome, point, .. } = &finding.example;
+    match checker.check_again(&outcome.image, point.printed)? {
+        CheckResult::Failed(check_failure) if check_failure.is_undecided => finding.example.check_failure = check_failure,
+        CheckResult::Failed(_) => {
             finding.is_certain = true;
             if explains {
                 finding.remedy =
                     remedy::find(&finding.example, recording, explorer, settings.case.max_states)?;
             }
         }
-        Answer::Passed | Answer::Skipped => {}
+        CheckResult::Passed | CheckResult::Skipped => {}
     }
     Ok(finding)
 }

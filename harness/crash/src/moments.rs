@@ -31,15 +31,15 @@ pub(crate) fn of(recording: &Recording, rng: &mut impl Rng) -> Vec<Vec<usize>> {
     let mut classified = Vec::new();
     let mut first = recording.uncertain_ops();
     let mut previous = Shape::new();
-    for moment in recording.critical_moments() {
+    for point in recording.crash_points() {
         // Include the sync that follows the crash point. The last crash point has no such sync, and gets its
         // own group.
-        let positions = first..recording.steps.len().min(moment + 1);
+        let positions = first..recording.steps.len().min(point + 1);
         let shape = shape(recording, positions.clone());
         let texts = recording.steps[positions].iter().map(|step| without_digits(&step.description));
-        let is_end = moment == recording.steps.len();
-        classified.push(((is_end, previous, shape.clone()), (texts.unique().collect_vec(), moment)));
-        first = moment + 1;
+        let is_end = point == recording.steps.len();
+        classified.push(((is_end, previous, shape.clone()), (texts.unique().collect_vec(), point)));
+        first = point + 1;
         previous = shape;
     }
 
@@ -47,7 +47,7 @@ pub(crate) fn of(recording: &Recording, rng: &mut impl Rng) -> Vec<Vec<usize>> {
     // then.
     classified.reverse();
     classified[1..].shuffle(rng);
-    let mut groups = grouped(classified).into_iter().map(|members| in_turns(grouped(members))).collect_vec();
+    let mut groups = grouped(classified).into_iter().map(|members| interleave(grouped(members))).collect_vec();
     groups.sort_by_key(Vec::len);
     groups
 }
@@ -86,7 +86,7 @@ fn grouped<K: Eq + Hash, V>(pairs: Vec<(K, V)>) -> Vec<Vec<V>> {
 }
 
 /// Interleaves lists: returns the first item of each list, then the second item of each, and so on.
-pub(crate) fn in_turns<T>(lists: Vec<Vec<T>>) -> Vec<T> {
+pub(crate) fn interleave<T>(lists: Vec<Vec<T>>) -> Vec<T> {
     let ranked = lists.into_iter().flat_map(|list| list.into_iter().enumerate());
     ranked.sorted_by_key(|(rank, _)| *rank).map(|(_, item)| item).collect()
 }

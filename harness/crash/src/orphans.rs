@@ -46,7 +46,7 @@ impl Orphans {
         let oldest = self.running.first().copied().unwrap_or(u64::MAX);
         // Repeat, because killing an orphan turns its children into orphans.
         loop {
-            self.look();
+            self.find_new_orphans();
             let left: Vec<(Pid, u64)> = self.seen.extract_if(.., |_, last| *last < oldest).collect();
             if left.is_empty() {
                 return;
@@ -65,7 +65,7 @@ impl Orphans {
     /// Reaps the orphans that have exited, since a command may be waiting for its daemon to disappear.
     /// Returns true if any orphan is still running or died of SIGKILL.
     pub(crate) fn reap(&mut self) -> bool {
-        self.look();
+        self.find_new_orphans();
         let mut was_killed = false;
         self.seen.retain(|pid, _| {
             let status = waitpid(*pid, Some(WaitPidFlag::WNOHANG));
@@ -75,7 +75,7 @@ impl Orphans {
         was_killed || !self.seen.is_empty()
     }
 
-    fn look(&mut self) {
+    fn find_new_orphans(&mut self) {
         for pid in children().into_iter().filter(|pid| !self.helpers.contains(pid)) {
             self.seen.entry(pid).or_insert(self.last_command);
         }

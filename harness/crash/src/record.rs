@@ -187,15 +187,15 @@ fn record_once(
         _ if recorder.has_too_much_output() => Some(Ending::TooMuchOutput.to_string()),
         Ending::Exited(status) if status.success() || flaw.is_some() => None,
         Ending::Exited(_) => {
-            let said = if errors.is_empty() { last_lines(&recorder.output) } else { errors };
-            let program = with_folder(&settings.case.program[0], &data);
+            let excerpt = if errors.is_empty() { last_lines(&recorder.output) } else { errors };
+            let program = with_data_directory(&settings.case.program[0], &data);
             let is_shell_command = program.as_bytes().contains(&b' ') && !Path::new(&program).exists();
             let why = if is_shell_command {
                 format!(
-                    "the program is not run by a shell: pass each argument as its own word, or use `-- sh -c COMMAND`\n{said}"
+                    "the program is not run by a shell: pass each argument as its own word, or use `-- sh -c COMMAND`\n{excerpt}"
                 )
             } else {
-                format!("the program failed without any power failure ({ending})\n{said}")
+                format!("the program failed without any power failure ({ending})\n{excerpt}")
             };
             return Err(Refusal::wrong(why.trim_end()));
         }
@@ -225,7 +225,7 @@ fn set_up(settings: &Settings, commands: &Commands, data: &Path) -> Result<(), R
 
 /// Returns the launch settings that make the program see the disk in place of the data directory.
 fn on_disk(settings: &Settings, disk: &Disk, data: &Path) -> Launch {
-    let mut words = settings.case.program.iter().map(|word| with_folder(word, data));
+    let mut words = settings.case.program.iter().map(|word| with_data_directory(word, data));
     let program = words.next().expect("the parser requires a program");
     let mut arguments = disk.helper_arguments(Path::new(&program), &program);
     arguments.extend(words);
@@ -240,7 +240,7 @@ fn on_disk(settings: &Settings, disk: &Disk, data: &Path) -> Launch {
 }
 
 /// Replaces the data directory placeholder in an argument, which need not be UTF-8.
-fn with_folder(word: &OsStr, data: &Path) -> OsString {
+fn with_data_directory(word: &OsStr, data: &Path) -> OsString {
     let mut replaced = Vec::new();
     for chunk in word.as_bytes().utf8_chunks() {
         replaced.extend(chunk.valid().replace(DATA, &data.to_string_lossy()).bytes());

@@ -19,7 +19,7 @@ pub(crate) struct Recording {
 
 /// A crash point: a point between two ops at which the power can fail.
 #[derive(Clone)]
-pub(crate) struct Moment {
+pub(crate) struct CrashPoint {
     /// The number of ops before it.
     pub(crate) ops: usize,
     pub(crate) files: Arc<FileSystem>,
@@ -40,7 +40,7 @@ impl Recording {
     /// Most ops can be lost, so they only add to the set of possible crash states. It is therefore enough to
     /// crash at the end, and just before each op that can become durable immediately. These are also the
     /// points at which the program has acknowledged the most.
-    pub(crate) fn critical_moments(&self) -> Vec<usize> {
+    pub(crate) fn crash_points(&self) -> Vec<usize> {
         let is_durable = |ops: &usize| {
             let op = &self.steps[*ops].op;
             op.is_sync() || matches!(op, Op::SetMode(..))
@@ -66,13 +66,13 @@ impl Recording {
 
 impl Replay<'_> {
     /// Advances the replay, and returns the crash point after the first `ops` ops.
-    pub(crate) fn until(&mut self, ops: usize) -> Moment {
+    pub(crate) fn until(&mut self, ops: usize) -> CrashPoint {
         for step in &self.recording.steps[self.ops..ops] {
             // `make_mut` copies the file system only if an earlier crash point still refers to it.
             Arc::make_mut(&mut self.files).apply(&step.op, step.time);
         }
         self.ops = ops;
-        Moment { ops, files: Arc::clone(&self.files), printed: self.recording.printed_after(ops) }
+        CrashPoint { ops, files: Arc::clone(&self.files), printed: self.recording.printed_after(ops) }
     }
 }
 

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use engine::{Reducer, Reducible};
 use frontend::exit::Refusal;
 
-use crate::check::{Answer, Checker, Complaint};
+use crate::check::{CheckResult, Checker, CheckFailure};
 use crate::explore::Example;
-use crate::recording::{Moment, Recording, position};
+use crate::recording::{CrashPoint, Recording, position};
 
 /// How many states are tried for one example.
 const MAX_ATTEMPTS: u64 = 200;
@@ -19,14 +19,14 @@ const MAX_ATTEMPTS: u64 = 200;
 /// A crash point, and the picks that decide which data survives.
 #[derive(Clone)]
 struct State {
-    moment: Moment,
+    point: CrashPoint,
     picks: Vec<usize>,
 }
 
 /// The failure that each smaller state must have.
 struct Goal<'a> {
     checker: &'a Checker<'a>,
-    complaint: &'a Complaint,
+    check_failure: &'a CheckFailure,
 }
 
 impl Reducible for Goal<'_> {
@@ -36,16 +36,16 @@ impl Reducible for Goal<'_> {
     type Error = Refusal;
 
     fn run(&self, state: &State) -> Result<Option<Example>, Refusal> {
-        let State { moment, picks } = state.clone();
-        let outcome = moment.files.crash().outcome(&picks);
-        Ok(match self.checker.check(&outcome.image, moment.printed)? {
-            Answer::Failed(complaint) => Some(Example { moment, picks, outcome, complaint }),
-            Answer::Passed | Answer::Skipped => None,
+        let State { point, picks } = state.clone();
+        let outcome = point.files.crash().outcome(&picks);
+        Ok(match self.checker.check(&outcome.image, point.printed)? {
+            CheckResult::Failed(check_failure) => Some(Example { point, picks, outcome, check_failure }),
+            CheckResult::Passed | CheckResult::Skipped => None,
         })
     }
 
     fn fails_alike(&self, example: &Option<Example>) -> bool {
-        example.as_ref().is_some_and(|example| example.complaint.kind == self.complaint.kind)
+        example.as_ref().is_some_and(|example| example.check_failure.kind == self.check_failure.kind)
     }
 
     fn cost(&self, _: &Option<Example>) -> u64 {
@@ -62,9 +62,9 @@ pub(crate) fn shrink(
     recording: &Recording,
     checker: &Checker<'_>,
 ) -> Result<Example, Refusal> {
-    let complaint = Arc::clone(&example.complaint);
-    let goal = Goal { checker, complaint: &complaint };
-    let state = State { moment: example.moment.clone(), picks: example.picks.clone() };
+    let check_failure = Arc::clone(&example.check_failure);
+    let goal = Goal { checker, check_failure: &check_failure };
+    let state = State { point: example.point.clone(), picks: example.picks.clone() };
     let mut progress = |_: &State, _| {};
     let Some(mut reducer) = Reducer::start(&goal, state, 1, MAX_ATTEMPTS, &mut progress)? else {
         return Ok(example);
@@ -72,7 +72,7 @@ pub(crate) fn shrink(
 
     // First lose as few items as possible. Each *choice* is an unsynced item, such as a sector, and its
     // greatest pick loses nothing.
-    let greatest = example.moment.files.crash().greatest_picks();
+    let greatest = example.point.files.crash().greatest_picks();
     let lossy_choices = |picks: &[usize]| -> Vec<usize> {
         (0..greatest.len()).filter(|choice| picks[*choice] < greatest[*choice]).collect()
     };
@@ -101,9 +101,9 @@ pub(crate) fn shrink(
     if let Some(first) = first_lost
         && recording.mapped_files.is_empty()
     {
-        let moment = recording.replay().until(position(first));
-        let picks = moment.files.crash().greatest_picks();
-        reducer.attempt(1, |state| *state = State { moment, picks });
+        let point = recording.replay().until(position(first));
+        let picks = point.files.crash().greatest_picks();
+        reducer.attempt(1, |state| *state = State { point, picks });
     }
     let (_, smallest) = reducer.finish()?;
     Ok(smallest.unwrap_or(example))

@@ -17,29 +17,29 @@ use rand_chacha::ChaCha8Rng;
 use serde::Serialize;
 
 use crate::check::{Checker, Fingerprint};
-use crate::moments::{self, in_turns};
-use crate::recording::{Moment, Recording};
+use crate::moments::{self, interleave};
+use crate::recording::{CrashPoint, Recording};
 
 /// Exhaustive enumeration builds at most this many times `--max-states` combinations. Many combinations give
 /// the same state, so they may still fit the limit.
 const COMBINATIONS_PER_STATE: usize = 32;
 /// The number of candidates generated per state when sampling.
-const DRAWS_PER_STATE: usize = 8;
+const CANDIDATES_PER_STATE: usize = 8;
 /// The target minimum of states per sampled crash point. A sample skips some crash points of a group rather
 /// than spreading its states more thinly.
-const MIN_STATES_PER_MOMENT: usize = 8;
+const MIN_STATES_PER_POINT: usize = 8;
 
 /// The states to check, in crash point order and without duplicates.
 pub(crate) struct Selection {
     pub(crate) states: Vec<State>,
     /// True if these are all the possible states.
     pub(crate) is_complete: bool,
-    pub(crate) moments: Moments,
+    pub(crate) moments: CrashPointCounts,
 }
 
 /// The numbers of crash points and of their groups, and how many of each the sample skipped.
 #[derive(Clone, Copy, Default, Serialize)]
-pub(crate) struct Moments {
+pub(crate) struct CrashPointCounts {
     pub(crate) total: usize,
     pub(crate) skipped: usize,
     pub(crate) groups: usize,
@@ -94,12 +94,12 @@ pub(crate) fn select(
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let groups = moments::of(recording, &mut rng);
     let mut moments =
-        Moments { total: groups.iter().map(Vec::len).sum(), groups: groups.len(), ..Moments::default() };
+        CrashPointCounts { total: groups.iter().map(Vec::len).sum(), groups: groups.len(), ..CrashPointCounts::default() };
     if let Some(states) = all(recording, checker, max_states) {
         return Selection { states, is_complete: true, moments };
     }
 
-    let shares = shares_of_moments(recording, &groups, max_states);
+    let shares = states_per_point(recording, &groups, max_states);
     moments.skipped = moments.total - shares.len();
     moments.skipped_groups = groups.iter().filter(|group| !shares.contains_key(&group[0])).count();
     Selection { states: sample(recording, checker, shares, &mut rng), is_complete: false, moments }
@@ -120,23 +120,23 @@ impl<'a> Distinct<'a> {
 
     /// Adds the distinct states that `losses` produce at this crash point, until there are `total` states
     /// overall.
-    fn fill(&mut self, moment: &Moment, losses: impl IntoIterator<Item = Loss>, total: usize) {
-        let crash = moment.files.crash();
+    fn fill(&mut self, point: &CrashPoint, losses: impl IntoIterator<Item = Loss>, total: usize) {
+        let crash = point.files.crash();
         for loss in losses {
             if self.states.len() >= total || self.checker.is_stopped() {
                 return;
             }
             let outcome = crash.outcome(&loss.picks(&crash));
-            let state = State { ops: moment.ops, loss };
+            let state = State { ops: point.ops, loss };
             let lost_ops = outcome.lost_ops.len();
-            match self.seen.entry(self.checker.fingerprint(&outcome.image, moment.printed)) {
+            match self.seen.entry(self.checker.fingerprint(&outcome.image, point.printed)) {
                 Entry::Vacant(unseen) => {
                     unseen.insert((self.states.len(), lost_ops));
                     self.states.push(state);
                 }
                 Entry::Occupied(seen) => {
                     let (position, fewest) = seen.into_mut();
-                    if lost_ops < *fewest && self.states[*position].ops == moment.ops {
+                    if lost_ops < *fewest && self.states[*position].ops == point.ops {
                         self.states[*position] = state;
                         *fewest = lost_ops;
                     }
@@ -147,8 +147,8 @@ impl<'a> Distinct<'a> {
 }
 
 /// Returns the number of ways to lose unsynced data at this crash point, saturating at `usize::MAX`.
-fn combinations(moment: &Moment) -> usize {
-    let greatest = moment.files.crash().greatest_picks();
+fn combinations(point: &CrashPoint) -> usize {
+    let greatest = point.files.crash().greatest_picks();
     greatest.iter().fold(1, |product: usize, pick| product.saturating_mul(pick + 1))
 }
 
@@ -157,11 +157,11 @@ fn all(recording: &Recording, checker: &Checker<'_>, max_states: usize) -> Optio
     let mut distinct = Distinct::new(checker);
     let mut budget = max_states * COMBINATIONS_PER_STATE;
     let mut replay = recording.replay();
-    for ops in recording.critical_moments() {
-        let moment = replay.until(ops);
-        let count = combinations(&moment);
+    for ops in recording.crash_points() {
+        let point = replay.until(ops);
+        let count = combinations(&point);
         budget = budget.checked_sub(count)?;
-        distinct.fill(&moment, (0..count).map(Loss::Combination), max_states + 1);
+        distinct.fill(&point, (0..count).map(Loss::Combination), max_states + 1);
         if distinct.states.len() > max_states || checker.is_stopped() {
             return None;
         }
@@ -180,22 +180,22 @@ fn sample(
     let mut replay = recording.replay();
     let mut total = 0;
     for (ops, share) in shares {
-        let moment = replay.until(ops);
+        let point = replay.until(ops);
         total += share;
         let wanted = total - distinct.states.len();
-        distinct.fill(&moment, candidates(&moment, wanted * DRAWS_PER_STATE, rng), total);
+        distinct.fill(&point, candidates(&point, wanted * CANDIDATES_PER_STATE, rng), total);
     }
     distinct.states
 }
 
 /// Chooses the crash points to sample, and maps each to its share of `max_states`.
-fn shares_of_moments(
+fn states_per_point(
     recording: &Recording,
     groups: &[Vec<usize>],
     max_states: usize,
 ) -> BTreeMap<usize, usize> {
     // Each crash point gets at least one state, so only the first `max_states` points can be chosen.
-    let eligible = in_turns(groups.to_vec()).into_iter().take(max_states);
+    let eligible = interleave(groups.to_vec()).into_iter().take(max_states);
     let mut replay = recording.replay();
     let sizes: HashMap<usize, usize> =
         eligible.sorted().map(|ops| (ops, combinations(&replay.until(ops)).min(max_states))).collect();
@@ -208,7 +208,7 @@ fn shares_of_moments(
         let mut needed = 0;
         sizes.retain(|size| {
             let has_room = needed < share;
-            needed += MIN_STATES_PER_MOMENT.min(*size);
+            needed += MIN_STATES_PER_POINT.min(*size);
             has_room
         });
         result.extend(group.iter().copied().zip(shares(&sizes, share)));
@@ -229,9 +229,9 @@ fn shares(sizes: &[usize], mut total: usize) -> Vec<usize> {
 }
 
 /// Returns about `count` candidate losses for this crash point, those likeliest to expose a bug first.
-fn candidates(moment: &Moment, count: usize, rng: &mut ChaCha8Rng) -> Vec<Loss> {
+fn candidates(point: &CrashPoint, count: usize, rng: &mut ChaCha8Rng) -> Vec<Loss> {
     let mut singles = Vec::new();
-    for (choice, greatest) in moment.files.crash().greatest_picks().into_iter().enumerate() {
+    for (choice, greatest) in point.files.crash().greatest_picks().into_iter().enumerate() {
         singles.push(Loss::Single { choice, pick: 0 });
         if greatest > 1 {
             singles.push(Loss::Single { choice, pick: greatest - 1 });
@@ -242,7 +242,7 @@ fn candidates(moment: &Moment, count: usize, rng: &mut ChaCha8Rng) -> Vec<Loss> 
     // Start with the two extremes. If there are few combinations, add the single losses and then every
     // combination, instead of sampling.
     let mut losses = vec![Loss::Drawn(Pattern::Everything, 0), Loss::Drawn(Pattern::Nothing, 0)];
-    let combinations = combinations(moment);
+    let combinations = combinations(point);
     if combinations <= count {
         let mut all: Vec<Loss> = (0..combinations).map(Loss::Combination).collect();
         all.shuffle(rng);

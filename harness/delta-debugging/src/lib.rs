@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn minimise_leaves_exactly_what_is_needed() {
+    fn only_the_needed_items_remain() {
         let items: Vec<u32> = (0..100).collect();
         let mut kept = items.clone();
         minimise(&items, &mut |left| {

@@ -46,10 +46,10 @@ impl Folder {
         if out.exists() {
             return Ok(());
         }
-        fs::create_dir_all(out).map_err(of_folder(out))?;
+        fs::create_dir_all(out).map_err(directory_error(out))?;
         let ignore = out.join(".gitignore");
         fs::write(&ignore, "# Written by harness. `harness clean` deletes old runs.\n*\n")
-            .map_err(of_file(&ignore))
+            .map_err(file_error(&ignore))
     }
 
     /// Creates the directory of a run, marks it as in progress, and links `latest` to it.
@@ -88,21 +88,21 @@ impl Folder {
 
     /// Points the link `out/name` at this directory, and replaces an old link atomically.
     pub fn link_as(&self, out: &Path, name: &str) -> Result<(), FolderError> {
-        let out = fs::canonicalize(out).map_err(of_folder(out))?;
+        let out = fs::canonicalize(out).map_err(directory_error(out))?;
         let target = self.path.strip_prefix(&out).unwrap_or(&self.path);
         let link = out.join(name);
         let temporary = out.join(format!("{name}.{}", std::process::id()));
         let _ = fs::remove_file(&temporary); // a killed process with the same PID may have left it
-        symlink(target, &temporary).map_err(of_folder(&temporary))?;
+        symlink(target, &temporary).map_err(directory_error(&temporary))?;
         fs::rename(&temporary, &link).map_err(|error| {
             let _ = fs::remove_file(&temporary); // report the rename error instead
-            of_folder(&link)(error)
+            directory_error(&link)(error)
         })
     }
 
     /// Creates `parent/name`, or `name.2` and so on if that exists.
     pub fn create(parent: &Path, name: &str) -> Result<Folder, FolderError> {
-        fs::create_dir_all(parent).map_err(of_folder(parent))?;
+        fs::create_dir_all(parent).map_err(directory_error(parent))?;
         let mut path = parent.join(name);
         for number in 2_u64.. {
             match fs::create_dir(&path) {
@@ -110,7 +110,7 @@ impl Folder {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                     path = parent.join(format!("{name}.{number}"));
                 }
-                Err(error) => return Err(of_folder(&path)(error)),
+                Err(error) => return Err(directory_error(&path)(error)),
             }
         }
         Folder::open(&path)
@@ -118,7 +118,7 @@ impl Folder {
 
     /// Opens an existing directory.
     pub fn open(path: &Path) -> Result<Folder, FolderError> {
-        Ok(Folder { path: fs::canonicalize(path).map_err(of_folder(path))?, lock: None })
+        Ok(Folder { path: fs::canonicalize(path).map_err(directory_error(path))?, lock: None })
     }
 
     /// Returns the directory's absolute path.
@@ -134,29 +134,29 @@ impl Folder {
     /// Creates a file in the directory. Fails if the file exists.
     pub fn create_file(&self, name: &str) -> Result<File, FolderError> {
         let path = self.file(name);
-        File::create_new(&path).map_err(of_file(&path))
+        File::create_new(&path).map_err(file_error(&path))
     }
 
     /// Replaces a file atomically: a reader finds the old or the new content, never a part.
     pub fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Result<(), FolderError> {
         let path = self.file(name);
         let temporary = path.with_added_extension("new");
-        fs::write(&temporary, content).map_err(of_file(&temporary))?;
-        fs::rename(&temporary, &path).map_err(of_file(&path))
+        fs::write(&temporary, content).map_err(file_error(&temporary))?;
+        fs::rename(&temporary, &path).map_err(file_error(&path))
     }
 
     /// Writes a file as indented JSON.
     pub fn write_json(&self, name: &str, content: &impl Serialize) -> Result<(), FolderError> {
         let json = serde_json::to_string_pretty(content).map_err(io::Error::from);
-        self.write(name, json.map_err(of_file(&self.file(name)))? + "\n")
+        self.write(name, json.map_err(file_error(&self.file(name)))? + "\n")
     }
 }
 
-fn of_folder(path: &Path) -> impl FnOnce(io::Error) -> FolderError {
+fn directory_error(path: &Path) -> impl FnOnce(io::Error) -> FolderError {
     move |source| FolderError { path: path.to_owned(), source, is_user_error: true }
 }
 
-fn of_file(path: &Path) -> impl FnOnce(io::Error) -> FolderError {
+fn file_error(path: &Path) -> impl FnOnce(io::Error) -> FolderError {
     move |source| FolderError { path: path.to_owned(), source, is_user_error: false }
 }
 
@@ -165,13 +165,13 @@ pub fn stamp(time: SystemTime) -> String {
     let seconds = time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let days = seconds / 86_400;
     let rest = seconds % 86_400;
-    let (year, month, day) = civil(days);
+    let (year, month, day) = gregorian_date(days);
     format!("{year:04}{month:02}{day:02}T{:02}{:02}{:02}", rest / 3600, rest / 60 % 60, rest % 60)
 }
 
 /// The Gregorian date this many days after 1970-01-01. Years are counted from March, so that a leap day is
 /// the last day of its year.
-fn civil(days: u64) -> (u64, u64, u64) {
+fn gregorian_date(days: u64) -> (u64, u64, u64) {
     let days = days + 719_468; // since 0000-03-01
     let era = days / 146_097;
     let day = days % 146_097;
@@ -179,8 +179,8 @@ fn civil(days: u64) -> (u64, u64, u64) {
     let day = day - (365 * year + year / 4 - year / 100);
     let month = (5 * day + 2) / 153;
     let date = day - (153 * month + 2) / 5 + 1;
-    let (month, turn) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    (era * 400 + year + turn, month, date)
+    let (month, year_carry) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
+    (era * 400 + year + year_carry, month, date)
 }
 
 #[cfg(test)]

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn search_ends_without_a_failure_a_budget_or_an_engine() {
+    fn reduction_stops_on_no_failure_spent_budget_or_error() {
         let engine = Numbers { threads: 1, is_brittle: false };
         assert_eq!(reduce(&engine, 2, 1000), Ok(None), "only the third try fails");
         assert_eq!(reduce(&engine, 9, 4), Ok(Some(((3, vec![1, 2, 3, 4, 5, 90]), 5))));

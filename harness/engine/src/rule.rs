@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn valid_must_be_earned() {
+    fn valid_requires_effective_faults_and_conclusive_runs() {
         let rule = Rule { enough_runs: 4, ..Rule::default() };
         for (expected, series) in [
             (Verdict::Valid, &["b", "nnk", "kkkb", "bi", "bbbii"][..]),

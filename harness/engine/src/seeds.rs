@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "a scoped thread panicked")]
-    fn panic_of_a_run_is_passed_on() {
+    fn panic_in_a_run_is_propagated() {
         let _ =
             run_seeds(0..100, 2, &|seed| assert_ne!(seed, 3), &mut |_, ()| ControlFlow::<()>::Continue(()));
     }

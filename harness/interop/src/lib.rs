@@ -27,7 +27,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// A cluster with the API of etcd, Redis Cluster or KurrentDB.
 pub struct Cluster {
     nodes: Vec<Node>,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 struct Node {
@@ -93,14 +93,14 @@ impl Cluster {
     }
 
     fn alone(program: &Path, arguments: &[&str]) -> Cluster {
-        let folder = tempfile::tempdir().expect("a temporary directory can be created");
+        let directory = tempfile::tempdir().expect("a temporary directory can be created");
         let supervisor = Supervisor::start().expect("a thread can be started");
         let [client, peer] = [(); 2].map(|()| Port::reserve().expect("the machine has a free port"));
         let mut arguments: Vec<OsString> = arguments.iter().map(OsString::from).collect();
         arguments.extend(["--port".into(), client.address().port().to_string().into()]);
-        let process = launch(&supervisor, program, arguments, folder.path(), "n1");
+        let process = launch(&supervisor, program, arguments, directory.path(), "n1");
         let nodes = vec![Node { _process: process, client, _peer: peer }];
-        let cluster = Cluster { nodes, _folder: folder };
+        let cluster = Cluster { nodes, _directory: directory };
         cluster.await_open();
         cluster
     }
@@ -116,25 +116,25 @@ impl Cluster {
         ports: Vec<(Port, Port)>,
         flags: impl Fn(usize, &Port, &Port) -> Vec<(&'static str, String)>,
     ) -> Cluster {
-        let folder = tempfile::tempdir().expect("a temporary directory can be created");
+        let directory = tempfile::tempdir().expect("a temporary directory can be created");
         let supervisor = Supervisor::start().expect("a thread can be started");
         let members: Vec<String> =
             (1..).zip(&ports).map(|(number, (_, peer))| format!("n{number}={}", url(peer))).collect();
         let start = |(number, (client, peer)): (usize, (Port, Port))| {
             let name = format!("n{number}");
             let common = [
-                ("data-dir", folder.path().join(&name).display().to_string()),
+                ("data-dir", directory.path().join(&name).display().to_string()),
                 ("initial-cluster", members.join(",")),
                 ("name", name),
             ];
             let flags = common.into_iter().chain(flags(number, &client, &peer));
             let arguments = flags.flat_map(|(flag, value)| [format!("--{flag}").into(), value.into()]);
             let name = format!("n{number}");
-            let process = launch(&supervisor, program, arguments.collect(), folder.path(), &name);
+            let process = launch(&supervisor, program, arguments.collect(), directory.path(), &name);
             Node { _process: process, client, _peer: peer }
         };
         let nodes = (1..).zip(ports).map(start).collect();
-        let cluster = Cluster { nodes, _folder: folder };
+        let cluster = Cluster { nodes, _directory: directory };
         cluster.await_open();
         cluster
     }
@@ -181,15 +181,15 @@ fn launch(
     supervisor: &Supervisor,
     program: &Path,
     arguments: Vec<OsString>,
-    folder: &Path,
+    directory: &Path,
     name: &str,
 ) -> Process {
     let launch = Launch {
         program: program.to_owned(),
         arguments,
         environment: removed(),
-        stdout: folder.join(format!("{name}.out")),
-        stderr: folder.join(format!("{name}.err")),
+        stdout: directory.join(format!("{name}.out")),
+        stderr: directory.join(format!("{name}.err")),
         ..Launch::default()
     };
     supervisor.spawn(launch).expect("the program can be started")
@@ -254,7 +254,7 @@ pub struct Script {
     interpreter: PathBuf,
     environment: Option<(&'static str, PathBuf)>,
     path: String,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Script {
@@ -267,14 +267,14 @@ impl Script {
         if !are_there(&["python3"]) {
             return None;
         }
-        let folder = tempfile::tempdir().expect("a temporary directory can be created");
-        let environment = folder.path().join("venv");
+        let directory = tempfile::tempdir().expect("a temporary directory can be created");
+        let environment = directory.path().join("venv");
         let made = succeeds(Command::new("python3").args(["-m", "venv"]).arg(&environment))
             && succeeds(
                 Command::new(environment.join("bin/pip")).args(["install", "-q"]).args(package.split(' ')),
             );
         assert!(made, "pip can't install {package}");
-        Some(Script::installed(script, environment.join("bin/python"), None, folder))
+        Some(Script::installed(script, environment.join("bin/python"), None, directory))
     }
 
     /// Installs the npm packages for a JavaScript file in `tests/`.
@@ -286,26 +286,26 @@ impl Script {
         if !are_there(&["node", "npm"]) {
             return None;
         }
-        let folder = tempfile::tempdir().expect("a temporary directory can be created");
+        let directory = tempfile::tempdir().expect("a temporary directory can be created");
         let install = ["install", "--silent", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix"];
-        let made = succeeds(Command::new("npm").args(install).arg(folder.path()).args(package.split(' ')));
+        let made = succeeds(Command::new("npm").args(install).arg(directory.path()).args(package.split(' ')));
         if !made && !succeeds(Command::new("npm").args(["ping", "--fetch-retries=0"])) {
             println!("skipped: {package} can't be installed, because its registry is unreachable");
             return None;
         }
         assert!(made, "npm can't install {package}");
-        let modules = ("NODE_PATH", folder.path().join("node_modules"));
-        Some(Script::installed(script, "node".into(), Some(modules), folder))
+        let modules = ("NODE_PATH", directory.path().join("node_modules"));
+        Some(Script::installed(script, "node".into(), Some(modules), directory))
     }
 
     fn installed(
         script: &str,
         interpreter: PathBuf,
         environment: Option<(&'static str, PathBuf)>,
-        folder: TempDir,
+        directory: TempDir,
     ) -> Script {
         let path = format!("{}/tests/{script}", env!("CARGO_MANIFEST_DIR"));
-        Script { interpreter, environment, path, _folder: folder }
+        Script { interpreter, environment, path, _directory: directory }
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
@@ -329,8 +329,8 @@ impl Script {
     pub fn run_with_arguments(&self, arguments: &[&str]) {
         let output = self.command(arguments).output().expect("it was just installed");
         print!("{}", String::from_utf8_lossy(&output.stdout));
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{arguments:?}: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{arguments:?}: {stderr}");
     }
 
     /// Runs the script, and calls `then` after its first line of output. Then sends it a newline so that it
@@ -384,7 +384,7 @@ fn succeeds(command: &mut Command) -> bool {
 /// The path of a program in `PATH` that can be started.
 fn find(program: &str) -> Option<PathBuf> {
     let folders = env::var_os("PATH")?;
-    let mut files = env::split_paths(&folders).map(|folder| folder.join(program));
+    let mut files = env::split_paths(&folders).map(|directory| directory.join(program));
     files.find(|file| {
         let starts = Command::new(file).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
         starts.is_ok()

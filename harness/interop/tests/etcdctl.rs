@@ -13,7 +13,7 @@ use interop::Cluster;
 use regex::Regex;
 
 /// How long a cluster may take to be ready.
-const PATIENCE: Duration = Duration::from_mins(1);
+const READY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// One command.
 struct Step {
@@ -102,7 +102,7 @@ fn await_ready(cluster: &Cluster) {
             && listed.matches("http://ADDRESS").count() == 2 * cluster.size()
     };
     for endpoint in cluster.endpoints().split(',') {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + READY_TIMEOUT;
         while !is_ready(endpoint) {
             assert!(Instant::now() < deadline, "{endpoint} is not healthy, or does not know all members");
             std::thread::sleep(Duration::from_millis(20));

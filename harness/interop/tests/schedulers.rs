@@ -21,12 +21,12 @@ fn installed_wheel_reaches_a_verdict() {
     if !are_there(&["python3", "strip", "dpkg-query"]) {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let scripts = Path::new(ROOT).join(".ci");
-    let (folder, program) = (folder.path(), folder.path().join("harness"));
+    let (directory, program) = (directory.path(), directory.path().join("harness"));
     output(Command::new("strip").arg(ours("HARNESS", "harness")).arg("-o").arg(&program));
-    output(Command::new(scripts.join("package")).arg("--program").arg(program).arg("--out").arg(folder));
-    let printed = output(Command::new(scripts.join("try-packages")).arg(folder).args([
+    output(Command::new(scripts.join("package")).arg("--program").arg(program).arg("--out").arg(directory));
+    let printed = output(Command::new(scripts.join("try-packages")).arg(directory).args([
         "--time-limit=8",
         "--rate=100",
         "--verbose",
@@ -52,13 +52,13 @@ fn packages_carry_the_notices_of_linked_code() {
     if !are_there(&["python3", "dpkg-query"]) {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    output(&mut package(Path::new(ROOT), folder));
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    output(&mut package(Path::new(ROOT), directory));
     let unpack =
         "tar xf *.tar.gz --strip-components=1 && python3 -m zipfile -e *.whl . && mv *.dist-info wheel";
-    output(Command::new("sh").args(["-c", unpack]).current_dir(folder));
-    let read = |path: &str| fs::read_to_string(folder.join(path)).unwrap();
+    output(Command::new("sh").args(["-c", unpack]).current_dir(directory));
+    let read = |path: &str| fs::read_to_string(directory.join(path)).unwrap();
 
     // Both packages have the same files, and the wheel declares them.
     let metadata = read("wheel/METADATA");
@@ -94,7 +94,7 @@ fn packages_carry_the_notices_of_linked_code() {
 }
 
 #[test]
-fn crate_without_known_licence_stops_packaging() {
+fn crate_without_known_license_stops_packaging() {
     if !are_there(&["python3", "dpkg-query"]) {
         return;
     }
@@ -108,12 +108,12 @@ fn crate_without_known_licence_stops_packaging() {
         // Create a project that depends on one third-party crate.
         let root = tempfile::tempdir().unwrap();
         let root = root.path();
-        let write_crate = |folder: &Path, name: &str, rest: &str| {
+        let write_crate = |directory: &Path, name: &str, rest: &str| {
             let manifest =
                 format!("lib.path = 'lib.rs'\n[package]\nname = '{name}'\nversion = '1.0.0'\n{rest}");
-            fs::create_dir_all(folder).unwrap();
-            fs::write(folder.join("Cargo.toml"), manifest).unwrap();
-            fs::write(folder.join("lib.rs"), "").unwrap();
+            fs::create_dir_all(directory).unwrap();
+            fs::write(directory.join("Cargo.toml"), manifest).unwrap();
+            fs::write(directory.join("lib.rs"), "").unwrap();
         };
         write_crate(root, "harness", "license = 'MIT'\n[dependencies]\nforeign.path = 'foreign'");
         write_crate(&root.join("foreign"), "foreign", fields);
@@ -149,12 +149,12 @@ fn slurm_requeues_a_killed_part() {
         return println!("skipped: Slurm needs root, and namespaces");
     }
     if are_there(&["slurmctld", "slurmd", "sbatch", "munged", "ip", "python3"]) {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let script = Path::new(ROOT).join("harness/interop/tests/slurm_array.py");
         print!(
             "{}",
             output(
-                isolated().arg("python3").arg(script).arg(ours("HARNESS", "harness")).current_dir(&folder)
+                isolated().arg("python3").arg(script).arg(ours("HARNESS", "harness")).current_dir(&directory)
             )
         );
     }

@@ -10,7 +10,7 @@ use crate::random::real;
 const HALF_LIFE: u64 = 100 * MILLISECOND;
 /// A node is assumed to have changed roles if it sends a message type that it hasn't sent for at least this
 /// long.
-const PAUSE: u64 = 250 * MILLISECOND;
+const ROLE_CHANGE_GAP: u64 = 250 * MILLISECOND;
 
 pub(crate) struct Activity {
     /// An exponentially decaying count of each node's sent messages, as of the time `updated`.
@@ -36,7 +36,7 @@ impl Activity {
         self.weights[sender] += 1.0;
 
         let previous = self.last_sent.insert((sender, Arc::clone(kind)), now);
-        previous.is_none_or(|previous| now - previous >= PAUSE)
+        previous.is_none_or(|previous| now - previous >= ROLE_CHANGE_GAP)
     }
 
     /// Guesses the leader among `nodes` as the most active recent sender. A leader sends to all nodes, but a

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 /// The maximum number of bytes of a line to quote in an error message.
-const QUOTED: usize = 160;
+const MAX_QUOTED_BYTES: usize = 160;
 /// The smallest number of digits at which an integer may overflow an `i64`.
 const LONG_NUMBER: usize = 19;
 
@@ -109,7 +109,7 @@ pub(crate) fn start_of(text: &str, bytes: usize) -> String {
 
 /// Truncates and quotes a node's output for use in an error message.
 pub(crate) fn quoted(line: &str) -> String {
-    format!("`{}`", start_of(line, QUOTED))
+    format!("`{}`", start_of(line, MAX_QUOTED_BYTES))
 }
 
 #[cfg(test)]

@@ -101,7 +101,7 @@ impl Mix {
     fn script(&self, settings: &Settings, rng: &mut ChaCha8Rng) -> Script {
         let Mix { percent, max_delay, end, .. } = *self;
         let mut faults = Vec::new();
-        let mut in_turns = Vec::new();
+        let mut sequential = Vec::new();
         for kind in &self.kinds {
             let mut throughout = |fault| faults.push(PlannedFault::new(0, end, fault));
             match kind {
@@ -109,15 +109,15 @@ impl Mix {
                 FaultKind::Late if self.holds => throughout(Fault::Hold { percent }),
                 FaultKind::Late => throughout(Fault::Late { percent, max_delay }),
                 FaultKind::Duplicates => throughout(Fault::Duplicates { percent, max_delay }),
-                other => in_turns.push(*other),
+                other => sequential.push(*other),
             }
         }
 
         // Maelstrom's first partition starts immediately. Other faults wait until the cluster is doing work.
         let gap = |rng: &mut ChaCha8Rng| rng.random_range(1..=(2 * self.interval).max(1));
-        let mut from = if in_turns == [FaultKind::Partition] { 0 } else { self.interval.min(end / 4) };
-        in_turns.shuffle(rng);
-        for kind in in_turns.iter().cycle() {
+        let mut from = if sequential == [FaultKind::Partition] { 0 } else { self.interval.min(end / 4) };
+        sequential.shuffle(rng);
+        for kind in sequential.iter().cycle() {
             if from >= end {
                 break;
             }
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_of_nodes_take_turns_within_the_time_limit() {
+    fn node_faults_are_sequential_and_within_the_time_limit() {
         let mut settings = Settings::new(Workload::LinKv, 5);
         settings.nemesis = vec![FaultKind::Partition, FaultKind::Pause, FaultKind::Kill];
         settings.nemesis_interval = SECOND;

@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_open_settings_vary() {
+    fn only_listed_settings_vary() {
         let mut settings = Settings::new(Workload::LinKv, 5);
         assert_eq!(settings.varied(), settings);
 

@@ -169,7 +169,7 @@ fn messages(record: &Record) -> impl Iterator<Item = &Sent> {
 }
 
 #[test]
-fn retries_survive_all_faults_and_their_absence_does_not() {
+fn gossip_survives_all_faults_only_with_retries() {
     for seed in 0..3 {
         let mut settings = settings(seed, &[FaultKind::ALL, &[FaultKind::Duplicates]].concat());
         settings.strict = true;
@@ -222,7 +222,7 @@ fn statistics_match_the_protocol() {
 }
 
 #[test]
-fn faults_of_messages_spare_clients_and_end_in_time() {
+fn message_faults_affect_only_node_traffic_until_healed() {
     type IsAffected<'a> = &'a dyn Fn(&Sent) -> bool;
     let late = |sent: &Sent| sent.arrived > Some(sent.time);
     let cases: [(Fault, IsAffected<'_>); 4] = [

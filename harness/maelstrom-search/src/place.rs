@@ -11,7 +11,7 @@ use maelstrom_core::{Event, Place};
 use virtual_time::{End, OneCore, Process, Program, Stream};
 
 /// How many bytes of a node's last input are kept for a report.
-const INPUT_SHOWN: usize = 200;
+const MAX_INPUT_BYTES: usize = 200;
 
 /// A node that exited unexpectedly, or that the tracer killed for exceeding a limit.
 pub(crate) struct Ended {
@@ -166,7 +166,7 @@ impl Place for VirtualPlace<'_> {
     fn write(&mut self, position: usize, line: &[u8]) -> io::Result<()> {
         if let Some(node) = &mut self.nodes[position] {
             node.process.write(line);
-            line[..line.len().min(INPUT_SHOWN)].clone_into(&mut node.last_input);
+            line[..line.len().min(MAX_INPUT_BYTES)].clone_into(&mut node.last_input);
         }
         Ok(())
     }

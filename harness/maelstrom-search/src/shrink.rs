@@ -25,7 +25,7 @@ const SEEDS_FOR_HEAD: u64 = 6;
 /// The multiplier for the number of attempts in real time, where runs aren't deterministic.
 const TRIES_IN_REAL_TIME: u64 = 3;
 /// Violations of these liveness rules aren't reduced, because removing ops would violate them trivially.
-const RULES_OF_PROGRESS: [&str; 5] = ["no-success", "no-progress", "no-leader", "no-commit", "no-copy"];
+const LIVENESS_RULES: [&str; 5] = ["no-success", "no-progress", "no-leader", "no-commit", "no-copy"];
 /// Once a case has at most this many ops and faults in total, further rounds with more seeds aren't worth
 /// their cost.
 const SMALL_ENOUGH: usize = 8;
@@ -67,7 +67,7 @@ pub fn shrink_finding(
     progress: &mut dyn FnMut(&Case),
 ) -> io::Result<Option<Shrunk>> {
     let case = Case::replaying(&case.settings, &failed.record);
-    if RULES_OF_PROGRESS.contains(&finding.rule) || case.size() == 0 {
+    if LIVENESS_RULES.contains(&finding.rule) || case.size() == 0 {
         return Ok(None);
     }
 

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::case::NodeCase;
 use crate::challenges::Targets;
-use crate::course::{Duty, Rule};
+use crate::course::{RequiredProgress, Rule};
 use crate::live::Live;
 use crate::pipes::Pipes;
 use crate::program::Program;
@@ -47,7 +47,7 @@ pub(crate) struct Test {
     /// The checks that a course step adds to the workload's checker.
     pub(crate) rules: &'static [Rule],
     /// The progress that the majority side of a partition must make, if any.
-    pub(crate) majority: Option<Duty>,
+    pub(crate) majority: Option<RequiredProgress>,
     /// True if the settings and the fault mix vary by seed.
     pub(crate) is_mixed: bool,
     /// The seeds to run or the case to replay. `None` for a plain real-time test.
@@ -73,7 +73,7 @@ pub(crate) struct Logging {
 
 impl Test {
     /// Creates the run directory, `OUT/WORKLOAD/TIME-SEED`, and links `latest` and `current` to it.
-    pub(crate) fn create_folder(&self) -> Result<Folder, Refusal> {
+    pub(crate) fn create_run_directory(&self) -> Result<Folder, Refusal> {
         let name = format!("{}-{}", stamp(SystemTime::now()), self.settings.seed);
         let folder = Folder::begin_run(&self.out, &self.settings.workload.to_string(), &name)
             .map_err(Refusal::broken)?;
@@ -192,7 +192,7 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refus
             render::text(&format!("{gap}{}", report::announcement(&test, &seed)))?;
         }
         let began = Instant::now();
-        let folder = test.create_folder()?;
+        let folder = test.create_run_directory()?;
         test.log(RunKind::Real)?;
         let planned = case.script;
         let record = run(&test, &planned, &folder)?;

@@ -62,9 +62,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn panic_is_reported_with_its_place() {
-        let said = caught(|| panic!("a sentence that must be true")).unwrap_err();
-        assert!(said.starts_with("a sentence that must be true (panics.rs:"), "{said}");
+    fn panic_is_reported_with_its_location() {
+        let panic_message = caught(|| panic!("a sentence that must be true")).unwrap_err();
+        assert!(panic_message.starts_with("a sentence that must be true (panics.rs:"), "{panic_message}");
         assert_eq!(caught(|| 7), Ok(7));
     }
 }

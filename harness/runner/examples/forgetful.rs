@@ -128,14 +128,14 @@ impl Kv for Memory {
 }
 
 /// An implementation of etcd's maintenance service that always reports this node as the leader.
-struct Alone {
+struct StatusService {
     number: u64,
     defect: Defect,
     asked: AtomicU64,
 }
 
 #[tonic::async_trait]
-impl Maintenance for Alone {
+impl Maintenance for StatusService {
     async fn status(&self, _request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let asked = self.asked.fetch_add(1, Ordering::Relaxed);
         let raft_term = match self.defect {
@@ -158,18 +158,18 @@ impl Maintenance for Alone {
         &self,
         _request: Request<pb::AlarmRequest>,
     ) -> Result<Response<pb::AlarmResponse>, Status> {
-        Err(elsewhere())
+        Err(unsupported())
     }
 
     async fn hash(&self, _request: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
-        Err(elsewhere())
+        Err(unsupported())
     }
 
     async fn hash_kv(
         &self,
         _request: Request<pb::HashKvRequest>,
     ) -> Result<Response<pb::HashKvResponse>, Status> {
-        Err(elsewhere())
+        Err(unsupported())
     }
 
     type SnapshotStream = futures_util::stream::Empty<Result<pb::SnapshotResponse, Status>>;
@@ -178,18 +178,18 @@ impl Maintenance for Alone {
         &self,
         _request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        Err(elsewhere())
+        Err(unsupported())
     }
 
     async fn move_leader(
         &self,
         _request: Request<pb::MoveLeaderRequest>,
     ) -> Result<Response<pb::MoveLeaderResponse>, Status> {
-        Err(elsewhere())
+        Err(unsupported())
     }
 }
 
-fn elsewhere() -> Status {
+fn unsupported() -> Status {
     Status::unimplemented("only status requests are supported")
 }
 
@@ -205,7 +205,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let number = flag("--name")?.trim_start_matches('n').parse()?;
     let address = flag("--listen-client-urls")?.trim_start_matches("http://").parse()?;
     let memory = Memory { map: Mutex::default(), defect, reads: AtomicU64::new(0) };
-    let alone = Alone { number, defect, asked: AtomicU64::new(0) };
+    let alone = StatusService { number, defect, asked: AtomicU64::new(0) };
     let server =
         Server::builder().add_service(KvServer::new(memory)).add_service(MaintenanceServer::new(alone));
     Ok(server.serve(address).await?)

@@ -105,7 +105,7 @@ async fn start(
     let run = Run::new(system, settings.clone(), folder.clone(), cleanup.clone(), progress, cancel);
     let whole = async {
         let follower = follow_output(&settings, &folder)?;
-        let outcome = Box::pin(run.carry_out()).await;
+        let outcome = Box::pin(run.run_phases()).await;
         let outcome =
             outcome.map_err(|error| error.redacted(&|text| settings.layout.secrets.concealed_message(text)));
         let output = follower.finish();

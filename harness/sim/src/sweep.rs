@@ -54,7 +54,7 @@ pub struct NoVerdict {
 }
 
 /// The maximum number of reasons to keep, and of seeds per reason.
-const NAMED: usize = 10;
+const MAX_LISTED: usize = 10;
 
 /// Runs these seeds until the first failure. Calls `progress` after each run that doesn't fail. Setting
 /// `stop` aborts the runs in progress.
@@ -124,10 +124,10 @@ impl SweepResult {
     fn add_no_verdict(&mut self, seed: u64, why: &str) {
         if let Some(entry) = self.no_verdicts.iter_mut().find(|entry| entry.why == why) {
             entry.runs += 1;
-            if entry.seeds.len() < NAMED {
+            if entry.seeds.len() < MAX_LISTED {
                 entry.seeds.push(seed);
             }
-        } else if self.no_verdicts.len() < NAMED {
+        } else if self.no_verdicts.len() < MAX_LISTED {
             self.no_verdicts.push(NoVerdict { why: why.to_owned(), runs: 1, seeds: vec![seed] });
         }
     }

@@ -157,7 +157,7 @@ const BUDGET: Duration = Duration::from_mins(1_000);
 /// The default length of the control test (no bug enabled), as a multiple of the longest successful search.
 const CONTROL: u32 = 20;
 /// The maximum value of `--budget`: thirty years.
-const LONGEST: Duration = Duration::from_hours(30 * 365 * 24);
+const MAX_BUDGET: Duration = Duration::from_hours(30 * 365 * 24);
 
 /// Runs the suite, and prints the results.
 pub fn suite(args: &SuiteArgs) -> Result<Exit, Refusal> {
@@ -169,7 +169,7 @@ pub fn suite(args: &SuiteArgs) -> Result<Exit, Refusal> {
     if !cfg!(feature = "bugs") && !args.control_only {
         return Err(Refusal::wrong("this build has no bugs to enable: use --control-only"));
     }
-    let budget = args.budget.map(|budget| seconds("--budget", budget, LONGEST)).transpose()?;
+    let budget = args.budget.map(|budget| seconds("--budget", budget, MAX_BUDGET)).transpose()?;
     if let Some(search) = servers::search(args, budget)? {
         prepare(args)?;
         let findings = in_simulator(search, args);

@@ -31,7 +31,7 @@ const BEGIN: &str = "<!-- made by harness suite bugs-raft --table: begin -->\n";
 const END: &str = "<!-- made by harness suite bugs-raft --table: end -->\n";
 
 /// The JSON fields that aren't saved, because they describe one invocation and saved results merge several.
-const OF_ONE_RUN: [&str; 4] = ["verdict", "doubts", "median_seconds", "median_virtual_seconds"];
+const UNSAVED_FIELDS: [&str; 4] = ["verdict", "doubts", "median_seconds", "median_virtual_seconds"];
 
 /// A Markdown file that contains the results table. The saved results are in a directory next to it.
 pub(super) struct Page {
@@ -92,7 +92,7 @@ impl Page {
             whole["control"] = control.clone();
         }
         if let Some(whole) = whole.as_object_mut() {
-            whole.retain(|field, _| !OF_ONE_RUN.contains(&field.as_str()));
+            whole.retain(|field, _| !UNSAVED_FIELDS.contains(&field.as_str()));
         }
         let text = serde_json::to_string_pretty(&whole).map_err(Refusal::broken)? + "\n";
         let folder = path.parent().map_or(Ok(()), fs::create_dir_all);
@@ -112,7 +112,7 @@ impl Page {
     }
 
     /// Returns the scripts directory relative to the page, which can be anywhere in the repository.
-    fn scripts_folder(&self) -> Result<String, Refusal> {
+    fn scripts_directory(&self) -> Result<String, Refusal> {
         let page = self.path.canonicalize().map_err(|error| self.wrong(error))?;
         let depth = page.ancestors().skip(1).position(|folder| folder.join(SCRIPTS).is_dir());
         let depth =
@@ -123,7 +123,7 @@ impl Page {
     /// The scripts that demonstrate each bug.
     fn scripts(&self) -> Result<BTreeMap<Bug, Vec<String>>, Refusal> {
         let page = self.path.canonicalize().map_err(|error| self.wrong(error))?;
-        let folder = page.with_file_name(self.scripts_folder()?);
+        let folder = page.with_file_name(self.scripts_directory()?);
         let wrong = |error| self.wrong(format_args!("{}: {error}", folder.display()));
         let mut scripts_of: BTreeMap<Bug, Vec<String>> = BTreeMap::new();
         for entry in fs::read_dir(&folder).map_err(wrong)? {
@@ -151,7 +151,7 @@ impl Page {
 
     fn table(&self) -> Result<String, Refusal> {
         let scripts = self.scripts()?;
-        let scripts_folder = self.scripts_folder()?;
+        let scripts_directory = self.scripts_directory()?;
         let methods = METHODS.iter().map(|(method, _)| self.read(method)).collect::<Result<Vec<_>, _>>()?;
         let mut out = "| | bug | crate | script".to_owned();
         for (_, heading) in METHODS {
@@ -165,7 +165,7 @@ impl Page {
             let scripts_of = scripts.get(&bug).map_or(&[][..], Vec::as_slice);
             for (place, name) in scripts_of.iter().enumerate() {
                 let gap = if place == 0 { "" } else { ", " };
-                let _ = write!(out, "{gap}[{}]({scripts_folder}/{name}.txt)", place + 1);
+                let _ = write!(out, "{gap}[{}]({scripts_directory}/{name}.txt)", place + 1);
             }
             let mut found = !scripts_of.is_empty();
             for (count, method) in by_method.iter_mut().zip(&methods) {

@@ -15,7 +15,7 @@ use super::simulator::{Control, Mutant, Outcome, Row};
 use super::summary::Tally;
 
 /// The maximum length of a finding's description in the table, in characters.
-const SENTENCE: usize = 72;
+const MAX_SENTENCE_LENGTH: usize = 72;
 
 /// The result of a search, in a few words.
 pub(super) fn describe_result(result: &SearchResult) -> String {
@@ -156,12 +156,12 @@ fn for_longer(bug: &str, outcome: &Outcome) -> String {
     )
 }
 
-/// Truncates a sentence to `SENTENCE` characters.
+/// Truncates a sentence to `MAX_SENTENCE_LENGTH` characters.
 pub(super) fn shortened(sentence: &str) -> String {
-    if sentence.chars().count() <= SENTENCE {
+    if sentence.chars().count() <= MAX_SENTENCE_LENGTH {
         return sentence.to_owned();
     }
-    let first: String = sentence.chars().take(SENTENCE - 1).collect();
+    let first: String = sentence.chars().take(MAX_SENTENCE_LENGTH - 1).collect();
     format!("{}…", first.trim_end())
 }
 
@@ -261,7 +261,7 @@ mod tests {
     fn long_sentences_are_cut_at_a_character() {
         assert_eq!(shortened("short"), "short");
         let long = shortened(&"é".repeat(200));
-        assert_eq!(long.chars().count(), SENTENCE);
+        assert_eq!(long.chars().count(), MAX_SENTENCE_LENGTH);
         assert!(long.ends_with('…'));
     }
 }

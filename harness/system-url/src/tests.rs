@@ -268,7 +268,7 @@ fn redis_and_etcd_follow_their_clients() {
 }
 
 #[test]
-fn what_could_mislead_is_refused() {
+fn ambiguous_or_unsupported_settings_are_rejected() {
     let machine = Machine::with(&[("home/.my.cnf", "[client_a]\ninit-command=USE other\n")]);
     for (command, why) in [
         ("oracle://db", "scheme is unknown"),
@@ -305,7 +305,7 @@ fn what_could_mislead_is_refused() {
 }
 
 #[test]
-fn password_is_taken_out_wherever_it_stands() {
+fn password_is_removed_from_any_position() {
     for (given, rest, password) in [
         ("postgres://u:p%40ss@db/x", "postgres://u@db/x", Some("p@ss")),
         ("postgres://u:a@b &%?d#e:f@db:1/x?ca=c", "postgres://u@db:1/x?ca=c", Some("a@b &%?d#e:f")),

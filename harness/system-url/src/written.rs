@@ -39,7 +39,7 @@ pub fn is_url(text: &str) -> bool {
 pub fn take_password(system: &str) -> Result<(String, Option<Password>), UrlError> {
     if is_url(system) {
         let url = WrittenUrl::parse(system)
-            .and_then(WrittenUrl::refuse_stray_password)
+            .and_then(WrittenUrl::reject_stray_password)
             .map_err(|why| Problem::Unusable(Box::new(why)))?;
         return Ok((url.public, url.settings.password));
     }
@@ -134,7 +134,7 @@ impl WrittenUrl {
 
     /// Rejects a URL in which a mistyped separator made the password part of the user, the database or
     /// another parameter.
-    fn refuse_stray_password(self) -> Result<WrittenUrl, UrlError> {
+    fn reject_stray_password(self) -> Result<WrittenUrl, UrlError> {
         let public: String = self.public.split(['?', '&']).filter(|part| *part != EMPTY_PASSWORD).collect();
         let public = percent_decode_str(&public).decode_utf8_lossy().to_lowercase();
         if ["password=", "passwd=", "pwd="].iter().any(|name| public.contains(name)) {

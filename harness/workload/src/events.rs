@@ -21,7 +21,7 @@ use crate::keys::{Keys, Share, Spread};
 use crate::registry::Definition;
 
 /// The maximum number of attempts at each node's final read.
-const TRIES: u32 = 3;
+const MAX_ATTEMPTS: u32 = 3;
 
 /// The workload for an event store.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -260,7 +260,7 @@ impl Generator for EventOps {
             *tries += 1;
             if matches!(seen.kind, Kind::Ok(_)) {
                 finish.done.insert(node);
-            } else if *tries == TRIES {
+            } else if *tries == MAX_ATTEMPTS {
                 finish.done.insert(node);
                 self.given_up += 1;
             }

@@ -12,7 +12,7 @@ use history::{Key, Kind, NodeId, Observation, Process};
 use crate::generator::{Next, Now};
 
 /// The number of failures on one node after which a read is abandoned.
-const TRIES: u32 = 3;
+const MAX_ATTEMPTS: u32 = 3;
 
 /// Runs a list of ops, retrying those that fail. Generators use this helper for their last phase.
 #[derive(Clone, Debug)]
@@ -118,7 +118,7 @@ impl Progress {
         self.failed.insert(process);
         let failures = read.failures.entry(node).or_default();
         *failures += 1;
-        if *failures < TRIES {
+        if *failures < MAX_ATTEMPTS {
             self.due.push_back(read);
         } else {
             self.given_up += 1;

@@ -16,7 +16,7 @@ use crate::generator::{Generator, Next, Now, Workload};
 use crate::registry::Definition;
 
 /// The maximum number of attempts for a final query.
-const TRIES: u32 = 3;
+const MAX_ATTEMPTS: u32 = 3;
 
 /// A workload of transfers and balances.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -168,7 +168,7 @@ impl Generator for TransferOps {
         if let Some((node, (key, tries))) = asked
             && !matches!(seen.kind, Kind::Ok(_))
         {
-            if tries + 1 < TRIES {
+            if tries + 1 < MAX_ATTEMPTS {
                 self.due.entry(node).or_default().push_front((key, tries + 1));
             } else {
                 self.given_up += 1;

@@ -177,7 +177,7 @@ impl<R: BufRead> Opening<R> {
         }
         let line = start.trim_ascii_start().split(|&byte| byte == b'\n').next();
         let begins = line.filter(|line| !line.is_empty());
-        let begins = begins.map(|line| String::from_utf8_lossy(line).chars().take(SHOWN).collect());
+        let begins = begins.map(|line| String::from_utf8_lossy(line).chars().take(MAX_SHOWN_CHARS).collect());
         Ok(Opening { bytes: rest.seen, rest: rest.from, format, reading, first_f, begins, untimed })
     }
 
@@ -281,4 +281,4 @@ impl<R: BufRead> BufRead for Tee<R> {
 const MAX_DETECTION_BYTES: usize = 1 << 16;
 
 /// How many characters of a line are shown in messages.
-const SHOWN: usize = 24;
+const MAX_SHOWN_CHARS: usize = 24;

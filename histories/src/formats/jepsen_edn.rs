@@ -257,10 +257,10 @@ fn split_tuple(value: Edn) -> (Option<Key>, Edn) {
 /// (`:result`, `:absent` and `:refused`) take precedence over `reading`.
 fn interpret(found: LineFields, fields: &mut Fields, reading: Reading) -> Result<LineFields, NotALine> {
     let absent = fields.take("absent")? == Some(Edn::Bool(true));
-    let may_be_refusal = fields.take("refused")? != Some(Edn::Bool(false));
+    let may_be_mismatch = fields.take("refused")? != Some(Edn::Bool(false));
     Ok(match found.kind {
-        Type::Fail if is_refusal(&found.f, found.result.as_ref()) => LineFields { kind: Type::Ok, ..found },
-        Type::Fail if found.f == "cas" && may_be_refusal => failed_cas(found, reading),
+        Type::Fail if returned_false(&found.f, found.result.as_ref()) => LineFields { kind: Type::Ok, ..found },
+        Type::Fail if found.f == "cas" && may_be_mismatch => failed_cas(found, reading),
         Type::Ok if found.f == "cas" && found.result.is_none() => {
             LineFields { result: Some(Value::Bool(true)), ..found }
         }
@@ -273,7 +273,7 @@ fn interpret(found: LineFields, fields: &mut Fields, reading: Reading) -> Result
 
 /// True if the op returned `false`, like a compare-and-set that found a different value. Transactions are
 /// excluded.
-fn is_refusal(f: &str, result: Option<&Value>) -> bool {
+fn returned_false(f: &str, result: Option<&Value>) -> bool {
     f != "txn" && result == Some(&Value::Bool(false))
 }
 
@@ -284,7 +284,7 @@ fn failed_cas(mut found: LineFields, reading: Reading) -> LineFields {
         found.error.get_or_insert(std::mem::take(why));
         found.value = Value::Null;
     }
-    if reading::may_be_refusal(found.error.as_deref()) { reading::refused_cas(found, reading) } else { found }
+    if reading::may_be_mismatch(found.error.as_deref()) { reading::mismatched_cas(found, reading) } else { found }
 }
 
 /// True if a register op's invocation has a version placeholder, as in `[nil 3]`, `[nil [3 4]]` or `[nil
@@ -402,7 +402,7 @@ fn number_named(name: &str) -> Option<Edn> {
 /// `value` is `raw.value` converted to EDN. It is not used for transactions, which need their own conversion,
 /// or for client reads without a result, whose value is nil.
 fn write(raw: &RawLine, value: Edn) -> Vec<u8> {
-    let refused = raw.kind == Type::Ok && is_refusal(&raw.f, raw.result.as_ref());
+    let refused = raw.kind == Type::Ok && returned_false(&raw.f, raw.result.as_ref());
     let kind = if refused { Type::Fail } else { raw.kind };
     let (value, asked) = if txn::is_txn(&raw.f, &raw.value) {
         (micro_ops(&raw.value), None)

@@ -205,7 +205,7 @@ fn read_log_2014(line: &str, reading: Reading) -> Result<LineFields, NotALine> {
     Ok(match (kind, value) {
         (Type::Fail | Type::Info, Edn::Keyword(why)) => LineFields { error: Some(why), ..found },
         (Type::Fail, value @ Edn::Vector(_)) if found.f == "cas" => {
-            reading::refused_cas(LineFields { value: value.into_json(), ..found }, reading)
+            reading::mismatched_cas(LineFields { value: value.into_json(), ..found }, reading)
         }
         (Type::Ok, Edn::Nil) if found.f == "read" => reading::read_nil(found, reading),
         (Type::Fail, value) if found.f == "cas" => {

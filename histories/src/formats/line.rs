@@ -97,7 +97,7 @@ pub enum NotALine {
         found: usize,
     },
     /// The line exceeds the maximum length.
-    #[error("it is longer than {} MiB", crate::lines::MOST_BYTES >> 20)]
+    #[error("it is longer than {} MiB", crate::lines::MAX_LINE_BYTES >> 20)]
     TooLong,
     /// The line is not a single map.
     #[error("it is not a map")]
@@ -131,12 +131,12 @@ pub enum NotALine {
 
 impl NotALine {
     pub(crate) fn wrong(field: &'static str, expected: &'static str, found: &Edn) -> NotALine {
-        NotALine::Wrong { field, expected, found: found.to_string().chars().take(SHOWN).collect() }
+        NotALine::Wrong { field, expected, found: found.to_string().chars().take(MAX_SHOWN_CHARS).collect() }
     }
 }
 
 /// How many characters of an invalid value are shown in messages.
-const SHOWN: usize = 120;
+const MAX_SHOWN_CHARS: usize = 120;
 
 /// Parses a process field. Returns `None` for the nemesis.
 pub(crate) fn client(datum: &Edn) -> Result<Option<Process>, NotALine> {

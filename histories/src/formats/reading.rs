@@ -71,13 +71,13 @@ const OTHER_CAUSES: &[&str] = &[
 ];
 
 /// True if this compare-and-set error could mean a value mismatch.
-pub(crate) fn may_be_refusal(error: Option<&str>) -> bool {
+pub(crate) fn may_be_mismatch(error: Option<&str>) -> bool {
     let error = error.unwrap_or_default().to_lowercase();
     !OTHER_CAUSES.iter().any(|cause| error.contains(cause))
 }
 
 /// Interprets a failed compare-and-set that may have been a value mismatch.
-pub(crate) fn refused_cas(found: LineFields, reading: Reading) -> LineFields {
+pub(crate) fn mismatched_cas(found: LineFields, reading: Reading) -> LineFields {
     let found = LineFields { is_ambiguous: true, ..found };
     match reading {
         Reading::Literal => LineFields { kind: Type::Ok, result: Some(Value::Bool(false)), ..found },
@@ -140,31 +140,31 @@ impl NilReads {
 }
 
 /// The maximum number of distinct errors that `CasErrors` lists in each category.
-const MOST_NAMED: usize = 8;
+const MAX_LISTED_ERRORS: usize = 8;
 
 /// Collects compare-and-set errors under the [literal](Reading::Literal) reading. Only the error message
 /// distinguishes a value mismatch from other failures, so we show the user how each error was classified.
 #[derive(Debug, Default)]
 pub(crate) struct CasErrors {
-    refusals: BTreeSet<String>,
+    mismatches: BTreeSet<String>,
     others: BTreeSet<String>,
 }
 
 impl CasErrors {
     pub(crate) fn add(&mut self, raw: &RawLine) {
         let errors = match raw.kind {
-            Type::Ok if raw.is_ambiguous => &mut self.refusals,
+            Type::Ok if raw.is_ambiguous => &mut self.mismatches,
             Type::Fail => &mut self.others,
             _ => return,
         };
-        if raw.f == "cas" && errors.len() < MOST_NAMED {
+        if raw.f == "cas" && errors.len() < MAX_LISTED_ERRORS {
             errors.extend(raw.error.as_deref().map(shortened));
         }
     }
 
     pub(crate) fn remarks(&self) -> Vec<String> {
         let meanings = [
-            (&self.refusals, "are assumed to have found a different value"),
+            (&self.mismatches, "are assumed to have found a different value"),
             (&self.others, "are assumed to have failed for another reason, and are not checked"),
         ];
         let remark = |(errors, meaning): (&BTreeSet<String>, &str)| {

@@ -34,7 +34,7 @@ use crate::untimed;
 const ABORTED: i64 = -1;
 
 /// The line length limit in bytes, which is ample for four numbers.
-const LONGEST_LINE: usize = 1 << 10;
+const MAX_STEP_LINE_BYTES: usize = 1 << 10;
 
 /// True if the start of a file looks like this format.
 pub(crate) fn matches(start: &[u8]) -> bool {
@@ -82,7 +82,7 @@ pub(crate) fn read(from: impl BufRead) -> Result<History<Txn, TxnRead>, ReadErro
     let error = |line, what| ReadError { line, column: None, what };
     loop {
         bytes.clear();
-        let length = read_line(&mut from, &mut bytes, LONGEST_LINE);
+        let length = read_line(&mut from, &mut bytes, MAX_STEP_LINE_BYTES);
         if length.map_err(|why| error(line + 1, Flaw::Io(why)))? == 0 {
             break;
         }

@@ -132,8 +132,8 @@ pub enum Unreadable {
 
 /// Truncates a value for use in an error message.
 fn start_of(value: &str) -> String {
-    const SHOWN: usize = 200;
-    match value.char_indices().nth(SHOWN) {
+    const MAX_SHOWN_CHARS: usize = 200;
+    match value.char_indices().nth(MAX_SHOWN_CHARS) {
         Some((end, _)) => format!("{} … ({} bytes)", &value[..end], value.len()),
         None => value.to_owned(),
     }

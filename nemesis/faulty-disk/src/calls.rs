@@ -43,10 +43,10 @@ pub(crate) fn has_entries(state: &State, name: &Name) -> bool {
 }
 
 /// The entries of a directory, with `.` and `..`.
-pub(crate) fn list(state: &State, folder: Inode) -> Listing {
-    let parent = state.files.node(folder).name.as_ref().map_or(Inode::ROOT, |(parent, _)| *parent);
-    let mut listing = vec![(".".into(), folder, Kind::Folder), ("..".into(), parent, Kind::Folder)];
-    for (name, inode) in state.files.entries(folder) {
+pub(crate) fn list(state: &State, directory: Inode) -> Listing {
+    let parent = state.files.node(directory).name.as_ref().map_or(Inode::ROOT, |(parent, _)| *parent);
+    let mut listing = vec![(".".into(), directory, Kind::Folder), ("..".into(), parent, Kind::Folder)];
+    for (name, inode) in state.files.entries(directory) {
         listing.push((name.clone(), *inode, state.files.node(*inode).kind));
     }
     listing

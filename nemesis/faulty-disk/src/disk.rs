@@ -73,7 +73,7 @@ pub struct Counts {
 pub struct Disk {
     shared: Arc<Shared>,
     server: Server,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 /// A guard that overrides how a disk handles syncs. Dropping the guard ends the override.
@@ -84,15 +84,15 @@ pub struct Guard {
 }
 
 impl Disk {
-    /// Creates a disk from a copy of the files in `folder`. Programs connect through a new Unix socket at
+    /// Creates a disk from a copy of the files in `directory`. Programs connect through a new Unix socket at
     /// `socket`, which must be outside that directory.
-    pub fn open(folder: &Path, socket: &Path, settings: Settings) -> io::Result<Disk> {
-        let folder = folder.canonicalize()?;
-        let shared = Arc::new(Shared::new(&Image::load(&folder, settings.capacity)?, settings));
+    pub fn open(directory: &Path, socket: &Path, settings: Settings) -> io::Result<Disk> {
+        let directory = directory.canonicalize()?;
+        let shared = Arc::new(Shared::new(&Image::load(&directory, settings.capacity)?, settings));
         let server = Server::start(Arc::clone(&shared), socket)?;
         let timer = Arc::clone(&shared);
         thread::Builder::new().name("disk-timer".to_owned()).spawn(move || timer.keep_time())?;
-        Ok(Disk { shared, server, folder })
+        Ok(Disk { shared, server, directory })
     }
 
     /// Returns the arguments that make [`HELPER`](crate::HELPER) start `program` with `name` as its
@@ -102,7 +102,7 @@ impl Disk {
         let mode = if self.shared.lock().settings.sees_writeback { WITH_RANGES } else { WITHOUT_RANGES };
         vec![
             self.server.socket().into(),
-            self.folder.clone().into(),
+            self.directory.clone().into(),
             mode.into(),
             program.into(),
             name.into(),
@@ -155,7 +155,7 @@ impl Disk {
         &self,
         mut observer: impl FnMut(&FileSystem, &Op, Cause, Duration) + Send + 'static,
     ) -> FileSystem {
-        let mut tracer = Tracer::new(self.folder.clone());
+        let mut tracer = Tracer::new(self.directory.clone());
         let mut state = self.shared.lock();
         state.is_traced = true;
         state.observer = Some(Box::new(move |files, op, caller, time| {

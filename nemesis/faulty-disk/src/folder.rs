@@ -31,11 +31,11 @@ impl Image {
         let mut zeroed = BTreeMap::new();
         let mut remaining = max_bytes;
         let mut folders = vec![PathBuf::new()];
-        while let Some(folder) = folders.pop() {
-            let mut names: Vec<_> = fs::read_dir(top.join(&folder))?.collect::<io::Result<_>>()?;
+        while let Some(directory) = folders.pop() {
+            let mut names: Vec<_> = fs::read_dir(top.join(&directory))?.collect::<io::Result<_>>()?;
             names.sort_by_key(fs::DirEntry::file_name);
             for found in names {
-                let path = folder.join(found.file_name());
+                let path = directory.join(found.file_name());
                 let about = found.metadata()?;
                 let unused = Inode(Inode::ROOT.0 + 1 + inodes.len() as u64);
                 let inode = *inodes.entry((about.dev(), about.ino())).or_insert(unused);
@@ -97,8 +97,8 @@ impl Image {
         }
 
         // Restore the directories' modification times, which creating their entries changed.
-        for folder in self.entries.iter().filter(|entry| entry.kind == Kind::Folder) {
-            File::open(top.join(&folder.path))?.set_modified(UNIX_EPOCH + folder.modified)?;
+        for directory in self.entries.iter().filter(|entry| entry.kind == Kind::Folder) {
+            File::open(top.join(&directory.path))?.set_modified(UNIX_EPOCH + directory.modified)?;
         }
         Ok(())
     }

@@ -41,7 +41,7 @@ pub(crate) struct Processes {
     device: u32,
     /// A cache of the processes that can't see the mount. It stays valid because a process can only inherit
     /// the mount. The mutex also serializes calls to `collect_stores`.
-    strangers: Mutex<BTreeSet<Process>>,
+    unrelated: Mutex<BTreeSet<Process>>,
 }
 
 /// Identifies a process by its `/proc` directory and that directory's inode number. The inode number
@@ -62,13 +62,13 @@ struct Mapping {
 
 impl Processes {
     pub(crate) fn new(proc: OwnedFd, device: u32) -> Processes {
-        Processes { proc, device, strangers: Mutex::default() }
+        Processes { proc, device, unrelated: Mutex::default() }
     }
 
     /// Records all pending changes to memory-mapped files in the model, as unsynced writes.
     pub(crate) fn collect_stores(&self, shared: &Shared, mount: MountId) {
-        let mut strangers = self.strangers.lock().unwrap_or_else(PoisonError::into_inner);
-        for (process, _) in self.members(&mut strangers) {
+        let mut unrelated = self.unrelated.lock().unwrap_or_else(PoisonError::into_inner);
+        for (process, _) in self.members(&mut unrelated) {
             // Check `maps` first, because reading `smaps` is much slower.
             if self.mappings(&process.join("maps")).is_empty() {
                 continue;
@@ -101,7 +101,7 @@ impl Processes {
     }
 
     /// The processes that see the mount.
-    fn members(&self, strangers: &mut BTreeSet<Process>) -> Vec<Process> {
+    fn members(&self, unrelated: &mut BTreeSet<Process>) -> Vec<Process> {
         let entries = fs::read_dir(self.top()).into_iter().flatten().flatten();
         let is_process = |entry: &fs::DirEntry| entry.file_name().as_encoded_bytes()[0].is_ascii_digit();
         let all = entries.filter(is_process).map(|entry| (entry.path(), entry.ino()));
@@ -112,8 +112,8 @@ impl Processes {
             mounts.lines().any(|line| line.split(' ').nth(2) == Some(&device))
         };
         let (members, others): (Vec<_>, Vec<_>) =
-            all.partition(|process| !strangers.contains(process) && sees_mount(&process.0));
-        *strangers = others.into_iter().collect();
+            all.partition(|process| !unrelated.contains(process) && sees_mount(&process.0));
+        *unrelated = others.into_iter().collect();
         members
     }
 

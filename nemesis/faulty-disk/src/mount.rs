@@ -54,8 +54,8 @@ pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
         // Test mounting on `/dev`. Any directory would do, because the mount is private to this process and
         // is never used.
         [name] if name == TRIAL => mount_over(Path::new("/dev"), false).map(|_| ExitCode::SUCCESS),
-        [name, socket, folder, mode, program, program_name, arguments @ ..] if name == HELPER => {
-            connect(socket.as_ref(), folder.as_ref(), mode == WITH_RANGES).map(|()| {
+        [name, socket, directory, mode, program, program_name, arguments @ ..] if name == HELPER => {
+            connect(socket.as_ref(), directory.as_ref(), mode == WITH_RANGES).map(|()| {
                 let error = Command::new(program).arg0(program_name).args(arguments).exec();
                 eprintln!("cannot start {}: {error}", program.display());
                 ExitCode::from(NOT_STARTED)
@@ -80,25 +80,25 @@ pub fn check_machine() -> io::Result<()> {
     if trial.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&trial.stderr);
-    let said = said.lines().next().map_or_else(|| trial.status.to_string(), str::to_owned);
-    let remedy = if !Path::new(DEVICE).exists() {
+    let message = String::from_utf8_lossy(&trial.stderr);
+    let message = message.lines().next().map_or_else(|| trial.status.to_string(), str::to_owned);
+    let hint = if !Path::new(DEVICE).exists() {
         "run `sudo modprobe fuse`, or start the container with `--device /dev/fuse`"
-    } else if said.contains(DEVICE) {
+    } else if message.contains(DEVICE) {
         "run `sudo chmod 666 /dev/fuse`, as most distributions do, or start the container with `--device /dev/fuse`"
     } else {
         "allow user namespaces (on Ubuntu with `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0`), or start \
          the container with `--privileged`"
     };
-    Err(io::Error::new(io::ErrorKind::Unsupported, format!("{said}; {remedy}")))
+    Err(io::Error::new(io::ErrorKind::Unsupported, format!("{message}; {hint}")))
 }
 
 /// Mounts the disk, and passes the mount to the server. If mounting fails, sends the error instead, so that
 /// the program isn't blamed.
-fn connect(socket: &Path, folder: &Path, with_ranges: bool) -> io::Result<()> {
+fn connect(socket: &Path, directory: &Path, with_ranges: bool) -> io::Result<()> {
     let mut server = with_short_path(socket, UnixStream::connect).map_err(cannot("connect to the disk"))?;
     let mounted =
-        mount_over(folder, with_ranges).and_then(|mount| Ok((mount, device_number()?, File::open("/proc")?)));
+        mount_over(directory, with_ranges).and_then(|mount| Ok((mount, device_number()?, File::open("/proc")?)));
     let ((device, syncs), number, proc) = mounted.inspect_err(|error| {
         let _ = write!(server, "{error}");
     })?;
@@ -120,7 +120,7 @@ fn connect(socket: &Path, folder: &Path, with_ranges: bool) -> io::Result<()> {
 
     // A working directory inside the mount point still refers to the underlying files, so enter it again.
     match env::current_dir() {
-        Ok(current) if current.starts_with(folder) => env::set_current_dir(current),
+        Ok(current) if current.starts_with(directory) => env::set_current_dir(current),
         _ => Ok(()),
     }
 }
@@ -137,7 +137,7 @@ fn device_number() -> io::Result<u32> {
 
 /// Mounts a FUSE file system over a directory, in new user and mount namespaces. Returns the FUSE device, and
 /// the seccomp listener that reports `sync` calls.
-fn mount_over(folder: &Path, with_ranges: bool) -> io::Result<(File, OwnedFd)> {
+fn mount_over(directory: &Path, with_ranges: bool) -> io::Result<(File, OwnedFd)> {
     let (user, group) = (geteuid(), getegid());
     unshare(CloneFlags::CLONE_NEWUSER).map_err(cannot("create a user namespace"))?;
     // The kernel rejects a write to `gid_map` unless `setgroups` is denied first.
@@ -157,7 +157,7 @@ fn mount_over(folder: &Path, with_ranges: bool) -> io::Result<(File, OwnedFd)> {
     let options = format!(
         "fd={descriptor},rootmode=40000,user_id={user},group_id={group},allow_other,default_permissions"
     );
-    mount(Some(SOURCE), folder, Some("fuse"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some(options.as_str()))
+    mount(Some(SOURCE), directory, Some("fuse"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some(options.as_str()))
         .map_err(cannot("mount a FUSE file system"))?;
 
     let syncs = sys::report_syncs(with_ranges).map_err(cannot("install a seccomp filter"))?;

@@ -62,9 +62,9 @@ impl Drop for Server {
 
 /// Calls `open` with a short alias of `path`, because socket paths are limited to 107 bytes.
 pub(crate) fn with_short_path<T>(path: &Path, open: impl FnOnce(PathBuf) -> io::Result<T>) -> io::Result<T> {
-    let (folder, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
-    let folder = File::open(folder)?;
-    open(Path::new("/proc/self/fd").join(folder.as_raw_fd().to_string()).join(name))
+    let (directory, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+    let directory = File::open(directory)?;
+    open(Path::new("/proc/self/fd").join(directory.as_raw_fd().to_string()).join(name))
 }
 
 /// Starts serving a helper's mount, or returns the error that the helper sent.

@@ -51,10 +51,10 @@ pub fn enter() -> io::Result<()> {
     sys::needs_one_thread()?;
     let trial = Command::new("/proc/self/exe").arg0(TRIAL).output()?;
     if !trial.status.success() {
-        let said = String::from_utf8_lossy(&trial.stderr);
-        let said = said.lines().next().map_or_else(|| trial.status.to_string(), str::to_owned);
+        let message = String::from_utf8_lossy(&trial.stderr);
+        let message = message.lines().next().map_or_else(|| trial.status.to_string(), str::to_owned);
         let why = format!(
-            "this machine does not allow one ({said}); {}",
+            "this machine does not allow one ({message}); {}",
             namespace_hint("user namespaces and the module veth")
         );
         return Err(io::Error::new(io::ErrorKind::Unsupported, why));

@@ -16,7 +16,7 @@ use crate::requests::{Decision, Follower, Release};
 use crate::wire::{Fate, Wire};
 
 /// The maximum number of frames in flight, about 100 MB. Further frames are dropped and counted.
-const MOST_WAITING: usize = 1 << 16;
+const MAX_QUEUED_FRAMES: usize = 1 << 16;
 
 /// Receives the frames that leave the switch.
 pub(crate) trait Output {
@@ -168,7 +168,7 @@ impl Switch {
                 Release::Resume => self.admit(now, link, &frame, out),
                 // Send a reset for every held frame. The sender ignores a reset with an outdated sequence
                 // number, and any of the frames may carry the latest number.
-                Release::Reset => refuse(link, &frame, out),
+                Release::Reset => reject(link, &frame, out),
             }
         }
     }
@@ -180,7 +180,7 @@ impl Switch {
             Decision::Forward => self.send(now, link, frame, out),
             Decision::Held => {}
             Decision::Drop(why) => out.discard(link.to, frame, why),
-            Decision::Reject => refuse(link, frame, out),
+            Decision::Reject => reject(link, frame, out),
         }
     }
 
@@ -190,7 +190,7 @@ impl Switch {
         }
         let (at, slice, again) = match self.wire(link).fate(now, frame) {
             Fate::Lost => return out.discard(link.to, frame, "dropped: lost"),
-            Fate::Refused => return refuse(link, frame, out),
+            Fate::Refused => return reject(link, frame, out),
             Fate::Arrives { at, slice, again } => (at, slice, again),
         };
         if let Some(slices) = slice.and_then(|size| Some(Segment::of(frame)?.slices(size))) {
@@ -211,13 +211,13 @@ impl Switch {
         match self.wire(link).stop(frame) {
             None => return true,
             Some(Sever::Hold) => out.discard(link.to, frame, "dropped: partition"),
-            Some(Sever::Cut) => refuse(link, frame, out),
+            Some(Sever::Cut) => reject(link, frame, out),
         }
         false
     }
 
     fn enqueue(&mut self, at: Duration, waiting: Waiting) {
-        if self.waiting.len() < MOST_WAITING {
+        if self.waiting.len() < MAX_QUEUED_FRAMES {
             self.number += 1;
             self.waiting.insert((at, self.number), waiting);
         } else {
@@ -247,7 +247,7 @@ impl Switch {
 
 /// Drops a frame and sends a TCP reset to its sender, as a firewall does. The receiver only finds out when it
 /// next sends.
-fn refuse(link: Link, frame: &[u8], out: &mut impl Output) {
+fn reject(link: Link, frame: &[u8], out: &mut impl Output) {
     out.discard(link.to, frame, "dropped: refused");
     if let Some(reset) = Segment::of(frame).and_then(Segment::reset) {
         out.deliver(link.from, &reset, Some("reset by the switch"));

@@ -47,7 +47,7 @@ fn main() -> ExitCode {
     for (name, test) in named![
         stream_is_intact_under_all_conditions,
         heal_delivers_what_the_sender_does_not_repeat,
-        cut_resets_open_connections_and_refuses_new_ones,
+        cut_resets_open_connections_and_rejects_new_ones,
         multicast_reaches_other_hosts,
         program_has_a_machine_of_its_own
     ] {
@@ -118,7 +118,7 @@ fn heal_delivers_what_the_sender_does_not_repeat(network: &Network, _: &Path) {
     assert_eq!(far.read(&mut [0; 2]).unwrap(), 1);
 }
 
-fn cut_resets_open_connections_and_refuses_new_ones(network: &Network, _: &Path) {
+fn cut_resets_open_connections_and_rejects_new_ones(network: &Network, _: &Path) {
     let (open, _far, _listener) = connection(network);
     let error = |mut stream: TcpStream| {
         stream.set_read_timeout(DEADLINE).and_then(|()| stream.write_all(b"x")).unwrap();

@@ -11,7 +11,7 @@ use crate::fault::{LinkConditions, Pace, Skew};
 use crate::span::{Shift, Span};
 
 /// Delays, loss and duplicates that a correct system survives, and that reveal common bugs.
-pub(crate) fn telling_conditions() -> LinkConditions {
+pub(crate) fn default_conditions() -> LinkConditions {
     LinkConditions {
         delay: Span::millis(40),
         jitter: Span::millis(40),
@@ -22,10 +22,10 @@ pub(crate) fn telling_conditions() -> LinkConditions {
     }
 }
 
-/// Like [`telling_conditions`], but for TCP connections. Fragments data instead of duplicating or reordering
+/// Like [`default_conditions`], but for TCP connections. Fragments data instead of duplicating or reordering
 /// it.
-pub(crate) fn telling_conditions_of_connections() -> LinkConditions {
-    LinkConditions { duplicate: 0, reorder: 0, slice: 100, ..telling_conditions() }
+pub(crate) fn default_tcp_conditions() -> LinkConditions {
+    LinkConditions { duplicate: 0, reorder: 0, slice: 100, ..default_conditions() }
 }
 
 /// Generates random conditions for TCP connections. At least one condition is set.
@@ -69,7 +69,7 @@ pub(crate) fn conditions(rng: &mut impl Rng) -> LinkConditions {
             conditions.delay = Span::millis(magnitude(5, 500, rng));
             conditions.jitter = Span::millis(rng.random_range(0..=2 * conditions.delay.0 / 1_000_000));
         }
-        let mut share = |most: u8| if rng.random_ratio(1, 3) { rng.random_range(1..=most) } else { 0 };
+        let mut share = |max: u8| if rng.random_ratio(1, 3) { rng.random_range(1..=max) } else { 0 };
         conditions.loss = share(40);
         conditions.duplicate = share(50);
         conditions.reorder = share(50);
@@ -104,17 +104,17 @@ pub(crate) fn pace(rng: &mut impl Rng) -> Pace {
 }
 
 /// Samples a number from an inclusive range on a logarithmic scale, so that each doubling is equally likely.
-pub(crate) fn magnitude(least: u64, most: u64, rng: &mut impl Rng) -> u64 {
-    let mut ceiling = least;
+pub(crate) fn magnitude(min: u64, max: u64, rng: &mut impl Rng) -> u64 {
+    let mut ceiling = min;
     let mut steps = vec![];
-    while ceiling < most {
-        let next = ceiling.saturating_mul(2).min(most);
+    while ceiling < max {
+        let next = ceiling.saturating_mul(2).min(max);
         steps.push((ceiling, next));
         ceiling = next;
     }
     match steps.choose(rng) {
         Some((low, high)) => rng.random_range(*low..=*high),
-        None => least,
+        None => min,
     }
 }
 

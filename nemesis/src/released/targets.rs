@@ -5,7 +5,7 @@ use std::fmt;
 
 use itertools::Itertools as _;
 
-use super::{STAND_IN, released_step};
+use super::{PLACEHOLDER_KIND, released_step};
 use crate::aim::{Aim, Who};
 use crate::fault::kind::{Kind, Kinds};
 use crate::ids::Link;
@@ -59,14 +59,14 @@ impl Targets {
     }
 
     pub fn with_own_faults(&self, kinds: &Kinds) -> Kinds {
-        let stand_in = self.own_names().next().map(|_| STAND_IN);
+        let stand_in = self.own_names().next().map(|_| PLACEHOLDER_KIND);
         Kinds::of(stand_in.into_iter().chain(kinds.as_slice().iter().copied()))
     }
 
     pub fn split(&self, kinds: &Kinds) -> (Kinds, Vec<&str>) {
-        let has_stand_in = kinds.as_slice().contains(&STAND_IN);
+        let has_stand_in = kinds.as_slice().contains(&PLACEHOLDER_KIND);
         let own = self.own_names().filter(|_| has_stand_in).collect_vec();
-        let built_in = kinds.as_slice().iter().copied().filter(|kind| *kind != STAND_IN || own.is_empty());
+        let built_in = kinds.as_slice().iter().copied().filter(|kind| *kind != PLACEHOLDER_KIND || own.is_empty());
         (Kinds::of(built_in), own)
     }
 
@@ -87,7 +87,7 @@ impl Targets {
             faults.kinds = self.split(kinds).0;
         }
         let requested = schedule.map_or_else(|| kinds.clone(), Schedule::kinds);
-        faults.entries.retain(|entry| !entry.is_own || requested.as_slice().contains(&STAND_IN));
+        faults.entries.retain(|entry| !entry.is_own || requested.as_slice().contains(&PLACEHOLDER_KIND));
         faults
     }
 
@@ -99,7 +99,7 @@ impl Targets {
         let mut open = Vec::new();
         for (index, step) in steps.into_iter().enumerate() {
             let (scope, listed) = self.scopes.get(&index).cloned().unzip();
-            let drawn = if step.aim.kind() == STAND_IN { own_turns.next() } else { None };
+            let drawn = if step.aim.kind() == PLACEHOLDER_KIND { own_turns.next() } else { None };
             let own = drawn.or(listed.as_ref().and_then(Option::as_deref));
             let aim = match (own, &step.aim) {
                 (Some(name), Aim::Harm { who, .. }) => AnyAim::named(name, who.clone()),

@@ -34,7 +34,7 @@ use crate::roles::Roles;
 use crate::span::{Span, Wait};
 
 /// The probabilities, in percent, that guide the random choices of one chain of faults.
-struct Habits {
+struct Probabilities {
     /// The chance that a fault targets the leader.
     leader: u32,
     /// The chance that a kill or power failure hits all nodes.
@@ -60,7 +60,7 @@ impl Faults {
         failover: Option<Duration>,
     ) -> AnySchedule {
         let rng = &mut ChaCha8Rng::seed_from_u64(seed);
-        let habits = Habits {
+        let probabilities = Probabilities {
             leader: pick(rng, &[50, 70, 90]),
             blackout: pick(rng, &[10, 30, 60]),
             overlap: pick(rng, &[0, 25, 50]),
@@ -82,7 +82,7 @@ impl Faults {
             let Some(aim) = choices.choose(rng).cloned() else { break };
             untried.retain(|other| *other != aim);
             pool.retain(|other| *other != aim || aim.kind() != Some(Kind::BitFlip));
-            let aim = aim.kind().map_or(aim, |kind| habits.aim(kind, nodes, rng).into());
+            let aim = aim.kind().map_or(aim, |kind| probabilities.aim(kind, nodes, rng).into());
             steps.push(AnyStep::once(Start::After(0), lasting(1), aim));
         }
         // After a power failure, only another restart reads back what the recovery wrote. So replace the last
@@ -111,7 +111,7 @@ impl Faults {
                 Some(_) if step.aim.is_maintenance() => {
                     StartCue { trigger: Trigger::Serving, delay: Span::millis(magnitude(100, 800, rng)) }
                 }
-                Some(previous) => habits.start(previous, rng),
+                Some(previous) => probabilities.start(previous, rng),
             };
             let follows_background = previous.is_some_and(|previous| is_background(&previous.aim));
             // Don't wait for a failover if two faults overlap, because there may be no majority to elect a
@@ -157,7 +157,7 @@ impl Faults {
     }
 }
 
-fn takes_one_node_away(step: &AnyStep) -> bool {
+fn disables_one_node(step: &AnyStep) -> bool {
     let is_in_default_role = step.scope.is_none();
     is_in_default_role
         && match step.aim.built_in() {
@@ -171,7 +171,7 @@ fn can_last_long(step: &AnyStep) -> bool {
     matches!(step.aim.kind(), Some(Kind::Partition | Kind::Kill | Kind::Pause))
 }
 
-impl Habits {
+impl Probabilities {
     fn aim(&self, kind: Kind, nodes: usize, rng: &mut impl Rng) -> Aim {
         let ends_all = matches!(kind, Kind::Kill | Kind::Power) && rng.random_ratio(self.blackout, 100);
         let is_at_leader = rng.random_ratio(self.leader, 100);

@@ -74,7 +74,7 @@ impl AwaitedReaction {
 
     /// Returns true if the awaited reaction has occurred. Both arguments are totals since the start of the
     /// run.
-    pub(super) fn has_come(&mut self, leader_changes: u64, writes: u64) -> bool {
+    pub(super) fn has_occurred(&mut self, leader_changes: u64, writes: u64) -> bool {
         if leader_changes == self.leader_changes {
             return false;
         }

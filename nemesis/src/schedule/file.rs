@@ -171,7 +171,7 @@ const FORMER_NAMES: [&str; 3] = ["day", "night", "weather"];
 
 /// The minimum repeat interval, and the minimum length of a calm or fault phase. A shorter value is probably
 /// a mistake.
-const SHORTEST: Span = Span::millis(10);
+const MIN_INTERVAL: Span = Span::millis(10);
 
 /// The default for `lasting` in a step that waits for a request.
 const REQUEST_FAULT_DURATION: Span = Span::seconds(1);
@@ -289,8 +289,8 @@ impl Reader<'_> {
 
     fn wait(&self, field: &Spanned<String>) -> Result<Wait, BadSchedule> {
         let wait = self.read::<Wait>(field)?;
-        if wait.mean() < SHORTEST {
-            return Err(self.error(&field.span(), format!("{wait} is too short: the minimum is {SHORTEST}")));
+        if wait.mean() < MIN_INTERVAL {
+            return Err(self.error(&field.span(), format!("{wait} is too short: the minimum is {MIN_INTERVAL}")));
         }
         Ok(wait)
     }

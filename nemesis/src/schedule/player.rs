@@ -157,7 +157,7 @@ pub(crate) struct Applied {
     missed_moment_wait: Duration,
     /// True if the fault overlapped a fault of the same kind that targeted the leader. A replay must then
     /// choose the nodes again, because the leader may differ.
-    is_beside_leader: bool,
+    overlaps_leader_fault: bool,
 }
 
 /// A step whose start condition holds, but whose fault hasn't been injected yet.
@@ -277,7 +277,7 @@ impl Nemesis {
     pub fn observe_recovery(&mut self, now: Time, all_nodes_serve: impl FnOnce() -> bool) {
         let is_waiting = |index: &usize| {
             let trigger = self.steps[*index].step.start_cue.map(|cue| cue.trigger);
-            trigger == Some(Trigger::Recovered) && self.has_come(Trigger::Serving, *index, now)
+            trigger == Some(Trigger::Recovered) && self.has_occurred(Trigger::Serving, *index, now)
         };
         if self.watched.iter().any(is_waiting) {
             self.has_recovered = all_nodes_serve();
@@ -451,7 +451,7 @@ impl Nemesis {
                 continue;
             }
             let hits_previous = self.steps[done.step].step.hits_previous && done.aim.exact_fault().is_none();
-            let keeps_aim = done.aim.follows_leader() || done.is_beside_leader || hits_previous;
+            let keeps_aim = done.aim.follows_leader() || done.overlaps_leader_fault || hits_previous;
             let aim = if keeps_aim { done.aim.clone() } else { AnyAim::exactly(done.fault.clone()) };
             let (since, moment) = done.waited.clone().unzip();
             let mut step = AnyStep::once(Start::At(since.unwrap_or(done.at)), End::Until(done.until), aim);
@@ -480,7 +480,7 @@ impl Nemesis {
         for index in &self.active {
             let applied = &mut self.applied[*index];
             let reaction =
-                applied.reaction.take_if(|awaited| awaited.has_come(seen.leader_changes, self.writes));
+                applied.reaction.take_if(|awaited| awaited.has_occurred(seen.leader_changes, self.writes));
             if let Some(reaction) = reaction {
                 applied.until = applied.until.min(now.after(reaction.cue.linger.duration()));
                 self.view.take();
@@ -488,7 +488,7 @@ impl Nemesis {
         }
         for index in std::mem::take(&mut self.watched) {
             match self.steps[index].step.start_cue {
-                Some(cue) if self.has_come(cue.trigger, index, now) => {
+                Some(cue) if self.has_occurred(cue.trigger, index, now) => {
                     self.timed.insert((now.after(cue.delay.duration()), index));
                 }
                 _ => self.watched.push(index),
@@ -497,7 +497,7 @@ impl Nemesis {
     }
 
     /// True if this step's trigger has fired. A skipped step counts as begun and healed.
-    fn has_come(&self, trigger: Trigger, step: usize, now: Time) -> bool {
+    fn has_occurred(&self, trigger: Trigger, step: usize, now: Time) -> bool {
         if step > 0 && self.steps[step - 1].settled.is_none() {
             return false;
         }
@@ -515,7 +515,7 @@ impl Nemesis {
                 let has_served = self.writes > writes_by_then || now >= healed.after(self.recovery_wait);
                 has_served && !active.any(|fault| fault.step < step)
             }
-            Trigger::Recovered => self.has_recovered && self.has_come(Trigger::Serving, step, now),
+            Trigger::Recovered => self.has_recovered && self.has_occurred(Trigger::Serving, step, now),
         }
     }
 
@@ -682,12 +682,12 @@ impl Nemesis {
             fault.built_in().and_then(Fault::victim)
         };
 
-        let mut is_beside_leader = false;
+        let mut overlaps_leader_fault = false;
         for index in &self.active {
             let other = &mut self.applied[*index];
             if other.fault.name() == fault.name() {
-                other.is_beside_leader |= aim.follows_leader();
-                is_beside_leader |= other.aim.follows_leader();
+                other.overlaps_leader_fault |= aim.follows_leader();
+                overlaps_leader_fault |= other.aim.follows_leader();
             }
         }
 
@@ -701,7 +701,7 @@ impl Nemesis {
             aim,
             waited,
             missed_moment_wait,
-            is_beside_leader,
+            overlaps_leader_fault,
         });
     }
 

@@ -56,7 +56,7 @@ pub struct RandomFaults {
 }
 
 /// The minimum duration of a fault, in milliseconds.
-const SHORTEST: u64 = 50;
+const MIN_FAULT_MILLIS: u64 = 50;
 /// The maximum duration of a fault that may leave the cluster without a majority, in milliseconds.
 const MAX_BLACKOUT: u64 = 1_500;
 /// The range of durations, in milliseconds, for a step that kills the next leader. The duration includes the
@@ -193,20 +193,20 @@ impl Generator {
         let count = unavailable_by(&aim, self.nodes);
         let (least, most) = kind.spec().millis;
         let mut length = magnitude(least, most, &mut self.rng);
-        let for_good = kind == Kind::BitFlip;
+        let is_permanent = kind == Kind::BitFlip;
         let blackout = self.rng.random_ratio(1, 8);
         let end = |length| at.after(Span::millis(length).duration()).min(phase_end);
         if count > 0 && count + self.unavailable_during(at, end(length)) > self.nodes.saturating_sub(1) / 2 {
-            if !blackout || for_good {
+            if !blackout || is_permanent {
                 return;
             }
             length = length.min(MAX_BLACKOUT);
         }
         let until = end(length);
-        if until < at.after(Span::millis(SHORTEST).duration()) {
+        if until < at.after(Span::millis(MIN_FAULT_MILLIS).duration()) {
             return;
         }
-        let free = if for_good { Time(u64::MAX) } else { until.after(RECOVERY.duration()) };
+        let free = if is_permanent { Time(u64::MAX) } else { until.after(RECOVERY.duration()) };
         self.outages.push(Outage { from: at, until: free, count });
         if let Aim::Harm { who: Who::Leader, harm: harm @ (Harm::Kill | Harm::Power) } = aim
             && self.rng.random_ratio(1, 4)

@@ -86,7 +86,7 @@ fn step_can_hit_the_new_leader_while_the_old_one_is_away() {
 }
 
 #[test]
-fn misplaced_cue_is_refused() {
+fn misplaced_cue_is_rejected() {
     for (old, new, problem) in [
         ("when = \"serving\"", "at = \"1s\"", "line 4: `delay` needs `when`"),
         ("heal-when = \"failover\"", "", "line 7: `linger` needs `heal-when`"),

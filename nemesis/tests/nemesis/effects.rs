@@ -25,7 +25,7 @@ fn met(ops: u64) -> Met {
 }
 
 #[test]
-fn partition_needs_refused_or_held_traffic() {
+fn partition_needs_rejected_or_held_traffic() {
     let none = Evidence::default();
     assert!(effect_of(&partition(), &none, &kept(0, 1, 12), met(5)).is_observed());
     assert!(effect_of(&partition(), &none, &kept(1, 0, 0), met(5)).is_observed());
@@ -132,7 +132,7 @@ fn missed(fault: &Fault, injected: &Evidence, healed: &Evidence) -> String {
 }
 
 #[test]
-fn kill_counts_if_the_node_refuses_to_restart() {
+fn kill_counts_if_the_node_fails_to_restart() {
     let message = bit(&Fault::Kill { nodes: n1() }, &died(), &refused());
     assert_eq!(
         message,
@@ -224,7 +224,7 @@ fn wipe_needs_data_to_lose() {
 }
 
 #[test]
-fn bit_flip_needs_a_read_or_a_refusal() {
+fn bit_flip_needs_a_read_or_a_startup_failure() {
     let flip = Fault::BitFlip { nodes: n1() };
     let rot = Rot { file: "000001.wal".to_owned(), byte: 77, bit: 3 };
     let rotten = || Evidence { rotten: [(NodeId(1), rot.clone())].into(), ..died() };

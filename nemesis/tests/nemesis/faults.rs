@@ -266,7 +266,7 @@ fn disk_is_repaired_before_its_node_is_restarted() {
 }
 
 #[test]
-fn refusal_to_start_is_evidence() {
+fn startup_failure_is_evidence() {
     let mut model = Model::default();
     let flip = Fault::BitFlip { nodes: cluster(2) };
     let injected = flip.inject(&mut model).unwrap();

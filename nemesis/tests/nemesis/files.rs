@@ -153,7 +153,7 @@ fn error_for(kind: Kind, lines: &str) -> String {
 }
 
 #[test]
-fn invalid_nodes_are_refused_with_line_and_reason() {
+fn invalid_nodes_are_rejected_with_line_and_reason() {
     let cases = [
         ("nodes = \"leader", "line 5: "),
         ("node = \"leader\"", "line 5: unknown field `node`"),
@@ -204,7 +204,7 @@ fn membership_needs_one_node_of_at_least_three() {
 }
 
 #[test]
-fn invalid_partitions_are_refused_with_line_and_reason() {
+fn invalid_partitions_are_rejected_with_line_and_reason() {
     let cases = [
         ("shape = \"circle\"", "line 5: unknown shape `circle`"),
         ("blocks = [[\"n1\"], [\"n1\", \"n2\"]]", "line 5: a node is in two blocks"),
@@ -227,7 +227,7 @@ fn invalid_partitions_are_refused_with_line_and_reason() {
 }
 
 #[test]
-fn invalid_parameters_are_refused_with_line_and_reason() {
+fn invalid_parameters_are_rejected_with_line_and_reason() {
     let cases = [
         (Kind::Packets, "links = \"all\"", "line 1: fault `packets` needs the field `conditions`"),
         (Kind::Packets, "conditions = { loss = 5 }", "line 1: fault `packets` needs the field `links`"),
@@ -305,7 +305,7 @@ fn invalid_parameters_are_refused_with_line_and_reason() {
 }
 
 #[test]
-fn invalid_timing_is_refused_with_line_and_reason() {
+fn invalid_timing_is_rejected_with_line_and_reason() {
     let cases = [
         ("until = \"7s\"", "line 1: a step needs exactly one of `at`, `after` and `when`"),
         ("at = \"1s\"\nafter = 3\nlasting = \"1s\"", "line 1: a step needs exactly one of `at`,"),
@@ -335,7 +335,7 @@ fn invalid_timing_is_refused_with_line_and_reason() {
 }
 
 #[test]
-fn invalid_random_faults_are_refused_with_line_and_reason() {
+fn invalid_random_faults_are_rejected_with_line_and_reason() {
     let cases = [
         ("[random]", "line 1: missing field `kinds`"),
         (
@@ -370,7 +370,7 @@ fn invalid_random_faults_are_refused_with_line_and_reason() {
 }
 
 #[test]
-fn only_certain_overlaps_are_refused() {
+fn only_guaranteed_overlaps_are_rejected() {
     let step =
         |at, until, fault: &str| format!("[[step]]\nat = \"{at}s\"\nuntil = \"{until}s\"\nfault = {fault}\n");
     let read = |steps: &[String]| {

@@ -44,7 +44,7 @@ fn step_waits_for_its_moment_at_the_current_leader() {
 }
 
 #[test]
-fn random_moment_is_not_waited_for_long() {
+fn wait_for_a_random_moment_times_out() {
     let (schedule, mut targets) = parse("").unwrap();
     targets.set_moment(0, Moment::random(&mut ChaCha8Rng::seed_from_u64(1)));
     let mut nemesis = play((schedule, targets));
@@ -54,7 +54,7 @@ fn random_moment_is_not_waited_for_long() {
 }
 
 #[test]
-fn wrong_moment_is_refused_with_its_line() {
+fn invalid_moment_is_rejected_with_its_line() {
     for (on, problem) in [
         ("{ nth = 2 }", "needs exactly one of"),
         ("{ sync = 'a', write = 'b' }", "needs exactly one of"),

@@ -83,7 +83,7 @@ fn replay_aims_at_the_current_leader() {
 }
 
 #[test]
-fn replay_leaves_the_others_to_faults_beside_the_leader() {
+fn replay_reselects_nodes_for_faults_that_overlap_a_leader_fault() {
     let drift = |who, percent| {
         let harm = Harm::Clock(Skew::Drift { percent });
         Step::at(Time::seconds(2), Time::seconds(3), Aim::Harm { who, harm })

@@ -121,9 +121,9 @@ fn majority_works_most_of_the_time() {
         let (mut moments, mut able_in, mut faulty, mut blackouts) = (0_u32, 0_u32, 0_u32, 0_u32);
         for seed in 0..100 {
             let applied = play(seed, &all(), nodes);
-            let for_good = |done: &&AppliedFault| done.fault.kind() == Kind::BitFlip;
+            let is_permanent = |done: &&AppliedFault| done.fault.kind() == Kind::BitFlip;
             let rotten: Vec<(Time, Nodes)> =
-                applied.iter().filter(for_good).map(|done| (done.at, done.fault.nodes())).collect();
+                applied.iter().filter(is_permanent).map(|done| (done.at, done.fault.nodes())).collect();
             for moment in (0..600).map(|tenth| Time(tenth * 100_000_000)) {
                 let lasts = |done: &&AppliedFault| done.at <= moment && moment < done.until;
                 let mut faults: Vec<&Fault> = applied.iter().filter(lasts).map(|done| &done.fault).collect();

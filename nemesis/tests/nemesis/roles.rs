@@ -57,7 +57,7 @@ fn targets_of_one_kind_take_turns() {
 }
 
 #[test]
-fn all_roles_take_turns_or_are_hit_at_once() {
+fn all_roles_are_hit_in_turn_or_together() {
     let turns = of_flag("kill:all-roles");
     assert!(turns[0] == "kill n2" && turns[1].contains(['4', '5', '6']), "{turns:?}");
     assert_eq!(of_flag("kill:all-roles.all")[0], "kill n1 n2 n3 n4 n5 n6");
@@ -111,7 +111,7 @@ fn steps_name_roles() {
 }
 
 #[test]
-fn wrong_target_is_refused_with_its_line() {
+fn invalid_target_is_rejected_with_its_line() {
     for (nodes, expected) in [
         ("cache.one", "line 5: unknown role `cache`; known: db, store, proxy"),
         ("store.leader", "line 5: the leader of `store` is unknown"),

@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_toxics_are_refused() {
+    fn invalid_toxics_are_rejected() {
         assert_eq!(read(json!({ "type": "rust" })).unwrap_err(), "invalid toxic type");
         assert_eq!(read(json!({})).unwrap_err(), "invalid toxic type");
         let stream = json!({ "type": "latency", "stream": "sideways" });

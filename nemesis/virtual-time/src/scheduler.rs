@@ -246,7 +246,7 @@ impl Scheduler {
     }
 
     /// Records a poll that found no input. Returns true if the thread is spinning.
-    pub(crate) fn polled_in_vain(&mut self, id: ThreadId) -> bool {
+    pub(crate) fn record_empty_poll(&mut self, id: ThreadId) -> bool {
         let thread = self.thread(id);
         thread.weight += EMPTY_POLL_WEIGHT;
         thread.weight >= SPIN_WEIGHT
@@ -471,8 +471,8 @@ mod tests {
     #[test]
     fn polling_counts_as_spinning_until_input_comes() {
         let mut scheduler = with_threads(0, &[1]);
-        assert_eq!((1..100).find(|_| scheduler.polled_in_vain(1)), Some(8));
+        assert_eq!((1..100).find(|_| scheduler.record_empty_poll(1)), Some(8));
         scheduler.got_input(1);
-        assert!(!scheduler.polled_in_vain(1));
+        assert!(!scheduler.record_empty_poll(1));
     }
 }

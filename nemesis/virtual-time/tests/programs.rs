@@ -177,8 +177,8 @@ fn timer_file_and_cycle_counter_follow_virtual_time() {
     if is_skipped() {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let executable = folder.path().join("timers");
+    let directory = tempfile::tempdir().unwrap();
+    let executable = directory.path().join("timers");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/timers.c");
     // The compiler is traced too, because a child spawned by `Command` would briefly hold the pipes of other
     // tests.

@@ -92,9 +92,9 @@ pub fn check_machine() -> io::Result<()> {
     if trial.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&trial.stderr);
+    let message = String::from_utf8_lossy(&trial.stderr);
     unsupported(
-        said.lines()
+        message.lines()
             .next()
             .map_or_else(|| format!("a test process exited with {}", trial.status), str::to_owned),
     )

@@ -27,9 +27,9 @@ mod tests {
 
     #[test]
     fn go_and_static_programs_bypass_libc() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let bypasses = |content: &[u8]| {
-            let program = folder.path().join("program");
+            let program = directory.path().join("program");
             fs::write(&program, content).unwrap();
             bypasses_libc(&program).unwrap()
         };

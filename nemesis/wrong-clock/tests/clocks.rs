@@ -42,8 +42,8 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let filter = env::args().skip(1).find(|word| !word.starts_with('-')).unwrap_or_default();
-    let folder = tempfile::tempdir().unwrap();
-    let programs = Programs::compile(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let programs = Programs::compile(directory.path());
     for (name, test) in TESTS.into_iter().filter(|(name, _)| name.contains(&filter)) {
         test(&programs);
         println!("test {name} ... ok");
@@ -53,23 +53,23 @@ fn main() -> ExitCode {
 
 /// Static and dynamic builds of `reader.c`.
 struct Programs {
-    folder: PathBuf,
+    directory: PathBuf,
     linked_statically: PathBuf,
     linked_dynamically: PathBuf,
 }
 
 impl Programs {
-    fn compile(folder: &Path) -> Programs {
+    fn compile(directory: &Path) -> Programs {
         let compile = |name: &str, flags: &[&str]| {
             let (source, program) =
-                (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/reader.c"), folder.join(name));
+                (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/reader.c"), directory.join(name));
             let mut compiler = Command::new("cc");
             compiler.args([source, "-pthread", "-o"]).arg(&program).args(flags);
             assert!(compiler.status().unwrap().success());
             program
         };
         Programs {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             linked_statically: compile("static", &["-static"]),
             linked_dynamically: compile("dynamic", &[]),
         }
@@ -77,7 +77,7 @@ impl Programs {
 
     /// A new clock with this offset.
     fn clock(&self, offset: i64) -> Clock {
-        let path = self.folder.join("clock");
+        let path = self.directory.join("clock");
         let _ = fs::remove_file(&path);
         let clock = Clock::open(&path).unwrap();
         clock.set_offset(offset);
@@ -91,7 +91,7 @@ impl Programs {
             program: "/proc/self/exe".into(),
             name: Some(HELPER.into()),
             arguments,
-            stderr: self.folder.join("stderr"),
+            stderr: self.directory.join("stderr"),
             ..Launch::default()
         };
         let (process, input, output) = Supervisor::start().unwrap().converse(launch).unwrap();
@@ -214,8 +214,8 @@ fn signals_reach_a_traced_program(programs: &Programs) {
 
 fn program_without_the_file_keeps_the_true_time(programs: &Programs) {
     let clock = programs.clock(DAY);
-    fs::remove_file(programs.folder.join("clock")).unwrap();
+    fs::remove_file(programs.directory.join("clock")).unwrap();
     programs.start(&clock, Scope::All, &[word(&programs.linked_statically)]).assert_ahead(0);
-    let said = fs::read_to_string(programs.folder.join("stderr")).unwrap();
+    let said = fs::read_to_string(programs.directory.join("stderr")).unwrap();
     assert!(said.contains("a program still sees the real time: cannot map the file of the clock"), "{said}");
 }

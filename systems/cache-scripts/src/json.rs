@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 
 use crate::MEMORY;
 use crate::library::step;
-use crate::values::{DEEPEST, number, with_digits};
+use crate::values::{MAX_DEPTH, number, with_digits};
 
 /// The maximum input size for decoding. The parsed values use many times more memory, outside the
 /// interpreter's limit.
@@ -96,23 +96,23 @@ fn decoded(lua: &Lua, json: Json, is_escaped: bool) -> Result<Value> {
     }
 }
 
-fn refused(what: &str) -> Error {
+fn encode_error(what: &str) -> Error {
     Error::runtime(format!("Cannot serialise {what}"))
 }
 
 fn encode(value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
     step()?;
-    if depth > DEEPEST || out.len() > MEMORY {
-        return Err(refused("table: too long, or excessive nesting"));
+    if depth > MAX_DEPTH || out.len() > MEMORY {
+        return Err(encode_error("table: too long, or excessive nesting"));
     }
     match (value, number(value)) {
         (_, Some(number)) if number.is_finite() => out.extend(with_digits(number, 14).bytes()),
-        (_, Some(_)) => return Err(refused("number: must not be NaN or Inf")),
+        (_, Some(_)) => return Err(encode_error("number: must not be NaN or Inf")),
         (Value::Nil | Value::LightUserData(_), _) => out.extend(b"null"),
         (Value::Boolean(truth), _) => out.extend(truth.to_string().bytes()),
         (Value::String(text), _) => string(&text.as_bytes(), out)?,
         (Value::Table(table), _) => encode_table(table, depth + 1, out)?,
-        (other, _) => return Err(refused(&format!("{}: type not supported", other.type_name()))),
+        (other, _) => return Err(encode_error(&format!("{}: type not supported", other.type_name()))),
     }
     Ok(())
 }
@@ -125,7 +125,7 @@ fn encode_table(table: &Table, depth: usize, out: &mut Vec<u8>) -> Result<()> {
     let array = indexes.try_fold((0, 0), |(count, last), index| Some((count + 1, index?.max(last))));
     let end = if let Some((count @ 1.., last)) = array {
         if last > 10.max(2 * count) {
-            return Err(refused("table: excessively sparse array"));
+            return Err(encode_error("table: excessively sparse array"));
         }
         out.push(b'[');
         (1..=last)
@@ -138,7 +138,7 @@ fn encode_table(table: &Table, depth: usize, out: &mut Vec<u8>) -> Result<()> {
                 (Value::String(name), _) => string(&name.as_bytes(), out)?,
                 (_, Some(number)) => string(with_digits(number, 14).as_bytes(), out)?,
                 _ => {
-                    return Err(refused(&format!(
+                    return Err(encode_error(&format!(
                         "{}: table key must be a number or string",
                         key.type_name()
                     )));
@@ -159,7 +159,7 @@ fn string(text: &[u8], out: &mut Vec<u8>) -> Result<()> {
     for part in text.chunks(STEP_BYTES) {
         step()?;
         if out.len() > MEMORY {
-            return Err(refused("string: too long"));
+            return Err(encode_error("string: too long"));
         }
         escape(part, out);
     }

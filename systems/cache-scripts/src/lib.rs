@@ -36,7 +36,7 @@ use library::{RUNNING, Running};
 const MEMORY: usize = 256 << 20;
 /// The maximum count and total size of cached script sources. Some clients send a new script with each
 /// `EVAL`.
-const MOST_KEPT: (usize, usize) = (500, 16 << 20);
+const CACHE_LIMITS: (usize, usize) = (500, 16 << 20);
 /// The chunk name that identifies a user's script in Lua error messages.
 const CHUNK: &str = "@user_script";
 
@@ -89,7 +89,7 @@ pub struct Scripts {
     /// Scripts by source code. This lookup is much faster than computing the SHA-1.
     by_text: HashMap<Arc<[u8]>, Arc<Script>>,
     /// The keys of `by_text`, the oldest first.
-    texts: VecDeque<Arc<[u8]>>,
+    sources: VecDeque<Arc<[u8]>>,
     /// The SHA-1 hashes of the scripts from `SCRIPT LOAD`, which are never evicted from `by_sha`.
     loaded: HashSet<String>,
 }
@@ -117,7 +117,7 @@ impl Scripts {
                 enter,
                 by_sha: HashMap::new(),
                 by_text: HashMap::new(),
-                texts: VecDeque::new(),
+                sources: VecDeque::new(),
                 loaded: HashSet::new(),
             })
         };
@@ -152,7 +152,7 @@ impl Scripts {
         let sha = sha1(text);
         let script = self.get(sha.as_bytes()).map_or_else(|| self.compile(text, sha).map(Arc::new), Ok)?;
         let text = Arc::from(text);
-        self.texts.push_back(Arc::clone(&text));
+        self.sources.push_back(Arc::clone(&text));
         self.by_sha.insert(script.sha.as_bytes().into(), Arc::clone(&script));
         self.by_text.insert(text, Arc::clone(&script));
         Ok(script)
@@ -174,10 +174,10 @@ impl Scripts {
     }
 
     fn evict(&mut self) {
-        while self.texts.len() >= MOST_KEPT.0
-            || self.texts.iter().map(|text| text.len()).sum::<usize>() > MOST_KEPT.1
+        while self.sources.len() >= CACHE_LIMITS.0
+            || self.sources.iter().map(|text| text.len()).sum::<usize>() > CACHE_LIMITS.1
         {
-            let script = self.texts.pop_front().and_then(|text| self.by_text.remove(&text));
+            let script = self.sources.pop_front().and_then(|text| self.by_text.remove(&text));
             if let Some(script) = script.filter(|script| !self.loaded.contains(&script.sha)) {
                 self.by_sha.remove(script.sha.as_bytes());
             }
@@ -204,7 +204,7 @@ impl Scripts {
             // Encode the reply while the time limit still applies, because a few tables that share their
             // elements can expand into a huge reply.
             let has_booleans = library::with(|_, state| state.speaks_resp3);
-            values::Writer { out, speaks_resp3, has_booleans, most: from + MEMORY }.write(&value, 0)?;
+            values::Writer { out, speaks_resp3, has_booleans, max_length: from + MEMORY }.write(&value, 0)?;
             Ok(None)
         });
         let failure = failure.unwrap_or_else(|error| Some(format!("ERR {}", library::message(&error))));

@@ -35,8 +35,8 @@ enum Item<'a> {
     /// `?`, `*` or `+`: matches the class as often as possible, within these bounds.
     Greedy {
         class: Class<'a>,
-        least: usize,
-        most: usize,
+        min: usize,
+        max: usize,
     },
     /// `-`: matches the class as few times as possible.
     Lazy(Class<'a>),
@@ -185,9 +185,9 @@ impl Parser {
                 (Item::Repeat(index), rest)
             }
             _ => match parse_class(pattern)? {
-                (class, [b'?', rest @ ..]) => (Item::Greedy { class, least: 0, most: 1 }, rest),
-                (class, [b'*', rest @ ..]) => (Item::Greedy { class, least: 0, most: usize::MAX }, rest),
-                (class, [b'+', rest @ ..]) => (Item::Greedy { class, least: 1, most: usize::MAX }, rest),
+                (class, [b'?', rest @ ..]) => (Item::Greedy { class, min: 0, max: 1 }, rest),
+                (class, [b'*', rest @ ..]) => (Item::Greedy { class, min: 0, max: usize::MAX }, rest),
+                (class, [b'+', rest @ ..]) => (Item::Greedy { class, min: 1, max: usize::MAX }, rest),
                 (class, [b'-', rest @ ..]) => (Item::Lazy(class), rest),
                 (class, rest) => (Item::One(class), rest),
             },
@@ -275,13 +275,13 @@ impl<'a> Matcher<'a> {
     fn advance(&mut self, index: usize, at: usize) -> Result<Option<usize>> {
         match self.items[index] {
             Item::One(class) => return Ok(self.has(class, at).then_some(at + 1)),
-            Item::Greedy { class, least, most } => {
+            Item::Greedy { class, min, max } => {
                 let mut end = at;
-                while end - at < most && self.has(class, end) {
+                while end - at < max && self.has(class, end) {
                     self.spend(1)?;
                     end += 1;
                 }
-                if end - at < least {
+                if end - at < min {
                     return Ok(None);
                 }
                 self.choices.push((index, at..end));
@@ -339,7 +339,7 @@ impl<'a> Matcher<'a> {
         loop {
             let (index, taken) = self.choices.pop()?;
             let end = match self.items[index] {
-                Item::Greedy { least, .. } if taken.len() > least => taken.end - 1,
+                Item::Greedy { min, .. } if taken.len() > min => taken.end - 1,
                 Item::Lazy(class) if self.has(class, taken.end) => taken.end + 1,
                 _ => continue,
             };

@@ -29,11 +29,11 @@ fn run(scripts: &mut Scripts, text: &str) -> String {
     run_for(scripts, text, 200_000)
 }
 
-/// Runs a script, aborting it after `questions` calls to `may_go_on`.
-fn run_for(scripts: &mut Scripts, text: &str, questions: u32) -> String {
+/// Runs a script, aborting it after `max_checks` calls to `may_go_on`.
+fn run_for(scripts: &mut Scripts, text: &str, max_checks: u32) -> String {
     let mut out = Vec::new();
     match scripts.load(text.as_bytes(), false) {
-        Ok(script) => scripts.run(&script, [&[], &[]], &mut Counting(questions), false, &mut out),
+        Ok(script) => scripts.run(&script, [&[], &[]], &mut Counting(max_checks), false, &mut out),
         Err(why) => return why,
     }
     String::from_utf8(out).unwrap()
@@ -97,8 +97,8 @@ fn only_loaded_scripts_stay_for_ever() {
         .map(|n| scripts.load(format!("return {n}").as_bytes(), n == 0).unwrap().sha.clone())
         .collect();
     assert_eq!([0, 1, 999].map(|n| scripts.get(shas[n].as_bytes()).is_some()), [true, false, true]);
-    assert_eq!(scripts.count(), 1 + MOST_KEPT.0);
-    assert_eq!(scripts.by_text.len(), MOST_KEPT.0, "script sources are evicted");
+    assert_eq!(scripts.count(), 1 + CACHE_LIMITS.0);
+    assert_eq!(scripts.by_text.len(), CACHE_LIMITS.0, "script sources are evicted");
 }
 
 /// The instruction hook alone can't abort these scripts, because they spend their time in library functions

@@ -6,7 +6,7 @@ use mlua::{Error, Lua, Result, Table, Value};
 use crate::library::step;
 
 /// The maximum nesting depth. A limit is needed because a table can contain itself.
-pub(crate) const DEEPEST: usize = 100;
+pub(crate) const MAX_DEPTH: usize = 100;
 
 /// Consumes one reply from the start of `bytes`, and converts it to a Lua value.
 pub(crate) fn read(lua: &Lua, bytes: &mut &[u8]) -> Result<Value> {
@@ -57,13 +57,13 @@ pub(crate) struct Writer<'a> {
     /// of null.
     pub(crate) has_booleans: bool,
     /// The maximum length of `out`.
-    pub(crate) most: usize,
+    pub(crate) max_length: usize,
 }
 
 impl Writer<'_> {
     pub(crate) fn write(&mut self, value: &Value, depth: usize) -> Result<()> {
         step()?;
-        if depth > DEEPEST || self.out.len() > self.most {
+        if depth > MAX_DEPTH || self.out.len() > self.max_length {
             return Err(Error::runtime(
                 "reached lua stack limit: the reply is too long, or nested too deeply",
             ));

@@ -25,7 +25,7 @@ use raft::{Mono, NodeId};
 use crate::args::ClusterPlan;
 use crate::control::{Asker, Control, Event, Request};
 use crate::features::{Activation, Feature};
-use crate::incoming::{self, Incoming, Said};
+use crate::incoming::{self, Incoming, Decoded};
 use crate::map_log::{self, MapLog};
 use crate::members::Members;
 use crate::outgoing::{Address, Outgoing};
@@ -42,19 +42,19 @@ pub(crate) const STREAMS: usize = 1 << 32;
 const INCOMING: usize = STREAMS + (1 << 16);
 /// The backpressure limit. Client requests are paused while the in-sync replicas have more than this many
 /// unacknowledged bytes.
-const UNACKNOWLEDGED: usize = 64 << 20;
+const MAX_UNACKNOWLEDGED: usize = 64 << 20;
 /// The maximum number of reads from one peer stream per event loop pass.
-const PIECES: usize = 16;
+const MAX_READS: usize = 16;
 /// The time limit for one stream's messages in an event loop pass. It keeps a busy stream from delaying
 /// acknowledgments, which are sent at the end of the pass.
 const STREAM_BUDGET: Duration = Duration::from_millis(20);
 /// How long after startup commands wait for this process to register in the cluster map.
-const UNKNOWN: Duration = Duration::from_secs(5);
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node stays in `CLUSTER SLOTS`, with one slot, after it has handed over its last shard. Some
 /// clients abort their pending requests as soon as a node is unlisted.
-const LISTED: Duration = Duration::from_secs(1);
+const DRAINED_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// How long a new stream may take to send its handshake.
-const SILENCE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state of this node as a member of a cluster.
 #[derive(Debug)]
@@ -115,10 +115,10 @@ pub(crate) enum Stop {
 
 /// The cluster events since the previous event loop pass that affect client connections.
 #[derive(Debug, Default)]
-pub(crate) struct News {
+pub(crate) struct ClusterUpdates {
     /// True if commands that are waiting for the cluster, for example for a shard handover, should be
     /// retried.
-    pub(crate) may_go_on: bool,
+    pub(crate) should_retry: bool,
     pub(crate) answers: Vec<(Asker, Result<String, String>)>,
     /// The shards whose primary term on this node has ended, even if the node has become their primary again.
     pub(crate) moved: Vec<usize>,
@@ -142,7 +142,7 @@ impl Cluster {
                 Ok(Event::Ended(why, code)) => return Err(Stop::Raft(why, code)),
                 Ok(Event::Leave) => return Err(Stop::Left),
                 Ok(event) => early.push(event),
-                Err(_) => return Err(Stop::Raft("the Raft thread has exited".to_owned(), crate::ELSE)),
+                Err(_) => return Err(Stop::Raft("the Raft thread has exited".to_owned(), crate::EXIT_FAILURE)),
             }
         };
         let clock = members.0.clock().clone();
@@ -243,7 +243,7 @@ impl Cluster {
         let now = self.now();
         for (peer, stream) in &self.outgoing {
             // Messages for a node that is down or far behind are dropped, so that its queue stays bounded.
-            if self.policy.hears(*peer, now) && stream.size() <= 2 * UNACKNOWLEDGED {
+            if self.policy.hears(*peer, now) && stream.size() <= 2 * MAX_UNACKNOWLEDGED {
                 self.node.publish(*peer, publication.channel.clone(), publication.message.clone());
             }
         }
@@ -263,7 +263,7 @@ impl Cluster {
     /// Returns the live nodes that have just handed over their last shard, keyed by that shard.
     /// `CLUSTER SLOTS` still lists each of them with one slot.
     pub(crate) fn drained(&self) -> BTreeMap<usize, NodeId> {
-        let is_recent = |since: Duration| self.now().saturating_sub(since) < LISTED;
+        let is_recent = |since: Duration| self.now().saturating_sub(since) < DRAINED_GRACE_PERIOD;
         let is_there = |node: NodeId| node == self.node.id() || self.hears(node);
         let listed = self.drained.iter().filter(|(node, (_, since))| is_recent(*since) && is_there(**node));
         listed.map(|(node, (shard, _))| (*shard, *node)).collect()
@@ -292,7 +292,7 @@ impl Cluster {
     /// True if this process has just started and isn't in the cluster map yet, so that it can't route
     /// clients.
     pub(crate) fn is_starting(&self) -> bool {
-        !self.node.is_registered() && self.now() < UNKNOWN
+        !self.node.is_registered() && self.now() < REGISTRATION_TIMEOUT
     }
 
     /// True if so much replicated data is unacknowledged that client requests must be paused.
@@ -302,12 +302,12 @@ impl Cluster {
         let stalled = self.policy.stalled(self.now());
         let is_awaited = |peer: &NodeId| self.node.waits_for(*peer) && !stalled.contains(peer);
         let waited_for = self.outgoing.iter().filter(|(peer, _)| is_awaited(peer));
-        waited_for.map(|(_, stream)| stream.size()).sum::<usize>() > UNACKNOWLEDGED
+        waited_for.map(|(_, stream)| stream.size()).sum::<usize>() > MAX_UNACKNOWLEDGED
     }
 
     /// True if there is a new sign that this node may have been replaced as primary, such as a pause or an
     /// overdue acknowledgment. Clients must then drop their cached values.
-    pub(crate) fn begins_to_doubt(&mut self) -> bool {
+    pub(crate) fn may_have_been_deposed(&mut self) -> bool {
         let now = self.now();
         self.timers.begin_pass(&mut self.node, &self.policy, now)
     }
@@ -343,7 +343,7 @@ impl Cluster {
 
     /// Starts an event loop pass by handling the Raft thread's events and the peers' messages. Returns true
     /// if unprocessed messages remain.
-    pub(crate) fn listen(&mut self, registry: &Registry, news: &mut News) -> Result<bool, Stop> {
+    pub(crate) fn listen(&mut self, registry: &Registry, updates: &mut ClusterUpdates) -> Result<bool, Stop> {
         let mut newest = None;
         let mut events = mem::take(&mut self.early);
         events.extend(self.control.events.try_iter());
@@ -351,11 +351,11 @@ impl Cluster {
             match event {
                 Event::Map(map) => newest = Some(map),
                 Event::Connected(other) => self.accept(registry, other),
-                Event::Status(asker, answer) => news.answers.push((asker, answer)),
+                Event::Status(asker, answer) => updates.answers.push((asker, answer)),
                 Event::Enabled(feature, Ok(())) => self.activations[feature as usize] = Activation::Idle,
                 Event::Enabled(feature, Err(error)) => {
                     self.activations[feature as usize] = Activation::Failed { error, at: self.now() };
-                    news.may_go_on = true;
+                    updates.should_retry = true;
                 }
                 Event::Found(node, address) => {
                     self.addresses.insert(node, address.clone());
@@ -373,38 +373,38 @@ impl Cluster {
             }
         }
         if let Some(map) = newest {
-            news.may_go_on = true;
-            news.has_new_map = true;
+            updates.should_retry = true;
+            updates.has_new_map = true;
             let led: Vec<_> = (0..map.shards.len()).map(|shard| self.node.term(shard)).collect();
             self.learn(&map)?;
             let has_moved = |shard: &usize| led[*shard].is_some() && led[*shard] != self.node.term(*shard);
-            news.moved.extend((0..led.len()).filter(has_moved));
+            updates.moved.extend((0..led.len()).filter(has_moved));
         }
-        news.may_go_on |= self.timers.has_ticked();
+        updates.should_retry |= self.timers.has_ticked();
         let mut is_left = false;
         for place in 0..self.incoming.len() {
-            match self.hear(place)? {
-                Heard::All => {}
-                Heard::Some => is_left = true,
-                Heard::End => self.incoming[place] = None,
+            match self.process_stream(place)? {
+                Processed::All => {}
+                Processed::Some => is_left = true,
+                Processed::End => self.incoming[place] = None,
                 // Hand the stream over as a client connection. This drops its permit, so that relayed clients
                 // don't count toward the limit on peer connections.
-                Heard::Link(header) => {
-                    news.links.extend(self.incoming[place].take().map(|link| (link.stream, header)));
+                Processed::Link(header) => {
+                    updates.links.extend(self.incoming[place].take().map(|link| (link.stream, header)));
                 }
             }
-            self.tidy(place);
+            self.close_stale_streams(place);
         }
         Ok(is_left)
     }
 
     /// Closes the incoming stream at index `place` if its handshake has timed out. If its handshake has just
     /// arrived, closes any older stream from the same peer.
-    fn tidy(&mut self, place: usize) {
+    fn close_stale_streams(&mut self, place: usize) {
         let now = self.now();
         let Some(incoming) = &mut self.incoming[place] else { return };
         let Some(hello) = &incoming.hello else {
-            if now.saturating_sub(incoming.since) > SILENCE {
+            if now.saturating_sub(incoming.since) > HANDSHAKE_TIMEOUT {
                 self.incoming[place] = None;
             }
             return;
@@ -499,33 +499,33 @@ impl Cluster {
 
     /// Processes the messages of the incoming stream at index `place`. Stops early at a message that needs a
     /// newer cluster map, or when the stream has used up its share of this pass.
-    fn hear(&mut self, place: usize) -> Result<Heard, Fault> {
-        let Some(incoming) = &mut self.incoming[place] else { return Ok(Heard::All) };
+    fn process_stream(&mut self, place: usize) -> Result<Processed, Fault> {
+        let Some(incoming) = &mut self.incoming[place] else { return Ok(Processed::All) };
         let mut pieces = 0;
         let mut started = None;
         loop {
             let message = match incoming.held.take() {
                 Some(message) => message,
                 None => match incoming.next(&self.security.password) {
-                    Ok(Some(Said::Message(message))) => message,
-                    Ok(Some(Said::Link(header))) => return Ok(Heard::Link(header)),
-                    Ok(Some(Said::Hello(hello))) => {
+                    Ok(Some(Decoded::Message(message))) => message,
+                    Ok(Some(Decoded::Link(header))) => return Ok(Processed::Link(header)),
+                    Ok(Some(Decoded::Hello(hello))) => {
                         let own = (self.node.id(), self.node.incarnation());
                         if hello.cluster != self.name || hello.to != own {
                             tracing::info!(from = %hello.from.0, cluster = hello.cluster, "rejected a stream for a different process");
-                            return Ok(Heard::End);
+                            return Ok(Processed::End);
                         }
                         let message = Frame::Ack { number: hello.taken, map: hello.map };
                         incoming.hello = Some(hello);
                         incoming.is_new = true;
                         message
                     }
-                    Ok(None) if !incoming.is_readable => return Ok(Heard::All),
-                    Ok(None) if pieces == PIECES => return Ok(Heard::Some),
+                    Ok(None) if !incoming.is_readable => return Ok(Processed::All),
+                    Ok(None) if pieces == MAX_READS => return Ok(Processed::Some),
                     Ok(None) => {
                         pieces += 1;
                         if incoming.read(&mut self.piece).is_err() {
-                            return Ok(Heard::End);
+                            return Ok(Processed::End);
                         }
                         continue;
                     }
@@ -534,32 +534,32 @@ impl Cluster {
                             let address = incoming.stream.socket().peer_addr().ok();
                             tracing::warn!(?address, %why, "stream rejected; further rejections are not logged");
                         }
-                        return Ok(Heard::End);
+                        return Ok(Processed::End);
                     }
                     Err(why) => {
                         tracing::warn!(%why, "rejected a stream on the peer port");
-                        return Ok(Heard::End);
+                        return Ok(Processed::End);
                     }
                 },
             };
             if self.node.must_hold(&message) {
                 incoming.held = Some(message);
-                return Ok(Heard::All);
+                return Ok(Processed::All);
             }
-            let Some(Hello { from: (from, incarnation), .. }) = incoming.hello else { return Ok(Heard::End) };
+            let Some(Hello { from: (from, incarnation), .. }) = incoming.hello else { return Ok(Processed::End) };
             if self.node.map().incarnation(from) != Some(incarnation) {
-                return Ok(Heard::End);
+                return Ok(Processed::End);
             }
             let now = Instant::now();
             if now - *started.get_or_insert(now) > STREAM_BUDGET {
                 incoming.held = Some(message);
-                return Ok(Heard::Some);
+                return Ok(Processed::Some);
             }
             match self.node.receive_frame(from, incarnation, message) {
                 Ok(()) => {}
                 Err(Refused::Missing(why)) => {
                     tracing::warn!(%why, "a stream is restarting");
-                    return Ok(Heard::End);
+                    return Ok(Processed::End);
                 }
                 Err(Refused::Fault(fault)) => return Err(fault),
             }
@@ -656,7 +656,7 @@ fn announced(plan: &ClusterPlan, clients: SocketAddr) -> String {
 }
 
 /// The state of an incoming peer stream after its messages were processed.
-enum Heard {
+enum Processed {
     /// No more messages can be processed for now.
     All,
     /// There is more to read.

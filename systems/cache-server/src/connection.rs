@@ -56,7 +56,7 @@ pub(crate) struct Connection {
     /// The received bytes that were not executed yet.
     pub(crate) input: Vec<u8>,
     /// The minimum length of the next request. Parsing isn't retried until this many bytes have arrived.
-    pub(crate) least: usize,
+    pub(crate) min_request_length: usize,
     /// The byte ranges of the arguments received so far for an incomplete request.
     pub(crate) words: Vec<Range<usize>>,
     /// Replies, of which the first `taken` bytes were sent.
@@ -67,10 +67,10 @@ pub(crate) struct Connection {
     pub(crate) login: Login,
     pub(crate) database: usize,
     /// The time of the last `SELECT`, if it was rejected.
-    pub(crate) refused_select: Option<Instant>,
+    pub(crate) failed_select: Option<Instant>,
     pub(crate) transaction: Transaction,
     /// True if the unsent replies include a client-side cache invalidation.
-    pub(crate) is_told: bool,
+    pub(crate) has_invalidations: bool,
     /// True if the client has subscribed to a channel or pattern.
     pub(crate) is_subscribed: bool,
     /// True if a pub/sub message has already added this connection to `Server::woken`.
@@ -158,16 +158,16 @@ impl Connection {
             backlog,
             stalled_since: None,
             input: Vec::new(),
-            least: 0,
+            min_request_length: 0,
             words: Vec::new(),
             replies: Vec::new(),
             taken: 0,
             discards: 0,
             login: Login::default(),
             database: 0,
-            refused_select: None,
+            failed_select: None,
             transaction: Transaction::default(),
-            is_told: false,
+            has_invalidations: false,
             is_subscribed: false,
             is_woken: false,
             has_overflowed: false,
@@ -328,7 +328,7 @@ impl Connection {
         let end = self.end().min(upto);
         self.replies.splice(end..end, message.iter().copied());
         self.held.iter_mut().for_each(|held| held.from += message.len());
-        self.is_told = true;
+        self.has_invalidations = true;
         if is_everything {
             self.discards = end + message.len();
         }
@@ -417,7 +417,7 @@ impl Connection {
         if self.taken == self.replies.len() {
             self.taken = 0;
             self.discards = 0;
-            self.is_told = false;
+            self.has_invalidations = false;
             self.replies.clear();
             // Release the memory that a large reply needed.
             self.replies.shrink_to(PIECE);
@@ -468,7 +468,7 @@ mod tests {
     /// An invalidation overtakes two held replies, which may contain the stale value. It must be repeated
     /// after each reply is released, so that the client doesn't cache that value.
     #[test]
-    fn notice_is_sent_before_waiting_replies_and_behind_each() {
+    fn invalidation_is_sent_before_and_after_held_replies() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         client.set_nonblocking(true).unwrap();

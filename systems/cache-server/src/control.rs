@@ -22,7 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::args::{ClusterPlan, Plan};
 use crate::features::Feature;
-use crate::figures::Figures;
+use crate::figures::Metrics;
 use crate::members::Members;
 use crate::outgoing::Address;
 use crate::status::{self, Observer};
@@ -42,9 +42,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(crate) const DONE: &str = "OK";
 
 /// The response when a request's outcome is unknown.
-const UNSURE: &str = "CLUSTERDOWN it is not known whether this took effect; try again";
+const UNKNOWN_OUTCOME: &str = "CLUSTERDOWN it is not known whether this took effect; try again";
 /// The response when there is no leader.
-const LATE: &str = "CLUSTERDOWN no leader answers";
+const NO_LEADER: &str = "CLUSTERDOWN no leader answers";
 
 /// Events for the event loop.
 #[derive(Debug)]
@@ -97,7 +97,7 @@ pub(crate) struct Control {
     pub(crate) events: Receiver<Event>,
     pub(crate) requests: queue::Sender<Request>,
     pub(crate) notify: Notify,
-    pub(crate) figures: Arc<Figures>,
+    pub(crate) figures: Arc<Metrics>,
 }
 
 /// Sends events to the event loop, and wakes it.
@@ -125,7 +125,7 @@ pub(crate) fn start(
     let (sender, events) = mpsc::channel();
     let (requests, asked) = queue::channel(QUEUE);
     let notify = Notify { events: sender, waker };
-    let figures = Arc::new(Figures::default());
+    let figures = Arc::new(Metrics::default());
     let told = notify.clone();
     let cluster = cluster.clone();
     let mut urls = vec![format!("redis://{}", plan.clients)];
@@ -153,7 +153,7 @@ async fn run(
     has_users: bool,
     mut asked: queue::Receiver<Request>,
     notify: &Notify,
-    figures: Arc<Figures>,
+    figures: Arc<Metrics>,
 ) -> Result<End, (String, u8)> {
     let machine = Machine::new(cache::slots::SHARDS.into(), plan.bugs);
     let (maps, map) = watch::channel(Arc::clone(machine.map()));
@@ -161,7 +161,7 @@ async fn run(
     let has_run_before = plan.data_dir.join("identity").exists();
     let joined =
         join_secured(&plan.place, &plan.security, &plan.data_dir, client_urls, machine, hooks, |_| {}).await;
-    let (own, handle) = joined.map_err(|why| (said(&why, &plan.place.name), why.exit_code()))?;
+    let (own, handle) = joined.map_err(|why| (describe_join_error(&why, &plan.place.name), why.exit_code()))?;
     notify.send(Event::Started(own, Members(handle.clone())));
     if has_run_before {
         tokio::spawn(readiness::notify_after_restart(handle.clone(), figures));
@@ -194,7 +194,7 @@ async fn run(
                 tokio::spawn(async move {
                     let status =
                         tokio::time::timeout(STATUS_TIMEOUT, read_status(&Members(handle), &observer)).await;
-                    let late = || Err(LATE.to_owned());
+                    let late = || Err(NO_LEADER.to_owned());
                     notify.send(Event::Status(asker, status.unwrap_or_else(|_elapsed| late())));
                 });
             }
@@ -280,7 +280,7 @@ async fn forget_unregistered(members: &Members, name: &str, map: &Map) -> Result
     let removal = |known: &Membership| known.contains(node).then_some(Change::Remove(node)).ok_or(());
     match tokio::time::timeout(DECISION_TIMEOUT, members.0.change(removal)).await {
         Ok(Ok(Outcome::Failed(why))) => Err(format!("CLUSTERDOWN {why}")),
-        Ok(Ok(Outcome::Unknown(_))) | Err(_) => Err(UNSURE.to_owned()),
+        Ok(Ok(Outcome::Unknown(_))) | Err(_) => Err(UNKNOWN_OUTCOME.to_owned()),
         Ok(Ok(_) | Err(())) => Ok(DONE.to_owned()),
     }
 }
@@ -296,7 +296,7 @@ async fn decide(handle: &node::Handle<Machine>, proposal: &Proposal) -> Result<S
             Ok(Outcome::Done(_)) => match proposal {
                 Proposal::Remove { node } | Proposal::Leave { node } => {
                     let Outcome::Done(Reply::Map(map)) = handle.read(()).await else {
-                        return Err(UNSURE.to_owned());
+                        return Err(UNKNOWN_OUTCOME.to_owned());
                     };
                     return removal_error(&map, *node, is_repeated).map_or(Ok(DONE.to_owned()), Err);
                 }
@@ -309,11 +309,11 @@ async fn decide(handle: &node::Handle<Machine>, proposal: &Proposal) -> Result<S
             Ok(Outcome::Failed(why)) => format!("CLUSTERDOWN {why}"),
             Ok(_) | Err(_) => {
                 is_repeated = true;
-                UNSURE.to_owned()
+                UNKNOWN_OUTCOME.to_owned()
             }
         };
         if Instant::now() + RETRY_DELAY >= deadline {
-            return Err(if is_repeated { UNSURE.to_owned() } else { answer });
+            return Err(if is_repeated { UNKNOWN_OUTCOME.to_owned() } else { answer });
         }
         sleep(RETRY_DELAY).await;
     }
@@ -335,7 +335,7 @@ fn removal_error(map: &Map, node: NodeId, is_repeated: bool) -> Option<String> {
 }
 
 /// Formats a join error, with advice specific to the cache.
-fn said(why: &JoinError, name: &str) -> String {
+fn describe_join_error(why: &JoinError, name: &str) -> String {
     match why {
         JoinError::Place(Misplaced::Blank { folder, .. }) => format!(
             "{name} has run in this cluster before, but {folder} holds none of its data: start it with its \
@@ -350,7 +350,7 @@ fn said(why: &JoinError, name: &str) -> String {
     }
 }
 
-fn hooks(notify: &Notify, figures: Arc<Figures>, newest: watch::Sender<Arc<Map>>) -> Hooks<Machine> {
+fn hooks(notify: &Notify, figures: Arc<Metrics>, newest: watch::Sender<Arc<Map>>) -> Hooks<Machine> {
     let (maps, connections) = (notify.clone(), notify.clone());
     let mut last = None;
     Hooks {

@@ -9,7 +9,7 @@ use cache::reply::Counts;
 use node::{Figure, More};
 use raft::NodeId;
 
-/// The name and help string of each metric, in the same order as the values in [`Figures`].
+/// The name and help string of each metric, in the same order as the values in [`Metrics`].
 const NAMES: [(&str, &str); 15] = [
     ("cache_registered", "Whether the cluster knows this process"),
     ("cache_shards_missing", "Shards assigned to this node that are not in sync here"),
@@ -36,9 +36,9 @@ const WITHOUT_CLUSTER: Range<usize> = 7..12;
 
 /// The current values of the metrics.
 #[derive(Debug, Default)]
-pub(crate) struct Figures([AtomicU64; NAMES.len()]);
+pub(crate) struct Metrics([AtomicU64; NAMES.len()]);
 
-impl Figures {
+impl Metrics {
     /// Updates all values.
     pub(crate) fn update(
         &self,
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn process_is_healthy_when_it_holds_its_shards() {
-        let figures = Figures::default();
+        let figures = Metrics::default();
         assert!(figures.read().illness.is_some());
         figures.0[0].store(1, Ordering::Relaxed);
         assert_eq!(figures.read().illness, None);

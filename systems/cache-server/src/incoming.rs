@@ -80,7 +80,7 @@ impl Incoming {
     }
 
     /// The next handshake or message, if it has arrived completely. A wrong password is `PermissionDenied`.
-    pub(crate) fn next(&mut self, password: &Password) -> io::Result<Option<Said>> {
+    pub(crate) fn next(&mut self, password: &Password) -> io::Result<Option<Decoded>> {
         let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why);
         if self.protocol.is_none() {
             let Some((greeting, rest)) = self.bytes.split_first_chunk() else { return Ok(None) };
@@ -114,20 +114,20 @@ impl Incoming {
         let frame: Bytes = self.bytes.split_to(4 + length).freeze().slice(4..);
         if self.protocol == Some(Protocol::Relay) {
             let header = relay::Header::decode(frame).map_err(|why| invalid(&why.to_string()))?;
-            return Ok(Some(Said::Link(header)));
+            return Ok(Some(Decoded::Link(header)));
         }
-        let said = if self.hello.is_none() {
-            Hello::decode(&frame).map(Said::Hello)
+        let decoded = if self.hello.is_none() {
+            Hello::decode(&frame).map(Decoded::Hello)
         } else {
-            Frame::decode(&frame).map(Said::Message)
+            Frame::decode(&frame).map(Decoded::Message)
         };
-        said.map(Some).map_err(|why| invalid(&why.to_string()))
+        decoded.map(Some).map_err(|why| invalid(&why.to_string()))
     }
 }
 
 /// An item decoded from a peer stream.
 #[derive(Debug)]
-pub(crate) enum Said {
+pub(crate) enum Decoded {
     Hello(Hello),
     Message(Frame),
     /// The peer wants to relay a client over this stream. It sends nothing more until this node accepts.

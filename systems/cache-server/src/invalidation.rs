@@ -24,19 +24,19 @@ pub(crate) fn send(
     connections: &mut [Option<Connection>],
     places: &BTreeMap<ClientId, usize>,
 ) -> Vec<usize> {
-    let mut told = Vec::new();
+    let mut notified = Vec::new();
     for (client, notices) in tracking.take_all() {
         if let Some(own) = places.get(&client).and_then(|place| connections[*place].as_mut()) {
             own.repeat_later(&notices);
         }
-        told.extend(tell(client, &notices, tracking, connections, places));
+        notified.extend(send_to(client, &notices, tracking, connections, places));
     }
-    told
+    notified
 }
 
 /// Sends a client's invalidations. Returns the connection that received a message: the client's own, or its
 /// redirect target.
-pub(crate) fn tell(
+pub(crate) fn send_to(
     client: ClientId,
     notices: &[Notice],
     tracking: &mut Tracking,
@@ -60,7 +60,7 @@ pub(crate) fn tell(
             return None;
         }
         let own = *places.get(&client)?;
-        say_broken(connections[own].as_mut()?, target);
+        report_broken_redirect(connections[own].as_mut()?, target);
         return Some(own);
     };
     // As in Redis, a RESP2 client only receives invalidations through a redirect.
@@ -73,7 +73,7 @@ pub(crate) fn tell(
 
 /// Sends invalidations to the client that is being served. Its newest replies start at offset `from`. If they
 /// may be held for replication (`may_wait`), the invalidations go both before and after them.
-pub(crate) fn tell_in_turn(
+pub(crate) fn send_to_current(
     connection: &mut Connection,
     notices: &[Notice],
     prefixes: &[Bytes],
@@ -154,7 +154,7 @@ fn write(connection: &Connection, keys: Option<&[&Bytes]>, out: &mut Vec<u8>) {
     }
 }
 
-fn say_broken(connection: &mut Connection, target: ClientId) {
+fn report_broken_redirect(connection: &mut Connection, target: ClientId) {
     if connection.speaks_resp3 {
         let mut message = b">2\r\n".to_vec();
         reply::text(&mut message, b"tracking-redir-broken");

@@ -68,11 +68,11 @@ use crate::control::Control;
 use crate::server::{End, Server};
 
 /// The exit code for wrong flags, or a port in use.
-const WRONG: u8 = 254;
+const EXIT_USAGE: u8 = 254;
 /// The exit code when this node's copies of the data can no longer be trusted.
-const FENCED: u8 = 3;
+const EXIT_FENCED: u8 = 3;
 /// The exit code for any other error.
-const ELSE: u8 = 1;
+const EXIT_FAILURE: u8 = 1;
 
 /// Runs the program with these arguments, of which the first is the program's name. Blocks until it ends, and
 /// returns its exit code.
@@ -85,7 +85,7 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     node::local::exit_with_parent();
     let configuration = match configuration::resolve(&Flags::command(), arguments) {
         Ok(configuration) => configuration,
-        Err(why) => return complain(&why.to_string(), WRONG),
+        Err(why) => return report_error(&why.to_string(), EXIT_USAGE),
     };
     let flags = match Flags::try_parse_from(&configuration.arguments) {
         Ok(flags) => flags,
@@ -93,7 +93,7 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
             // Print the help or the usage error. Ignore write errors, because the exit code still reports the
             // result.
             let _ = said.print();
-            return ExitCode::from(if said.use_stderr() { WRONG } else { 0 });
+            return ExitCode::from(if said.use_stderr() { EXIT_USAGE } else { 0 });
         }
     };
     match &flags.action {
@@ -113,7 +113,7 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     }
     let plan = match flags.plan() {
         Ok(plan) => plan,
-        Err(why) => return complain(&why.to_string(), WRONG),
+        Err(why) => return report_error(&why.to_string(), EXIT_USAGE),
     };
     let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT]);
     let mut blocked = signals;
@@ -122,7 +122,7 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     }
     // Block the signals before starting any thread, so that all threads inherit the mask.
     if let Err(error) = blocked.thread_block() {
-        return complain(&format!("signals: {error}"), ELSE);
+        return report_error(&format!("signals: {error}"), EXIT_FAILURE);
     }
     node::logs::start("info", node::logs::Format::Text);
     let protection = relay::Protection {
@@ -131,14 +131,14 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     };
     let acl = match load_users(&plan, configuration.users, configuration.protected_mode) {
         Ok(acl) => acl,
-        Err(why) => return complain(&why.to_string(), WRONG),
+        Err(why) => return report_error(&why.to_string(), EXIT_USAGE),
     };
     for warning in &configuration.warnings {
         tracing::warn!("{warning}");
     }
     let mut server = match listen(&plan) {
         Ok(server) => server,
-        Err(why) => return complain(&why, WRONG),
+        Err(why) => return report_error(&why, EXIT_USAGE),
     };
     server.limit(plan.limit);
     server.settings = configuration.settings;
@@ -149,16 +149,16 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     }
     match Clock::open(plan.fault_dir.as_deref()) {
         Ok(clock) => server.read_time_of(clock),
-        Err(error) => return complain(&format!("--fault-dir: {error}"), WRONG),
+        Err(error) => return report_error(&format!("--fault-dir: {error}"), EXIT_USAGE),
     }
     match run(&plan, &mut server, signals) {
         End::Cluster(Stop::Left) => ExitCode::SUCCESS,
-        End::Cluster(Stop::Raft(why, code)) => complain(&why, code),
-        End::Cluster(Stop::Placement(error)) => complain(&error.to_string(), WRONG),
+        End::Cluster(Stop::Raft(why, code)) => report_error(&why, code),
+        End::Cluster(Stop::Placement(error)) => report_error(&error.to_string(), EXIT_USAGE),
         End::Cluster(Stop::Fault(fault)) => {
-            complain(&format!("{fault}; restart this node to fetch new copies"), FENCED)
+            report_error(&format!("{fault}; restart this node to fetch new copies"), EXIT_FENCED)
         }
-        End::System(error) => complain(&error.to_string(), ELSE),
+        End::System(error) => report_error(&error.to_string(), EXIT_FAILURE),
     }
 }
 
@@ -274,7 +274,7 @@ fn join(plan: &Plan, cluster: &ClusterPlan, server: &mut Server, signals: SigSet
     Ok(())
 }
 
-fn complain(why: &str, code: u8) -> ExitCode {
+fn report_error(why: &str, code: u8) -> ExitCode {
     let _ = writeln!(std::io::stderr(), "cache-server: {why}");
     ExitCode::from(code)
 }

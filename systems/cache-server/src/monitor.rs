@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use node::tls::Tls;
 
-use crate::figures::Figures;
+use crate::figures::Metrics;
 
 /// Starts a thread that serves `/health` and `/metrics` at `address`.
-pub(crate) fn start(address: SocketAddr, tls: Option<&Tls>, figures: Arc<Figures>) -> io::Result<()> {
+pub(crate) fn start(address: SocketAddr, tls: Option<&Tls>, figures: Arc<Metrics>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let served = {
         let _inside = runtime.enter();

@@ -218,8 +218,8 @@ impl Outgoing {
             slices[0] = IoSlice::new(&connection.first);
             // If an acknowledgement is pending, write at most one batch, so that the acknowledgement goes out
             // next.
-            let most = if self.ack.is_some() { 1 } else { MAX_SLICES };
-            for (slice, (_, batch)) in slices[1..].iter_mut().zip(self.batches.range(self.given..)).take(most)
+            let max_batches = if self.ack.is_some() { 1 } else { MAX_SLICES };
+            for (slice, (_, batch)) in slices[1..].iter_mut().zip(self.batches.range(self.given..)).take(max_batches)
             {
                 *slice = IoSlice::new(batch);
             }

@@ -15,14 +15,14 @@ use node::Handle;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::figures::Figures;
+use crate::figures::Metrics;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The interval between checks of the voters, and the timeout for each connection.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Sends `READY=1` once this restarted node has rejoined its cluster, or if no cluster is running.
-pub(crate) async fn notify_after_restart(handle: Handle<Machine>, figures: Arc<Figures>) {
+pub(crate) async fn notify_after_restart(handle: Handle<Machine>, figures: Arc<Metrics>) {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return;
     }

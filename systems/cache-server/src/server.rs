@@ -36,13 +36,13 @@ use node::tls::{Stream, Tls};
 use crate::acl::{Acl, Login};
 use crate::backlog::{Backlog, Budget, STALL_TIMEOUT};
 use crate::blocking::Waiters;
-use crate::cluster::{Cluster, News, STREAMS, Stop};
+use crate::cluster::{Cluster, ClusterUpdates, STREAMS, Stop};
 use crate::commands::{Busy, Settings, Slowlog, Turn};
 use crate::connection::{Connection, Next, PIECE};
 use crate::control::DONE;
 use crate::engine::Engine;
 use crate::expiry::Expiry;
-use crate::figures::Figures;
+use crate::figures::Metrics;
 use crate::invalidation;
 use crate::listener::Listener;
 use crate::logins::Pause;
@@ -56,16 +56,16 @@ const LISTENER: Token = Token(usize::MAX);
 const WAKER: Token = Token(usize::MAX - 1);
 /// The longest time that a standalone server waits for events, so that it removes expired keys even when
 /// idle.
-const REST: Duration = Duration::from_millis(100);
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// The number of hash table partitions in a standalone server.
 const PARTS: usize = 256;
 /// The maximum number of empty reply buffers that are kept for reuse.
-const SPARE: usize = 64;
+const MAX_SPARE_BUFFERS: usize = 64;
 /// Once an event loop pass has produced this many bytes to replicate, the remaining requests wait for the
 /// next pass.
-const FULL: usize = 64 << 20;
+const MAX_PASS_BYTES: usize = 64 << 20;
 /// How long a reply may wait for replica acknowledgments before its connection is closed.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest number of unfinished TLS handshakes.
 const MAX_HANDSHAKES: usize = 2048;
 
@@ -79,7 +79,7 @@ pub struct Server {
     pub(crate) connections: Vec<Option<Connection>>,
     free: Vec<usize>,
     /// The maximum number of open connections.
-    most: usize,
+    max_clients: usize,
     /// The number of file descriptors available for client connections, including those needed to relay them
     /// to the primary.
     descriptors: usize,
@@ -105,7 +105,7 @@ pub struct Server {
     backlogs: Arc<Budget>,
     starved: BTreeSet<usize>,
     /// The metrics of a process without a cluster, and when they were updated.
-    figures: Option<(Arc<Figures>, Instant)>,
+    figures: Option<(Arc<Metrics>, Instant)>,
     /// Maps each client ID to its index in `connections`.
     pub(crate) places: BTreeMap<ClientId, usize>,
     /// The keys that clients have cached, and their pending invalidations.
@@ -169,7 +169,7 @@ impl Server {
             poll,
             connections: Vec::new(),
             free: Vec::new(),
-            most: usize::MAX,
+            max_clients: usize::MAX,
             descriptors: node::clients_of(descriptors),
             view: None,
             routes_checked: Instant::now(),
@@ -269,13 +269,13 @@ impl Server {
                     "`ulimit -n` allows fewer clients than --maxclients"
                 );
             }
-            Some(wanted) => self.most = wanted,
+            Some(wanted) => self.max_clients = wanted,
             None => {}
         }
     }
 
     /// Starts updating a standalone server's metrics, and returns them.
-    pub(crate) fn publish_figures(&mut self) -> Arc<Figures> {
+    pub(crate) fn publish_figures(&mut self) -> Arc<Metrics> {
         Arc::clone(&self.figures.insert((Arc::default(), Instant::now())).0)
     }
 
@@ -322,7 +322,7 @@ impl Server {
         loop {
             let rest = match &self.engine {
                 _ if !self.busy.is_empty() || is_left || self.expiry.has_backlog => Duration::ZERO,
-                Engine::Alone(_) => REST,
+                Engine::Alone(_) => POLL_TIMEOUT,
                 Engine::Cluster(cluster) => cluster.rest(),
             };
             let timeouts = [self.until_next_timeout(), self.until_next_pause_ends()];
@@ -336,7 +336,7 @@ impl Server {
             for event in &events {
                 self.handle_event(event, &mut turns);
             }
-            is_left = self.hear(&mut turns)?;
+            is_left = self.process_cluster_events(&mut turns)?;
             self.time_out_waiters();
             self.end_pauses(&mut turns);
             turns.sort_unstable();
@@ -370,9 +370,9 @@ impl Server {
                 turns.sort_unstable();
                 turns.dedup();
                 // Send invalidations first, so that they are on their way before a writer gets its reply.
-                let is_told =
-                    |place: &usize| self.connections[*place].as_ref().is_some_and(|known| known.is_told);
-                turns.sort_by_key(|place| !is_told(place));
+                let has_invalidations =
+                    |place: &usize| self.connections[*place].as_ref().is_some_and(|known| known.has_invalidations);
+                turns.sort_by_key(|place| !has_invalidations(place));
             }
             // Flush subscribers first, so that they get a message no later than its publisher gets the reply.
             self.write_woken();
@@ -381,7 +381,7 @@ impl Server {
             for place in turns {
                 self.write(place);
             }
-            self.spare.truncate(SPARE);
+            self.spare.truncate(MAX_SPARE_BUFFERS);
             if self.waiting {
                 self.accept();
             }
@@ -470,7 +470,7 @@ impl Server {
 
     fn update_figures(&mut self) {
         if let (Some((figures, updated)), Engine::Alone(store)) = (&mut self.figures, &self.engine)
-            && updated.elapsed() >= REST
+            && updated.elapsed() >= POLL_TIMEOUT
         {
             let keys = store.databases().map(|(keys, _)| keys).sum();
             figures.update_without_cluster(keys, self.places.len(), self.counts);
@@ -492,50 +492,50 @@ impl Server {
 
     /// True if this pass has changed so much data that it must be sent before more requests run.
     fn is_full(&self) -> bool {
-        matches!(&self.engine, Engine::Cluster(cluster) if cluster.node.changed() > FULL || self.outbox.is_full())
+        matches!(&self.engine, Engine::Cluster(cluster) if cluster.node.changed() > MAX_PASS_BYTES || self.outbox.is_full())
     }
 
     /// Processes peer messages and Raft events, and applies their effects to client connections. Returns true
     /// if unprocessed messages remain.
-    fn hear(&mut self, turns: &mut Vec<usize>) -> Result<bool, End> {
+    fn process_cluster_events(&mut self, turns: &mut Vec<usize>) -> Result<bool, End> {
         let Engine::Cluster(cluster) = &mut self.engine else { return Ok(false) };
-        let mut news = News::default();
-        let is_left = cluster.listen(self.poll.registry(), &mut news)?;
+        let mut updates = ClusterUpdates::default();
+        let is_left = cluster.listen(self.poll.registry(), &mut updates)?;
         // In async mode, retry blocked clients in every pass, because any acknowledgement may complete a
         // `WAIT`.
-        let may_go_on = news.may_go_on || cluster.is_async();
-        let is_doubtful = cluster.begins_to_doubt();
-        if news.may_go_on {
+        let should_retry = updates.should_retry || cluster.is_async();
+        let is_doubtful = cluster.may_have_been_deposed();
+        if updates.should_retry {
             self.check_routes(turns);
         }
-        if news.has_new_map {
+        if updates.has_new_map {
             self.announce_primary();
         }
-        for (stream, header) in news.links {
+        for (stream, header) in updates.links {
             self.accept_link(stream, header);
         }
         if self.tracking.is_on() {
             if is_doubtful {
                 self.tracking.clear();
             }
-            news.moved.iter().for_each(|shard| self.tracking.move_away(*shard));
+            updates.moved.iter().for_each(|shard| self.tracking.move_away(*shard));
             // Send these invalidations immediately, even if replies are held.
             for place in self.invalidate() {
                 self.write(place);
             }
         }
         self.deliver_forwarded();
-        if !news.moved.is_empty() {
-            self.close_shard_channels(&news.moved);
+        if !updates.moved.is_empty() {
+            self.close_shard_channels(&updates.moved);
         }
-        if news.may_go_on && self.waiters.len() > 0 {
+        if updates.should_retry && self.waiters.len() > 0 {
             self.redirect_waiters();
             self.dispatch_events();
         }
-        if may_go_on {
+        if should_retry {
             turns.extend(mem::take(&mut self.blocked));
         }
-        for ((place, number), answer) in news.answers {
+        for ((place, number), answer) in updates.answers {
             let connection = self.connections.get_mut(place).and_then(Option::as_mut);
             let Some(connection) = connection.filter(|connection| connection.number == number) else {
                 continue;
@@ -570,8 +570,8 @@ impl Server {
             if connection.release(|wait| cluster.node.release(wait, time)) {
                 let (client, notices) = (connection.number, connection.repeats());
                 let (connections, places) = (&mut self.connections, &self.places);
-                let told = invalidation::tell(client, &notices, &mut self.tracking, connections, places);
-                for place in [*place].into_iter().chain(told) {
+                let notified = invalidation::send_to(client, &notices, &mut self.tracking, connections, places);
+                for place in [*place].into_iter().chain(notified) {
                     let _ = connections[place].as_mut().map(Connection::write);
                 }
             }
@@ -579,7 +579,7 @@ impl Server {
         let mut over = Vec::new();
         self.holding.retain(|place| {
             let Some(connection) = &mut self.connections[*place] else { return false };
-            let is_late = |since| time.saturating_sub(since) > PATIENCE;
+            let is_late = |since| time.saturating_sub(since) > REPLICATION_TIMEOUT;
             let is_good = connection.release(|wait| cluster.node.release(wait, time))
                 && connection.write().is_ok()
                 && !connection.waits_since().is_some_and(is_late);
@@ -624,7 +624,7 @@ impl Server {
     pub(crate) fn add(&mut self, mut stream: Stream<TcpStream>, is_sentinel: bool) -> Option<usize> {
         // In an unsharded cluster, each client may need a second descriptor to be relayed to the primary.
         let possible = if self.view.is_some() { self.descriptors / 2 } else { self.descriptors };
-        if self.connections.len() - self.free.len() >= self.most.min(possible) {
+        if self.connections.len() - self.free.len() >= self.max_clients.min(possible) {
             // The connection is closed, whether or not the client receives the reason.
             let _ = stream.write(b"-ERR max number of clients reached\r\n");
             return None;

@@ -17,7 +17,7 @@ use crate::invalidation;
 use crate::relay::Route;
 
 /// How long a command waits for the handover of its shard.
-const PARKED: Duration = Duration::from_secs(5);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The capacity that the argument buffer keeps between requests.
 const WORDS: usize = 1 << 10;
 /// The maximum argument length for an unauthenticated client.
@@ -41,7 +41,7 @@ pub(crate) fn serve(turn: &mut Turn<'_>, piece: &mut [u8]) -> bool {
             return false;
         }
     }
-    let mut left = connection.input.len() >= connection.least.max(1);
+    let mut left = connection.input.len() >= connection.min_request_length.max(1);
     let has_enough = connection.left && connection.input.len() >= piece.len();
     if connection.has_more() && !has_enough && !connection.is_behind() && connection.blocked.is_none() {
         match connection.read(piece) {
@@ -55,7 +55,7 @@ pub(crate) fn serve(turn: &mut Turn<'_>, piece: &mut [u8]) -> bool {
             }
             Ok(Some(length)) => {
                 connection.input.extend_from_slice(&piece[..length]);
-                left = connection.input.len() >= connection.least;
+                left = connection.input.len() >= connection.min_request_length;
             }
             // Requests that arrived before the client closed its side are executed and answered.
             Ok(None) => connection.closing = true,
@@ -103,11 +103,11 @@ fn execute(turn: &mut Turn<'_>, bytes: &[u8]) -> Progress {
         match execute_next(turn, rest, parked.take()) {
             Ok(Found::Whole(length)) => {
                 progress.done += length;
-                turn.connection.least = 0;
+                turn.connection.min_request_length = 0;
             }
-            Ok(Found::Part(least)) => {
+            Ok(Found::Part(min_request_length)) => {
                 progress.has_more = false;
-                turn.connection.least = least;
+                turn.connection.min_request_length = min_request_length;
                 break;
             }
             Err(malformed) => {
@@ -169,7 +169,7 @@ fn execute_next(turn: &mut Turn<'_>, bytes: &[u8], parked: Option<Duration>) -> 
         |turn: &mut Turn<'_>| turn.server.engine.cluster().map_or(Duration::ZERO, |cluster| cluster.now());
     let waited = parked.map_or(Duration::ZERO, |since| now(turn).saturating_sub(since));
     let is_local = matches!(turn.connection.route, Route::Direct(_)) || turn.choose_route(&words, waited);
-    if is_local && turn.request(&words, waited <= PARKED) {
+    if is_local && turn.request(&words, waited <= HANDOVER_TIMEOUT) {
         return Ok(found);
     }
     turn.connection.blocked = Some(Blocked::Handover(parked.unwrap_or(now(turn))));
@@ -207,6 +207,6 @@ fn invalidate(connection: &mut Connection, tracking: &mut Tracking, from: &mut u
     if connection.speaks_resp3
         && let Some(client) = tracking.client(connection.number)
     {
-        invalidation::tell_in_turn(connection, &notices, &client.prefixes, from, may_wait);
+        invalidation::send_to_current(connection, &notices, &client.prefixes, from, may_wait);
     }
 }

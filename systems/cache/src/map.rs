@@ -531,9 +531,9 @@ impl Map {
             return;
         }
         self.copies = self.staying().count().clamp(1, COPIES);
-        let least = self.copies.min(2);
-        if least < self.min_in_sync || self.shards.iter().all(|shard| shard.members.len() >= least) {
-            self.min_in_sync = least;
+        let minimum = self.copies.min(2);
+        if minimum < self.min_in_sync || self.shards.iter().all(|shard| shard.members.len() >= minimum) {
+            self.min_in_sync = minimum;
         }
     }
 
@@ -574,7 +574,7 @@ impl Map {
         self.placement.of = self.placement.changed;
         self.placement.is_first = true;
         self.placement.homes = match self.strategy {
-            Strategy::Balanced => in_turns(&nodes, self.shards.len(), self.copies),
+            Strategy::Balanced => round_robin(&nodes, self.shards.len(), self.copies),
             Strategy::Ring => self.next_homes(),
         };
         for (shard, homes) in self.shards.iter_mut().zip(&self.placement.homes) {
@@ -638,7 +638,7 @@ impl Map {
 
 /// Assigns the initial homes round-robin. The nodes take turns as primary, and a shard's replicas are the
 /// nodes that come after its primary in `nodes`.
-fn in_turns(nodes: &[NodeId], shards: usize, copies: usize) -> Vec<Vec<NodeId>> {
+fn round_robin(nodes: &[NodeId], shards: usize, copies: usize) -> Vec<Vec<NodeId>> {
     let of =
         |shard: usize| nodes.iter().copied().cycle().skip(shard % nodes.len().max(1)).take(copies).collect();
     (0..shards).map(of).collect()

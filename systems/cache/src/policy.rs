@@ -51,7 +51,7 @@ use std::time::Duration;
 
 use raft::{Index, NodeId};
 
-use self::detector::Sight;
+use self::detector::PeerHealth;
 use self::retries::RETRY_BACKOFF;
 pub use self::shutdown::{ShutdownPhase, ShutdownStatus};
 use crate::map::{Change, Proposal, TermCount, Traits};
@@ -67,7 +67,7 @@ pub struct Policy {
     founders: usize,
     /// The time of the previous tick.
     last: Option<Duration>,
-    peers: BTreeMap<NodeId, Sight>,
+    peers: BTreeMap<NodeId, PeerHealth>,
     /// The epoch and the members of each shard at the last tick.
     members: BTreeMap<usize, (Index, BTreeSet<NodeId>)>,
     /// The preferred primary of each shard, recomputed on every tick.

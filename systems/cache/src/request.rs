@@ -13,12 +13,12 @@ pub const LONGEST: usize = 512 << 20;
 /// The maximum string length in a cluster, in bytes. It is lower because strings must be sent to replicas.
 pub const LONGEST_IN_CLUSTER: usize = 32 << 20;
 /// The maximum number of strings in a request, as in Redis. The request size limit also applies.
-const MOST: usize = i32::MAX as usize;
+const MAX_WORDS: usize = i32::MAX as usize;
 /// The maximum number of strings in a request to a cluster. The limit is lower than on a standalone server,
 /// because a request that blocks a node for too long causes a failover.
 const MAX_CLUSTER_WORDS: usize = 1 << 20;
 /// The maximum length of an inline request, in bytes.
-const LONGEST_LINE: usize = 64 << 10;
+const MAX_INLINE_BYTES: usize = 64 << 10;
 const UNBALANCED: Malformed = Malformed::new("unbalanced quotes in request");
 
 /// A protocol error. The client's connection must be closed.
@@ -42,7 +42,7 @@ pub struct Requests {
     /// The received bytes.
     pub bytes: BytesMut,
     /// The minimum length of the next request. Parsing isn't retried until this many bytes have arrived.
-    least: usize,
+    min_length: usize,
     /// The positions in `bytes` of the next request's words, as far as they have been parsed.
     words: Vec<Range<usize>>,
 }
@@ -54,7 +54,7 @@ impl Requests {
     /// # Errors
     /// The bytes are not a valid request.
     pub fn read(&mut self) -> Result<Option<Vec<Bytes>>, Malformed> {
-        if self.bytes.is_empty() || self.bytes.len() < self.least {
+        if self.bytes.is_empty() || self.bytes.len() < self.min_length {
             return Ok(None);
         }
         if is_typed(&self.bytes) {
@@ -66,13 +66,13 @@ impl Requests {
         }
         match find(&self.bytes, LONGEST, &mut self.words)? {
             Found::Whole(length) => {
-                self.least = 0;
+                self.min_length = 0;
                 let request = self.bytes.split_to(length).freeze();
                 Ok(Some(self.words.drain(..).map(|word| request.slice(word)).collect()))
             }
-            Found::Part(least) => {
-                self.least = least;
-                self.bytes.reserve(least.saturating_sub(self.bytes.len()).min(LONGEST_LINE));
+            Found::Part(min_length) => {
+                self.min_length = min_length;
+                self.bytes.reserve(min_length.saturating_sub(self.bytes.len()).min(MAX_INLINE_BYTES));
                 Ok(None)
             }
         }
@@ -81,7 +81,7 @@ impl Requests {
     /// Drops all bytes that were not parsed.
     pub fn clear(&mut self) {
         self.bytes.advance(self.bytes.len());
-        self.least = 0;
+        self.min_length = 0;
         self.words.clear();
     }
 }
@@ -118,7 +118,7 @@ fn list(bytes: &[u8], longest: usize, words: &mut Vec<Range<usize>>) -> Result<F
         return Ok(Found::Part(bytes.len() + 1));
     };
     let count = usize::try_from(count).unwrap_or(0); // Redis treats a negative count as 0.
-    let max_words = if longest > LONGEST_IN_CLUSTER { MOST } else { MAX_CLUSTER_WORDS };
+    let max_words = if longest > LONGEST_IN_CLUSTER { MAX_WORDS } else { MAX_CLUSTER_WORDS };
     if count > max_words {
         return Err(Malformed::new("invalid multibulk length"));
     }
@@ -191,7 +191,7 @@ pub fn typed(bytes: &[u8]) -> Result<Option<(Vec<Bytes>, usize)>, Malformed> {
 
 fn line(bytes: &[u8], words: &mut Vec<Range<usize>>) -> Result<Found, Malformed> {
     let Some(end) = line_end(bytes)? else { return Ok(Found::Part(bytes.len() + 1)) };
-    for Typed { text, place: Range { start, end } } in split(&bytes[..end])? {
+    for InlineWord { text, place: Range { start, end } } in split(&bytes[..end])? {
         let quoted = start + 1..end.max(start + 2) - 1;
         let place = [start..end, quoted].into_iter().find(|place| bytes[place.clone()] == text);
         words.push(place.ok_or(UNBALANCED)?);
@@ -202,24 +202,24 @@ fn line(bytes: &[u8], words: &mut Vec<Range<usize>>) -> Result<Found, Malformed>
 /// Returns the position of the first newline.
 fn line_end(bytes: &[u8]) -> Result<Option<usize>, Malformed> {
     match bytes.iter().position(|byte| *byte == b'\n') {
-        None if bytes.len() > LONGEST_LINE => Err(Malformed::new("too big inline request")),
+        None if bytes.len() > MAX_INLINE_BYTES => Err(Malformed::new("too big inline request")),
         end => Ok(end),
     }
 }
 
 /// A word of an inline request.
-struct Typed {
+struct InlineWord {
     /// The word without its quotes and escapes.
     text: Vec<u8>,
     /// The word's position in the line, including quotes and escapes.
     place: Range<usize>,
 }
 
-fn split(line: &[u8]) -> Result<Vec<Typed>, Malformed> {
+fn split(line: &[u8]) -> Result<Vec<InlineWord>, Malformed> {
     let (mut words, mut at) = (Vec::new(), 0);
     while let Some(from) = (at..line.len()).find(|at| !line[*at].is_ascii_whitespace()) {
         let (text, end) = word(line, from).ok_or(UNBALANCED)?;
-        words.push(Typed { text, place: from..end });
+        words.push(InlineWord { text, place: from..end });
         at = end;
     }
     // Reject HTTP. Any web page can make a browser send a request here, and its body would be executed as
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_requests_are_refused() {
+    fn invalid_requests_are_rejected() {
         for (bytes, said) in [
             ("*x\r\n", "invalid multibulk length"),
             ("*2147483648\r\n", "invalid multibulk length"),
@@ -312,7 +312,7 @@ mod tests {
             ("SET a \"x\"y\n", "unbalanced quotes in request"),
             ("SET a \"x\\\"\n", "unbalanced quotes in request"),
             ("SET a it's\n", "unbalanced quotes in request"),
-            (&"x".repeat(LONGEST_LINE + 1), "too big inline request"),
+            (&"x".repeat(MAX_INLINE_BYTES + 1), "too big inline request"),
             ("POST / HTTP/1.1\r\nHost: a\r\n\r\nFLUSHALL\r\n", "this is not an HTTP server"),
             ("host: a\r\n\r\nFLUSHALL\r\n", "this is not an HTTP server"),
         ] {
@@ -403,7 +403,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_cause_a_panic(bytes in prop::collection::vec(prop_oneof![Just(b'*'), Just(b'$'), Just(b'\r'), Just(b'\n'), b'0'..=b'9', any::<u8>()], 0..80)) {
+        fn arbitrary_input_does_not_panic(bytes in prop::collection::vec(prop_oneof![Just(b'*'), Just(b'$'), Just(b'\r'), Just(b'\n'), b'0'..=b'9', any::<u8>()], 0..80)) {
             let _ = all(&bytes);
         }
     }

@@ -33,7 +33,7 @@ const MAX_NOTICES: usize = 1_000;
 
 /// The maximum number of invalidations that [`Repeats`] holds for resending. Beyond that, the client must
 /// discard its whole cache.
-const MOST_REPEATS: usize = 100;
+const MAX_REPEATS: usize = 100;
 
 /// A connection ID.
 pub type ClientId = u64;
@@ -60,7 +60,7 @@ impl Repeats {
     pub fn add(&mut self, notice: &Notice, last: u64) {
         let notice = match notice {
             // Copy the key, because a slice would keep the whole request in memory.
-            Notice::Key(key) if self.0.len() < MOST_REPEATS => Notice::Key(Bytes::copy_from_slice(key)),
+            Notice::Key(key) if self.0.len() < MAX_REPEATS => Notice::Key(Bytes::copy_from_slice(key)),
             _ => {
                 self.0.clear();
                 Notice::Everything

@@ -31,7 +31,7 @@ use wire::read_models::queries_client::QueriesClient;
 use wire::read_models::{Action, ChangeRequest, CreateRequest, GetRequest, ListRequest, Moment, Wanted};
 
 const PORT: &str = "21139";
-const AT_ONCE: u64 = 1_000;
+const BATCH_SIZE: u64 = 1_000;
 const RULES: &str =
     "name = 'rules'\n[[rule]]\ntype = 'paid'\nkey = 'data.account'\nsum.total = 'data.amount'";
 
@@ -82,26 +82,26 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn serve(folder: &Path) -> Child {
+fn serve(directory: &Path) -> Child {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    let data = folder.join("data");
+    let data = directory.join("data");
     command.args(["--port", PORT, "--data-dir"]).arg(data).stderr(Stdio::null()).spawn().unwrap()
 }
 
 async fn measure(events: u64, keys: u64) {
-    let folder = tempfile::tempdir().unwrap();
-    let mut server = serve(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let mut server = serve(directory.path());
     let channel = Endpoint::from_shared(format!("http://127.0.0.1:{PORT}")).unwrap().connect_lazy();
     let mut store = Store { streams: StreamsClient::new(channel.clone()), keys };
     while store.append("warm-up", 0..1).await.is_none() {
         sleep(Duration::from_millis(20)).await;
     }
     let begin = Instant::now();
-    for first in (0..events).step_by(AT_ONCE as usize) {
-        store.append("payments", first..events.min(first + AT_ONCE)).await.unwrap();
+    for first in (0..events).step_by(BATCH_SIZE as usize) {
+        store.append("payments", first..events.min(first + BATCH_SIZE)).await.unwrap();
     }
     let rate = |begin: Instant| format!("{:.0} events/s", events as f64 / begin.elapsed().as_secs_f64());
-    println!("append, {AT_ONCE} per batch   {}", rate(begin));
+    println!("append, {BATCH_SIZE} per batch   {}", rate(begin));
     let mut projections = ProjectionsClient::new(channel.clone());
     let all =
         [("scan", "name = 'scan'\ncode = 'scan'"), ("Rust", "name = 'rust'\ncode = 'sum'"), ("rules", RULES)];
@@ -116,7 +116,7 @@ async fn measure(events: u64, keys: u64) {
             projections.change(request).await.unwrap();
         }
     }
-    sqlite(folder.path(), events, keys);
+    sqlite(directory.path(), events, keys);
     let mut queries = QueriesClient::new(channel.clone());
     let mut took = Vec::new();
     for number in 0..200 {
@@ -131,7 +131,7 @@ async fn measure(events: u64, keys: u64) {
     server.kill().unwrap();
     server.wait().unwrap();
     let begin = Instant::now();
-    server = serve(folder.path());
+    server = serve(directory.path());
     while queries.get(get(1, keys, 0, None)).await.is_err() {
         sleep(Duration::from_millis(5)).await;
     }
@@ -141,7 +141,7 @@ async fn measure(events: u64, keys: u64) {
         "memory                  {}",
         status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap()
     );
-    let size = Command::new("du").args(["-sh"]).arg(folder.path().join("data/projections")).output().unwrap();
+    let size = Command::new("du").args(["-sh"]).arg(directory.path().join("data/projections")).output().unwrap();
     println!(
         "state files              {}",
         String::from_utf8_lossy(&size.stdout).split('\t').next().unwrap()
@@ -189,21 +189,21 @@ fn quantiles(mut all: Vec<Duration>) -> String {
 }
 
 /// Loads the same events into `sqlite3`, and times the per-account sum as a baseline.
-fn sqlite(folder: &Path, events: u64, keys: u64) {
+fn sqlite(directory: &Path, events: u64, keys: u64) {
     let run = |sql: &str| {
         let output =
-            Command::new("sqlite3").arg(folder.join("events.db")).arg(sql).stderr(Stdio::null()).output();
+            Command::new("sqlite3").arg(directory.join("events.db")).arg(sql).stderr(Stdio::null()).output();
         output.is_ok_and(|output| output.status.success())
     };
-    let mut lines = BufWriter::new(File::create(folder.join("events.txt")).unwrap());
+    let mut lines = BufWriter::new(File::create(directory.join("events.txt")).unwrap());
     for number in 0..events {
         writeln!(lines, "{}", data(number, keys)).unwrap();
     }
     lines.flush().unwrap();
-    let file = folder.join("events.txt");
+    let file = directory.join("events.txt");
     let import = format!(".separator \"\\t\" \"\\n\"\n.import '{}' events", file.display());
     let import = ["CREATE TABLE events (data TEXT)", ".mode ascii", &import].map(str::to_owned);
-    let sqlite = Command::new("sqlite3").arg(folder.join("events.db")).stdin(Stdio::piped()).spawn();
+    let sqlite = Command::new("sqlite3").arg(directory.join("events.db")).stdin(Stdio::piped()).spawn();
     let Ok(mut child) = sqlite else { return println!("SQLite                   not installed") };
     child
         .stdin

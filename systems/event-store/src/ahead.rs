@@ -11,7 +11,7 @@ use node::Clock;
 use crate::figures::{Figures, Metric};
 
 /// The clock skew that is tolerated without a warning, in seconds.
-const USUAL: u64 = 10;
+const MAX_SKEW_SECONDS: u64 = 10;
 
 /// Compares the time of the last event with the clock.
 pub(crate) struct Ahead {
@@ -32,7 +32,7 @@ impl Ahead {
         let (Some(clock), Some(time)) = (self.clock.get(), store.last_time()) else { return };
         let seconds = time.0.saturating_sub(clock.now().wall.0) / 1_000_000_000;
         self.figures.set(Metric::SecondsAhead, usize::try_from(seconds).unwrap_or(usize::MAX));
-        let was_ahead = std::mem::replace(&mut self.reported, seconds > USUAL);
+        let was_ahead = std::mem::replace(&mut self.reported, seconds > MAX_SKEW_SECONDS);
         match (was_ahead, self.reported) {
             (false, true) => tracing::warn!(
                 seconds,

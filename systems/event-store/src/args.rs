@@ -21,7 +21,7 @@ use crate::tls::{self, TlsFlags};
 pub(crate) const DEFAULT_PORT: u16 = 2113;
 /// The upper limit for `--max-append-size`, in bytes. It leaves room for stream names and event types within
 /// a log entry's 32 MiB.
-pub(crate) const LARGEST_APPEND: usize = 30 << 20;
+pub(crate) const MAX_APPEND_SIZE: usize = 30 << 20;
 
 /// An event store that implements the `KurrentDB` (`EventStoreDB`) client API.
 #[derive(Parser, Clone, Debug)]
@@ -240,11 +240,11 @@ impl Flags {
             admin_setup: self.auth.admin_setup(peer_port.clone())?,
             peer_port,
             data_dir: self.data_dir.clone().unwrap_or_else(folder),
-            max_append_size: usize::try_from(self.max_append_size).unwrap_or(usize::MAX).min(LARGEST_APPEND),
+            max_append_size: usize::try_from(self.max_append_size).unwrap_or(usize::MAX).min(MAX_APPEND_SIZE),
             cluster,
             snapshot_count: self.snapshot_count,
             event_file_size: self.event_file_size,
-            max_projection_state: self.max_projection_state.unwrap_or_else(largest_state),
+            max_projection_state: self.max_projection_state.unwrap_or_else(default_max_projection_state),
             disk: match self.disk {
                 Disk::Real => DiskKind::Real,
                 Disk::Lossy => DiskKind::Lossy,
@@ -256,7 +256,7 @@ impl Flags {
 
 /// The default for `--max-projection-state`: a quarter of the available memory. This leaves room for the
 /// copies of the state that queries and verification hold.
-fn largest_state() -> u64 {
+fn default_max_projection_state() -> u64 {
     node::memory() / 4
 }
 

@@ -32,9 +32,9 @@ use crate::redirect::Redirect;
 use crate::writing::{Place, Writer, place};
 
 /// The maximum number of appends per call that are in progress or have an unread response.
-const AT_ONCE: usize = 1024;
+const MAX_IN_FLIGHT: usize = 1024;
 /// When commits are fast, a call yields after decoding this many appends, so that they can start committing.
-const SLICE: u64 = 20;
+const APPENDS_PER_YIELD: u64 = 20;
 /// The maximum length of an invalid correlation ID that is still echoed in the error response.
 const MAX_ID_LEN: usize = 64;
 
@@ -47,15 +47,15 @@ pub(crate) fn answers(
     writer: Writer,
     redirect: Redirect,
 ) -> impl Stream<Item = Answer> {
-    let (sender, receiver) = mpsc::channel(AT_ONCE);
-    let call = AbortOnDropHandle::new(tokio::spawn(carry_out(caller, messages, writer, redirect, sender)));
+    let (sender, receiver) = mpsc::channel(MAX_IN_FLIGHT);
+    let call = AbortOnDropHandle::new(tokio::spawn(run_call(caller, messages, writer, redirect, sender)));
     ReceiverStream::new(receiver).map(move |answer| {
         let _call = &call;
         answer
     })
 }
 
-async fn carry_out(
+async fn run_call(
     caller: Caller,
     messages: Streaming<BatchAppendReq>,
     writer: Writer,
@@ -117,7 +117,7 @@ impl Call {
         // Yield periodically, so that the start of a burst of appends can commit while the rest is decoded.
         // Splitting a burst costs extra fsyncs, so do it only if commits are fast.
         *begun += 1;
-        if begun.is_multiple_of(SLICE) && writer.commits_quickly() {
+        if begun.is_multiple_of(APPENDS_PER_YIELD) && writer.commits_quickly() {
             tokio::task::yield_now().await;
         }
         loop {
@@ -126,8 +126,8 @@ impl Call {
             let Some(mut batch) = collected.add(message)? else { continue };
             // Preparing a metadata write can wait for the cluster. Finish it before reading the next append,
             // which could otherwise overtake this append.
-            if batch.refusal.is_none() {
-                batch.refusal = prepare_metadata(writer, &batch).await.err();
+            if batch.rejection.is_none() {
+                batch.rejection = prepare_metadata(writer, &batch).await.err();
             }
             // Reserve memory last, so that an append never holds a reservation while waiting for its client.
             let ready = async {
@@ -187,8 +187,8 @@ async fn append(caller: &Caller, writer: &Writer, batch: Batch) -> Answer {
     let name = name.filter(|name| name.len() <= LONGEST_NAME);
     let name = name.map_or_else(Bytes::new, |name| Bytes::copy_from_slice(name));
     let done = async {
-        if let Some(refusal) = batch.refusal {
-            return Err(refusal);
+        if let Some(rejection) = batch.rejection {
+            return Err(rejection);
         }
         let expected = expected?;
         let stream = convert::stream_name(options.stream_identifier.as_ref())?;
@@ -241,7 +241,7 @@ struct Batch {
     sent: Vec<ProposedMessage>,
     size: usize,
     /// The error, if the append was rejected early. Its events are then discarded.
-    refusal: Option<Error>,
+    rejection: Option<Error>,
 }
 
 /// The approximate size of a message in memory, without its events.
@@ -255,7 +255,7 @@ impl Batch {
             let name = self.options.as_ref().and_then(|options| options.stream_identifier.as_ref());
             self.size += name.map_or(0, |name| name.stream_name.len());
         }
-        if self.refusal.is_some() {
+        if self.rejection.is_some() {
             return;
         }
         // Add a fixed overhead per message, so that messages without events also count toward the limit.
@@ -264,14 +264,14 @@ impl Batch {
         // Reject early only at twice the limit, because `size` is an estimate. The exact size is checked once
         // the append is complete.
         if self.size > 2 * most {
-            self.refuse(Invalid::Size { size: self.size, most }.into());
+            self.reject(Invalid::Size { size: self.size, most }.into());
         }
     }
 
-    fn refuse(&mut self, why: Error) {
+    fn reject(&mut self, why: Error) {
         let events: usize = self.sent.iter().map(weight).sum();
         self.size = self.size.saturating_sub(events);
-        self.refusal = Some(why);
+        self.rejection = Some(why);
         self.sent = Vec::new();
     }
 }
@@ -304,7 +304,7 @@ impl Collected {
             Err(why) => {
                 let is_short = |id: &Uuid| !matches!(&id.value, Some(uuid::Value::String(text)) if text.len() > MAX_ID_LEN);
                 let correlation = message.correlation_id.filter(is_short);
-                return Ok(Some(Batch { correlation, refusal: Some(why), ..Batch::default() }));
+                return Ok(Some(Batch { correlation, rejection: Some(why), ..Batch::default() }));
             }
         };
         if message.is_final {
@@ -321,7 +321,7 @@ impl Collected {
         // would block the messages that complete the other appends.
         if self.size > 4 * most {
             let why = "this call has too much data in incomplete appends: finish some appends first";
-            self.change(number, |batch| batch.refuse(Error::Request(why.into())));
+            self.change(number, |batch| batch.reject(Error::Request(why.into())));
             self.share.set(self.size);
         }
         if self.size > 4 * most {

@@ -24,7 +24,7 @@ pub(crate) const PATH: &str = "/event_store.client.streams.Streams/BatchAppend";
 /// Serves a call of `BatchAppend`.
 pub(crate) async fn batch_append(service: Service, clock: Clock, largest: usize, call: Request) -> Response {
     let method = tower::service_fn(|request| service.batch_append(request));
-    let mut grpc = tonic::server::Grpc::new(WithMoments(clock)).max_decoding_message_size(largest);
+    let mut grpc = tonic::server::Grpc::new(DeadlineCodec(clock)).max_decoding_message_size(largest);
     grpc.streaming(method, call).await.map(axum::body::Body::new)
 }
 
@@ -44,24 +44,24 @@ struct RestOfOptions {
 }
 
 #[derive(Clone)]
-struct WithMoments(Clock);
+struct DeadlineCodec(Clock);
 
-impl Codec for WithMoments {
+impl Codec for DeadlineCodec {
     type Encode = BatchAppendResp;
     type Decode = BatchAppendReq;
     type Encoder = ProstEncoder<BatchAppendResp>;
-    type Decoder = WithMoments;
+    type Decoder = DeadlineCodec;
 
     fn encoder(&mut self) -> Self::Encoder {
         ProstEncoder::new(BufferSettings::default())
     }
 
-    fn decoder(&mut self) -> WithMoments {
+    fn decoder(&mut self) -> DeadlineCodec {
         self.clone()
     }
 }
 
-impl Decoder for WithMoments {
+impl Decoder for DeadlineCodec {
     type Item = BatchAppendReq;
     type Error = Status;
 

@@ -19,22 +19,22 @@ use wal::attachment::{Sums, file_name};
 use crate::errors::{Error, broken};
 
 /// The maximum number of cached open files.
-const OPEN: usize = 64;
+const MAX_OPEN_FILES: usize = 64;
 /// The maximum number of threads for ordinary file reads.
 const READERS: usize = 16;
 /// The maximum number of concurrent long operations. They have a separate limit so that they don't block
 /// reads.
-const LONG: usize = 4;
+const MAX_LONG_OPERATIONS: usize = 4;
 
 /// The maximum number of concurrent operations on the category and type index. They may have to build it
 /// first.
-const INDEXED: usize = 4;
+const MAX_INDEX_OPERATIONS: usize = 4;
 /// The index's subdirectory in the data directory.
 const INDEX: &str = "index";
 
 /// The event files in a directory.
 #[derive(Debug)]
-pub(crate) struct Folder {
+pub(crate) struct EventDirectory {
     path: PathBuf,
     open: Mutex<VecDeque<(u64, Arc<Open>)>>,
     /// The numbers of damaged files that were already logged.
@@ -55,7 +55,7 @@ impl Open {
     }
 }
 
-impl Folder {
+impl EventDirectory {
     fn open(&self, number: u64) -> io::Result<Arc<Open>> {
         let lock = || self.open.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, open)) = lock().iter().find(|(known, _)| *known == number) {
@@ -69,7 +69,7 @@ impl Folder {
         })?;
         let open = Arc::new(Open { file, sums });
         let mut all = lock();
-        if all.len() == OPEN {
+        if all.len() == MAX_OPEN_FILES {
             all.pop_front();
         }
         all.push_back((number, Arc::clone(&open)));
@@ -79,7 +79,7 @@ impl Folder {
     /// Converts a read error to [`Damaged`], which is marked as transient unless the file is corrupt or
     /// missing. A corrupt or missing file is logged once and evicted from the cache, so that the next read
     /// picks up a repaired copy.
-    fn trouble(&self, number: u64, why: &io::Error) -> Damaged {
+    fn read_error(&self, number: u64, why: &io::Error) -> Damaged {
         use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
         if !matches!(why.kind(), InvalidData | NotFound | UnexpectedEof) {
             return Damaged { is_passing: true, ..Damaged::new(number, why.to_string()) };
@@ -93,12 +93,12 @@ impl Folder {
     }
 }
 
-impl Files for Folder {
+impl Files for EventDirectory {
     fn read(&self, number: u64, offset: u64, length: usize) -> Result<Bytes, Damaged> {
         let read = self
             .open(number)
             .and_then(|open| open.sums.part(offset, length, |offset, length| open.read(offset, length)));
-        read.map_err(|why| self.trouble(number, &why))
+        read.map_err(|why| self.read_error(number, &why))
     }
 
     fn load_index(&self, name: &str) -> Option<Bytes> {
@@ -118,7 +118,7 @@ impl Files for Folder {
 /// The event files of a node. Clones share the cache and the limit on threads.
 #[derive(Clone, Debug)]
 pub(crate) struct Shelf {
-    archive: Arc<Archive<Folder>>,
+    archive: Arc<Archive<EventDirectory>>,
     readers: Arc<Semaphore>,
     long: Arc<Semaphore>,
     indexed: Arc<Semaphore>,
@@ -139,12 +139,12 @@ pub(crate) trait Job: Clone + Send + 'static {
 
 impl Shelf {
     pub(crate) fn new(path: &Path) -> Shelf {
-        let folder = Folder { path: path.to_owned(), open: Mutex::default(), damaged: Mutex::default() };
+        let folder = EventDirectory { path: path.to_owned(), open: Mutex::default(), damaged: Mutex::default() };
         Shelf {
             archive: Arc::new(Archive::new(folder)),
             readers: Arc::new(Semaphore::new(READERS)),
-            long: Arc::new(Semaphore::new(LONG)),
-            indexed: Arc::new(Semaphore::new(INDEXED)),
+            long: Arc::new(Semaphore::new(MAX_LONG_OPERATIONS)),
+            indexed: Arc::new(Semaphore::new(MAX_INDEX_OPERATIONS)),
         }
     }
 
@@ -154,7 +154,7 @@ impl Shelf {
     }
 
     /// Returns the event files. Reading them blocks, so don't read them on the async runtime.
-    pub(crate) fn archive(&self) -> &Archive<Folder> {
+    pub(crate) fn archive(&self) -> &Archive<EventDirectory> {
         &self.archive
     }
 
@@ -162,7 +162,7 @@ impl Shelf {
     /// result.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
-        operation: impl FnOnce(&Archive<Folder>, &CancellationToken) -> T + Send + 'static,
+        operation: impl FnOnce(&Archive<EventDirectory>, &CancellationToken) -> T + Send + 'static,
     ) -> Result<T, Error> {
         let cancelled = CancellationToken::new();
         let _guard = cancelled.clone().drop_guard();
@@ -173,21 +173,21 @@ impl Shelf {
     pub(crate) async fn on_thread<T: Send + 'static>(
         &self,
         uses_index: bool,
-        operation: impl FnOnce(&Archive<Folder>) -> T + Send + 'static,
+        operation: impl FnOnce(&Archive<EventDirectory>) -> T + Send + 'static,
     ) -> Result<T, Error> {
         self.run_with(if uses_index { &self.indexed } else { &self.readers }, operation).await
     }
 
     async fn run_with<T: Send + 'static>(
         &self,
-        turns: &Arc<Semaphore>,
-        operation: impl FnOnce(&Archive<Folder>) -> T + Send + 'static,
+        permits: &Arc<Semaphore>,
+        operation: impl FnOnce(&Archive<EventDirectory>) -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let turn = Arc::clone(turns).acquire_owned().await.map_err(|why| broken(&why))?;
+        let permit = Arc::clone(permits).acquire_owned().await.map_err(|why| broken(&why))?;
         let archive = Arc::clone(&self.archive);
         let run = tokio::task::spawn_blocking(move || {
             // Hold the permit until the operation ends, even if the caller stops waiting.
-            let _turn = turn;
+            let _permit = permit;
             operation(&archive)
         });
         run.await.map_err(|why| broken(&why))
@@ -238,7 +238,7 @@ mod tests {
             }
         }
         let open =
-            || Folder { path: folder.path().to_owned(), open: Mutex::default(), damaged: Mutex::default() };
+            || EventDirectory { path: folder.path().to_owned(), open: Mutex::default(), damaged: Mutex::default() };
         let (files, name) = (open(), folder.path().join(file_name(3)));
         assert_eq!(files.read(3, 5, 3).unwrap(), "was");
         assert_eq!(files.read(3, 5, 30).unwrap_err().number, 3);

@@ -17,8 +17,8 @@ use wire::event_store::client::gossip::{ClusterInfo, EndPoint, MemberInfo};
 use crate::convert;
 
 /// How long a request waits for a leader to be elected. Some clients give up for good after a few errors.
-const ELECTION: Duration = Duration::from_secs(1);
-const LOOK: Duration = Duration::from_millis(20);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The service `Gossip` of one node.
 pub(crate) struct Members(pub(crate) Handle<AuthStore>);
@@ -47,12 +47,12 @@ impl Members {
     /// Fails if no leader is known in time. An error makes the Python client try the next node, whereas a
     /// response without a leader makes it keep asking this node.
     async fn await_leader(&self) -> Result<(), Status> {
-        let deadline = Instant::now() + ELECTION;
+        let deadline = Instant::now() + ELECTION_TIMEOUT;
         while self.0.status().replica.leader.is_none() {
             if Instant::now() > deadline {
                 return Err(Status::unavailable("no leader"));
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use tonic::Status;
 
 /// The minimum value of the memory limit, in bytes. A single `BatchAppend` call may buffer up to four appends
 /// of the maximum size.
-const LEAST: usize = 4 * crate::args::LARGEST_APPEND;
+const MIN_LIMIT: usize = 4 * crate::args::MAX_APPEND_SIZE;
 
 /// Tracks the memory used by partially received appends. Clones share their state.
 #[derive(Clone)]
@@ -31,7 +31,7 @@ struct Calls {
 
 impl Default for Incomplete {
     fn default() -> Incomplete {
-        let most = usize::try_from(node::memory() / 8).unwrap_or(usize::MAX).max(LEAST);
+        let most = usize::try_from(node::memory() / 8).unwrap_or(usize::MAX).max(MIN_LIMIT);
         Incomplete { calls: Arc::default(), most }
     }
 }
@@ -39,7 +39,7 @@ impl Default for Incomplete {
 impl Incomplete {
     /// Returns a handle through which a new call reports its memory usage.
     pub(crate) fn share(&self) -> Share {
-        Share { of: self.clone(), number: None, given_up: CancellationToken::new() }
+        Share { of: self.clone(), number: None, cancelled: CancellationToken::new() }
     }
 
     fn calls(&self) -> MutexGuard<'_, Calls> {
@@ -52,7 +52,7 @@ pub(crate) struct Share {
     of: Incomplete,
     /// The call's key in `Calls::all`, if it holds any memory.
     number: Option<u64>,
-    given_up: CancellationToken,
+    cancelled: CancellationToken,
 }
 
 impl Share {
@@ -69,7 +69,7 @@ impl Share {
             let number = calls.next;
             calls.next += 1;
             calls.size += size;
-            calls.all.insert(number, (size, self.given_up.clone()));
+            calls.all.insert(number, (size, self.cancelled.clone()));
             self.number = Some(number);
         }
         while calls.size > self.of.most
@@ -86,8 +86,8 @@ impl Share {
     /// Fails if the call was cancelled to free memory. Its incomplete appends have no effect.
     pub(crate) async fn wait<T>(&self, wanted: impl Future<Output = T>) -> Result<T, Status> {
         let why = "this node has no memory left for incomplete appends";
-        let given_up = self.given_up.run_until_cancelled(wanted).await;
-        given_up.ok_or_else(|| Status::resource_exhausted(why))
+        let cancelled = self.cancelled.run_until_cancelled(wanted).await;
+        cancelled.ok_or_else(|| Status::resource_exhausted(why))
     }
 }
 
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn call_silent_for_longest_is_given_up() {
+    fn longest_idle_call_is_cancelled() {
         let incomplete = Incomplete { calls: Arc::default(), most: 100 };
         let mut calls = [(); 3].map(|()| incomplete.share());
         for (call, size, expected) in [
@@ -115,7 +115,7 @@ mod tests {
             (2, 100, [false, true, false]),
         ] {
             calls[call].set(size);
-            assert_eq!(calls.each_ref().map(|call| call.given_up.is_cancelled()), expected);
+            assert_eq!(calls.each_ref().map(|call| call.cancelled.is_cancelled()), expected);
         }
         drop(calls);
         assert_eq!(incomplete.calls().size, 0);

@@ -85,7 +85,7 @@ pub fn main_with(codes: Codes, arguments: Vec<OsString>) -> ExitCode {
     };
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(why) => return complain(&why.to_string(), 1),
+        Err(why) => return report_error(&why.to_string(), 1),
     };
     node::keep_files_private();
     if let Some(Command::Cluster(command)) = flags.command {
@@ -94,23 +94,23 @@ pub fn main_with(codes: Codes, arguments: Vec<OsString>) -> ExitCode {
     if let Some(Command::Client(command)) = flags.command {
         let result = runtime.block_on(client::run(*command, &codes));
         let result = result.and_then(|text| client::print(&text).map_err(|why| why.to_string().into()));
-        return result.map_or_else(|failure| complain(&failure.why, failure.code), |_| ExitCode::SUCCESS);
+        return result.map_or_else(|failure| report_error(&failure.why, failure.code), |_| ExitCode::SUCCESS);
     }
     let plan = match flags.plan() {
         Ok(plan) => plan,
-        Err(why) => return complain(&why.to_string(), WRONG),
+        Err(why) => return report_error(&why.to_string(), WRONG),
     };
     node::logs::start("info", node::logs::Format::Text);
     let end = runtime.block_on(serve::serve(&plan, codes));
     node::logs::flush();
     match end {
         Ok(node::End::Stopped) => ExitCode::SUCCESS,
-        Ok(end) => complain(&end.to_string(), end.exit_code()),
-        Err(why) => complain(&why.to_string(), why.exit_code()),
+        Ok(end) => report_error(&end.to_string(), end.exit_code()),
+        Err(why) => report_error(&why.to_string(), why.exit_code()),
     }
 }
 
-fn complain(why: &str, code: u8) -> ExitCode {
+fn report_error(why: &str, code: u8) -> ExitCode {
     // Escape control characters, because the message may contain stream names and event types that clients
     // chose.
     let _ = writeln!(std::io::stderr(), "event-store: {}", printable(why));

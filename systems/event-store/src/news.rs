@@ -16,14 +16,14 @@ use tokio::sync::watch;
 
 /// The maximum number of new events to examine individually. If there are more, for example after a snapshot
 /// is installed, all subscriptions are woken.
-const MANY: u64 = 10_000;
+const MAX_EXAMINED: u64 = 10_000;
 /// If more events than this are applied in one batch, all filtered subscriptions are woken. That is cheaper
 /// than testing every event against every filter.
-const MANY_FILTERED: usize = 256;
+const MAX_FILTERED: usize = 256;
 
 /// Notifies waiting subscriptions of new events. Clones share their state.
 #[derive(Clone, Debug)]
-pub(crate) struct News {
+pub(crate) struct Notifier {
     all: watch::Sender<()>,
     streams: Arc<Mutex<HashMap<Bytes, watch::Sender<()>>>>,
     filtered: Arc<Mutex<Filtered>>,
@@ -86,9 +86,9 @@ impl Listener {
     }
 }
 
-impl News {
-    pub(crate) fn new() -> News {
-        News { all: watch::Sender::new(()), streams: Arc::default(), filtered: Arc::default() }
+impl Notifier {
+    pub(crate) fn new() -> Notifier {
+        Notifier { all: watch::Sender::new(()), streams: Arc::default(), filtered: Arc::default() }
     }
 
     /// A receiver that changes when there may be new events in this source.
@@ -132,7 +132,7 @@ impl News {
             self.wake_all();
             return;
         };
-        let mut wakes_all_filters = events.len() > MANY_FILTERED;
+        let mut wakes_all_filters = events.len() > MAX_FILTERED;
         for Event { stream, .. } in &events {
             // New metadata may revoke a subscriber's permission, so wake the subscribers of its stream too.
             let described = stream.strip_prefix(b"$$");
@@ -206,7 +206,7 @@ impl Filtered {
 /// The events after this position. None if there are too many to examine, or some are not in memory.
 fn new_events(store: &Store, after: u64) -> Option<Vec<Event>> {
     let last = store.position();
-    if last < after || last - after > MANY {
+    if last < after || last - after > MAX_EXAMINED {
         return None;
     }
     let view = store.view();
@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     /// Appends events to a stream, and wakes the subscriptions.
-    fn append(store: &mut Store, news: &News, stream: &'static str, count: u64) {
+    fn append(store: &mut Store, news: &Notifier, stream: &'static str, count: u64) {
         let before = store.position();
         let event = |number: u64| NewEvent {
             id: EventId(u128::from(before + number).to_le_bytes()),
@@ -239,8 +239,8 @@ mod tests {
     }
 
     #[test]
-    fn append_wakes_only_subscriptions_that_it_concerns() {
-        let (news, mut store) = (News::new(), Store::new());
+    fn append_wakes_only_matching_subscriptions() {
+        let (news, mut store) = (Notifier::new(), Store::new());
         let filter = |prefix: &'static str| Filter::prefixes(Field::Stream, vec![prefix.into()]);
         let stream = |name: &'static str| Source::Stream(name.into());
         let mut all = [
@@ -263,12 +263,12 @@ mod tests {
         // The next position reaches 10, the value passed to `set_due`, so the non-matching filter is woken
         // too.
         assert_eq!(woken(&mut store, 1), [true, true, false, true, true]);
-        assert_eq!(woken(&mut store, MANY + 1), [true; 5], "a large batch wakes every subscription");
+        assert_eq!(woken(&mut store, MAX_EXAMINED + 1), [true; 5], "a large batch wakes every subscription");
     }
 
     #[test]
     fn subscriptions_that_have_ended_are_forgotten() {
-        let news = News::new();
+        let news = Notifier::new();
         let kept = news.of(&Source::Stream("kept".into()));
         let filter = Filter::prefixes(Field::Stream, vec!["kept".into()]);
         let filtered = news.listen(&Source::All, Some(&filter));

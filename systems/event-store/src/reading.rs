@@ -40,7 +40,7 @@ use crate::convert;
 use crate::errors::{Error, answered, broken, deleted};
 use crate::figures::{Figures, Metric, Subscription};
 use crate::files::{Job, Shelf};
-use crate::news::{Listener, News};
+use crate::news::{Listener, Notifier};
 
 /// The interval at which an idle subscription checks for new events, even without a notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
@@ -60,7 +60,7 @@ pub(crate) fn requires_leader<T>(request: &tonic::Request<T>) -> bool {
 #[derive(Clone)]
 pub(crate) struct Reader {
     handle: Handle<AuthStore>,
-    news: News,
+    news: Notifier,
     shelf: Shelf,
     figures: Figures,
 }
@@ -216,7 +216,7 @@ fn decode_filter(given: read_req::FilterOptions) -> Result<(Option<Filter>, u64)
 }
 
 impl Reader {
-    pub(crate) fn new(handle: Handle<AuthStore>, news: News, shelf: Shelf, figures: Figures) -> Reader {
+    pub(crate) fn new(handle: Handle<AuthStore>, news: Notifier, shelf: Shelf, figures: Figures) -> Reader {
         Reader { handle, news, shelf, figures }
     }
 

@@ -29,9 +29,9 @@ use crate::errors::not_leader;
 use crate::gossip::end_point;
 
 /// The timeout for querying the other members.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the result of a search for the leader is cached.
-const FRESH: Duration = Duration::from_millis(500);
+const CACHE_TTL: Duration = Duration::from_millis(500);
 
 /// The last search for a leader.
 struct Search {
@@ -61,7 +61,7 @@ impl Redirect {
         }
         let mut last = self.last.lock().await;
         let leader = match &*last {
-            Some(search) if search.ended.elapsed() < FRESH => search.leader.clone(),
+            Some(search) if search.ended.elapsed() < CACHE_TTL => search.leader.clone(),
             _ => {
                 let leader = self.find().await;
                 *last = Some(Search { ended: Instant::now(), leader: leader.clone() });
@@ -84,7 +84,7 @@ impl Redirect {
         if asked.is_empty() {
             return None;
         }
-        timeout(PATIENCE, select_ok(asked).map_ok(|(leader, _)| leader)).await.ok()?.ok()
+        timeout(TIMEOUT, select_ok(asked).map_ok(|(leader, _)| leader)).await.ok()?.ok()
     }
 
     /// Returns the member's address if it reports itself as the leader.

@@ -47,7 +47,7 @@ use crate::gossip::Members;
 use crate::groups::{self, Groups};
 use crate::incomplete::Incomplete;
 use crate::indexing;
-use crate::news::News;
+use crate::news::Notifier;
 use crate::operations;
 use crate::projections;
 use crate::reading::Reader;
@@ -133,7 +133,7 @@ fn warn_of_addresses(plan: &Plan, has_auth: bool) {
 
 /// Returns the function that runs whenever the node has applied entries.
 fn on_applied(
-    news: News,
+    news: Notifier,
     figures: Figures,
     file_size: FileSize,
     access: LocalAccess,
@@ -242,7 +242,7 @@ fn start_projections(
 pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
     let address = plan.clients;
     let clients = node::listen(address).map_err(|source| Failure::Listen { address, source })?;
-    let news = News::new();
+    let news = Notifier::new();
     let shelf = Shelf::new(&plan.data_dir);
     let figures = Figures::default();
     let file_size = FileSize::new(plan.event_file_size);
@@ -251,8 +251,8 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
     let clock = Arc::clone(&ahead.clock);
     let applied =
         Box::new(on_applied(news.clone(), figures.clone(), file_size.clone(), access.clone(), ahead));
-    let (told, read) = (figures.clone(), shelf.clone());
-    let more = Arc::new(move || told.read(read.damaged()));
+    let (counters, read) = (figures.clone(), shelf.clone());
+    let more = Arc::new(move || counters.read(read.damaged()));
     let hooks = Hooks { applied, more: more.clone(), ..Hooks::default() };
     let urls = vec![plan.client_url.clone()];
     let tune = |config: &mut node::Config| tune(config, plan);

@@ -38,7 +38,7 @@ fn stateless(request: Request<NamedReq>) -> Result<Response<Empty>, Status> {
     Ok(Response::new(Empty {}))
 }
 
-fn refuse_change(request: Request<NamedReq>) -> Result<Response<Empty>, Status> {
+fn reject_change(request: Request<NamedReq>) -> Result<Response<Empty>, Status> {
     let name = find(&name_in(request))?;
     Err(Status::failed_precondition(format!("{name} is always enabled, and cannot be changed")))
 }
@@ -52,19 +52,19 @@ impl Projections for SystemProjections {
     }
 
     async fn disable(&self, request: Request<NamedReq>) -> Result<Response<Empty>, Status> {
-        refuse_change(request)
+        reject_change(request)
     }
 
     async fn reset(&self, request: Request<NamedReq>) -> Result<Response<Empty>, Status> {
-        refuse_change(request)
+        reject_change(request)
     }
 
     async fn update(&self, request: Request<NamedReq>) -> Result<Response<Empty>, Status> {
-        refuse_change(request)
+        reject_change(request)
     }
 
     async fn delete(&self, request: Request<NamedReq>) -> Result<Response<Empty>, Status> {
-        refuse_change(request)
+        reject_change(request)
     }
 
     async fn state(&self, request: Request<NamedReq>) -> Result<Response<Empty>, Status> {

@@ -21,7 +21,7 @@ use node::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wire::event_store::client::AllStreamPosition;
 
-use crate::args::LARGEST_APPEND;
+use crate::args::MAX_APPEND_SIZE;
 use crate::auth::LocalAccess;
 use crate::deletion_features::DeletionFeatures;
 use crate::errors::{Error, answered};
@@ -32,7 +32,7 @@ use crate::incomplete::Incomplete;
 use crate::projections::Outputs;
 
 /// How much memory the appends in progress may take, in KiB.
-const ROOM: u32 = 16 << 10;
+const MAX_MEMORY_KIB: u32 = 16 << 10;
 
 /// The mean fsync time below which commits count as quick (see `commits_quickly`). Such an fsync costs less
 /// than decoding a burst of appends.
@@ -59,13 +59,13 @@ pub(crate) struct Writer {
 
 /// A job that looks for the events of a rejected append, in case an earlier attempt was applied.
 #[derive(Clone)]
-struct Look {
+struct FindEarlierAttempt {
     view: View,
     write: Write,
     since: u64,
 }
 
-impl Job for Look {
+impl Job for FindEarlierAttempt {
     type Found = Option<(u64, u64)>;
 
     fn read(&mut self, archive: &Archive<impl Files>) -> Result<Option<(u64, u64)>, Damaged> {
@@ -86,7 +86,7 @@ impl Writer {
         bugs: Bugs,
         access: LocalAccess,
     ) -> Writer {
-        let room = Arc::new(Semaphore::new(ROOM as usize));
+        let room = Arc::new(Semaphore::new(MAX_MEMORY_KIB as usize));
         let outputs = Outputs::default();
         let incomplete = Incomplete::default();
         let deletion_features = Arc::new(DeletionFeatures::new(handle.clone()));
@@ -107,7 +107,7 @@ impl Writer {
 
     /// Waits until there is memory for an append of this size.
     pub(crate) async fn reserve_memory(&self, size: usize) -> Option<OwnedSemaphorePermit> {
-        let size = u32::try_from(size / 1024).map_or(ROOM, |size| (size + 1).min(ROOM));
+        let size = u32::try_from(size / 1024).map_or(MAX_MEMORY_KIB, |size| (size + 1).min(MAX_MEMORY_KIB));
         Arc::clone(&self.room).acquire_many_owned(size).await.ok()
     }
 
@@ -139,7 +139,7 @@ impl Writer {
         let latest = async {
             match answered(Box::pin(self.handle.read(())).await)? {
                 Reply::View(view) => Ok(view),
-                other => Err(odd(&other)),
+                other => Err(unexpected_reply(&other)),
             }
         };
         self.files.change(latest).await
@@ -256,7 +256,7 @@ impl Writer {
     ) -> Result<Place, Error> {
         self.append_within(
             &self.system_caller(),
-            LARGEST_APPEND,
+            MAX_APPEND_SIZE,
             Write { stream, expected, events },
             Vec::new(),
         )
@@ -275,7 +275,7 @@ impl Writer {
         append.check(most)?;
         let command = match self.checked(&append).await? {
             Ok(append) => self.encode(&Command::Append(append)).await?,
-            Err(refusal) => return Box::pin(self.again(&append, refusal, expected)).await,
+            Err(refusal) => return Box::pin(self.resolve_retry(&append, refusal, expected)).await,
         };
         match self.propose(caller, command).await? {
             Reply::Done { revisions, position } => {
@@ -283,11 +283,11 @@ impl Writer {
                 Ok((revisions.first().copied().flatten(), position))
             }
             Reply::Refused(refusal) => {
-                let found = Box::pin(self.again(&append, refusal, expected)).await;
+                let found = Box::pin(self.resolve_retry(&append, refusal, expected)).await;
                 self.figures.add(Metric::Refused, usize::from(matches!(found, Err(Error::Refused(..)))));
                 found
             }
-            other => Err(odd(&other)),
+            other => Err(unexpected_reply(&other)),
         }
     }
 
@@ -299,13 +299,13 @@ impl Writer {
         }
         match answered(Box::pin(self.handle.stale(())).await)? {
             Reply::View(view) => Ok(append.checked_before_log(&view)),
-            other => Err(odd(&other)),
+            other => Err(unexpected_reply(&other)),
         }
     }
 
     /// Checks whether a rejected append is a retry. If an earlier attempt was applied, returns that attempt's
     /// result.
-    async fn again(&self, append: &Append, refusal: Refusal, expected: Expected) -> Result<Place, Error> {
+    async fn resolve_retry(&self, append: &Append, refusal: Refusal, expected: Expected) -> Result<Place, Error> {
         if let Refusal::Unexpected { ref stream, since, last: Some(_) } = refusal
             && *stream == append.writes[0].stream
             && matches!(expected, Expected::Exactly(_) | Expected::NoStream)
@@ -313,7 +313,7 @@ impl Writer {
             let Reply::View(view) = answered(self.handle.read(()).await)? else {
                 return Err(Error::Refused(refusal, expected));
             };
-            let mut look = Look { view, write: append.writes[0].clone(), since };
+            let mut look = FindEarlierAttempt { view, write: append.writes[0].clone(), since };
             if let Some((revision, position)) = self.shelf.read(&mut look).await? {
                 return Ok((Some(revision), position));
             }
@@ -341,7 +341,7 @@ impl Writer {
         let refusal = match self.propose(caller, self.encode(&Command::Delete(delete)).await?).await? {
             Reply::Done { position, .. } => return Ok(place(position)),
             Reply::Refused(refusal) => refusal,
-            other => return Err(odd(&other)),
+            other => return Err(unexpected_reply(&other)),
         };
         // The store found no events. A stream that has only metadata still counts as existing, so report its
         // soft delete as a successful no-op.
@@ -379,7 +379,7 @@ pub(crate) fn place(position: u64) -> AllStreamPosition {
     AllStreamPosition { commit_position: position, prepare_position: position }
 }
 
-fn odd(reply: &Reply) -> Error {
+fn unexpected_reply(reply: &Reply) -> Error {
     Error::Cluster { why: format!("unexpected reply of the state machine: {reply:?}"), is_unknown: true }
 }
 

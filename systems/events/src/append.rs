@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_append_is_refused_before_the_log() {
+    fn invalid_append_is_rejected_before_the_log() {
         let check = |writes| Append { writes, checks: Vec::new() }.check(1000);
         assert_eq!(check(vec![write("a", "x", ""), write("b", "x", "")]), Ok(()));
         assert_eq!(check(vec![write("", "x", "")]), Err(Invalid::Name("stream")));

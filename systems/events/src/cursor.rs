@@ -25,10 +25,10 @@ use crate::view::View;
 pub(crate) const PAGE: usize = 64 << 10;
 /// The approximate number of events to scan for one page. This bounds the work when a filter matches few
 /// events.
-const LOOK: u64 = 4096;
+const MAX_SCANNED: u64 = 4096;
 /// The batch sizes for looking up positions and for reading events.
-const FIND: u64 = 4096;
-const READ: usize = 256;
+const LOOKUP_BATCH: u64 = 4096;
+const READ_BATCH: usize = 256;
 
 /// The events to read.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -132,7 +132,7 @@ pub struct Page {
 /// Returns the first and the last visible revision of a stream. A read sees the stream as if it ended at
 /// `last_at_open`. A subscription has no such limit, and also sees a permanently deleted stream, up to its
 /// tombstone.
-fn shown(view: &View, stream: &[u8], last_at_open: Option<u64>) -> Option<(u64, u64)> {
+fn visible_range(view: &View, stream: &[u8], last_at_open: Option<u64>) -> Option<(u64, u64)> {
     let (last, is_over) = match view.state(stream) {
         State::Tombstoned if last_at_open.is_none() => (view.streams.get(stream)?.revision, true),
         state => (state.last()?, false),
@@ -194,7 +194,7 @@ impl Cursor {
             Source::Stream(name) => match view.state(name) {
                 State::Missing | State::Deleted(_) => return Err(Absent::Missing),
                 State::Tombstoned => return Err(Absent::Tombstoned),
-                State::Present(last) => shown(view, name, Some(last)).ok_or(Absent::Missing)?,
+                State::Present(last) => visible_range(view, name, Some(last)).ok_or(Absent::Missing)?,
             },
         };
         Ok(Cursor::within(bounds, view, source, (begin, is_back), most, filter))
@@ -347,7 +347,7 @@ impl Cursor {
     ) -> Result<bool, Damaged> {
         self.forget_hidden(view);
         let (mut size, mut looked) = (0, 0);
-        while size < PAGE && looked < LOOK {
+        while size < PAGE && looked < MAX_SCANNED {
             if self.left == 0 {
                 self.ahead.clear();
             }
@@ -361,7 +361,7 @@ impl Cursor {
                 }
                 return Ok(true);
             }
-            let next: Vec<u64> = self.ahead.iter().take(READ).copied().collect();
+            let next: Vec<u64> = self.ahead.iter().take(READ_BATCH).copied().collect();
             // With a filter, read events without copying them, and copy only the matches below.
             let has_filter = self.filter.is_some();
             for event in view.events(archive, &next, PAGE - size, has_filter)? {
@@ -411,7 +411,7 @@ impl Cursor {
     /// Drops positions that were looked up for an earlier page, and whose events have been hidden since.
     fn forget_hidden(&mut self, view: &View) {
         let (Source::Stream(name), None) = (&self.source, &self.resolver.computed) else { return };
-        let left = match shown(view, name, self.last_at_open) {
+        let left = match visible_range(view, name, self.last_at_open) {
             Some((first, _)) if self.next >= first && self.is_back => self.next - first + 1,
             Some((first, _)) if self.next >= first => u64::MAX,
             _ => 0,
@@ -439,7 +439,7 @@ impl Cursor {
     fn find(&self, view: &View, archive: &Archive<impl Files>) -> Result<Vec<u64>, Damaged> {
         let bounds = match (&self.source, &self.resolver.computed) {
             (Source::All, _) => Some((1, view.position())),
-            (Source::Stream(name), None) => shown(view, name, self.last_at_open),
+            (Source::Stream(name), None) => visible_range(view, name, self.last_at_open),
             (Source::Stream(_), Some((_, selection))) => {
                 archive.count(view, selection, view.position())?.checked_sub(1).map(|last| (0, last))
             }
@@ -455,12 +455,12 @@ impl Cursor {
         }
         let directed = |first, last| if self.is_back { (last, first) } else { (first, last) };
         if let Some((_, selection)) = &self.resolver.computed {
-            return archive.selected(view, selection, directed(first, last), FIND.min(self.left));
+            return archive.selected(view, selection, directed(first, last), LOOKUP_BATCH.min(self.left));
         }
         // A scavenge leaves stubs of erased events in `$all`, and reads skip them. Look up a full batch even
         // if few events are wanted, so that a long run of stubs is skipped quickly.
         let may_have_stubs = self.source == Source::All && !view.erased.is_empty();
-        let wanted = if may_have_stubs { FIND } else { FIND.min(self.left) };
+        let wanted = if may_have_stubs { LOOKUP_BATCH } else { LOOKUP_BATCH.min(self.left) };
         if let Some(selection) = self.filter.as_ref().and_then(Filter::selection) {
             let before = archive.count(view, selection, first - 1)?;
             let end = archive.count(view, selection, last)?;
@@ -470,7 +470,7 @@ impl Cursor {
             return archive.selected(view, selection, directed(before, end - 1), wanted);
         }
         // With a filter, more events may have to be examined than are returned.
-        let most = if self.filter.is_some() { FIND } else { wanted };
+        let most = if self.filter.is_some() { LOOKUP_BATCH } else { wanted };
         let count = usize::try_from(most).unwrap_or(usize::MAX);
         match &self.source {
             Source::All if self.is_back => Ok(view.used_positions(first..=last).rev().take(count).collect()),

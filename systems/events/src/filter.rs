@@ -38,7 +38,7 @@ pub struct BadFilter {
 }
 
 /// The largest size of a compiled expression, in bytes.
-const LARGEST: usize = 1 << 20;
+const MAX_REGEX_SIZE: usize = 1 << 20;
 
 /// Returns the offset of a group's closing parenthesis. `text` starts just after the opening parenthesis.
 fn end_of_group(text: &str) -> Option<usize> {
@@ -76,7 +76,7 @@ impl Filter {
     /// The expression is invalid, needs look-around, or takes too much memory.
     pub fn expression(field: Field, expression: &str) -> Result<Filter, BadFilter> {
         let regex = |text: &str| {
-            RegexBuilder::new(text).size_limit(LARGEST).build().map_err(|why| {
+            RegexBuilder::new(text).size_limit(MAX_REGEX_SIZE).build().map_err(|why| {
                 let why = match why {
                     regex::Error::CompiledTooBig(_) => "it is too large".to_owned(),
                     // Keep only the last line of the regex error, which states the problem. The other lines
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_filter_is_refused_with_its_cause() {
+    fn invalid_filter_is_rejected_with_its_cause() {
         for (expression, why) in [
             ("a(?=b)", "look-around, including look-ahead and look-behind, is not supported"),
             ("(", "unclosed group"),

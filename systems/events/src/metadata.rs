@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_metadata_is_refused() {
+    fn invalid_metadata_is_rejected() {
         for (text, why) in [
             ("", "is not a JSON object"),
             ("[1]", "is not a JSON object"),

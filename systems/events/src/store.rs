@@ -57,7 +57,7 @@ impl Default for Store {
 }
 
 /// The result of looking up a write's event IDs among the recent events.
-enum Known {
+enum RetryMatch {
     /// The write isn't recognized as a retry.
     New,
     /// The write has already been applied, and its last event is at this location.
@@ -295,12 +295,12 @@ impl Store {
         let mut is_new = false;
         for write in writes.iter().filter(|write| !write.events.is_empty()) {
             match self.known(write, renews_deleted) {
-                Known::New => is_new = true,
-                Known::Done(last) => {
+                RetryMatch::New => is_new = true,
+                RetryMatch::Done(last) => {
                     revisions.push(Some(last.revision));
                     position = position.max(last.position);
                 }
-                Known::Partly => return Err(self.view.unexpected(&write.stream)),
+                RetryMatch::Partly => return Err(self.view.unexpected(&write.stream)),
             }
             // An append is atomic, so a real retry finds all of its writes already applied. Reject a mix of
             // new and existing writes.
@@ -313,9 +313,9 @@ impl Store {
     }
 
     /// Looks up a write's event IDs to find out whether the write is a retry.
-    fn known(&self, write: &Write, renews_deleted: bool) -> Known {
+    fn known(&self, write: &Write, renews_deleted: bool) -> RetryMatch {
         if matches!(write.expected, Expected::Exactly(_)) || self.view.bugs.has(Bug::RetryAppendsTwice) {
-            return Known::New;
+            return RetryMatch::New;
         }
         let stream = hash(&write.stream);
         // With `renews_deleted`, ignore the events from before the stream was last deleted.
@@ -325,7 +325,7 @@ impl Store {
             |event: &NewEvent| self.recent.place(stream, event.id).filter(|place| place.revision >= since);
         let places: Vec<Option<Place>> = write.events.iter().map(place).collect();
         if places.iter().all(Option::is_none) {
-            return Known::New;
+            return RetryMatch::New;
         }
         // A retry must match existing events at consecutive revisions, in the same order.
         let is_run = places.windows(2).all(|pair| match (pair[0], pair[1]) {
@@ -337,8 +337,8 @@ impl Store {
             // If a write contains the same ID twice, both lookups return the later event. The revisions then
             // don't look consecutive, even for a real retry, so fall back to comparing the whole sequence of
             // IDs.
-            Some(Some(last)) if is_run || self.recent.is_run(stream, ids, *last) => Known::Done(*last),
-            _ => Known::Partly,
+            Some(Some(last)) if is_run || self.recent.is_run(stream, ids, *last) => RetryMatch::Done(*last),
+            _ => RetryMatch::Partly,
         }
     }
 

@@ -24,8 +24,8 @@ use crate::store::TOMBSTONE;
 use crate::tail::{Copies, Kept, Limits, Tail};
 
 /// The limits on a page from [`View::events_after`]: the number of events, and the approximate size in bytes.
-const EVENTS: usize = 4096;
-const ENOUGH: usize = 1 << 20;
+const PAGE_EVENTS: usize = 4096;
+const PAGE_BYTES: usize = 1 << 20;
 
 /// All events up to a position. Clones are cheap, and do not change when the store does.
 ///
@@ -328,12 +328,12 @@ impl View {
         let (first, last) = self.streams.get(stream).map_or((1, 0), |row| row.files);
         let last = last.min(self.files.len() as u64);
         // Defer read errors, because an unreadable file only matters if no other file has the revision.
-        let mut trouble = None;
+        let mut read_error = None;
         let mut look = |number: u64| {
             let place = usize::try_from(number.saturating_sub(1)).unwrap_or(usize::MAX);
             let found = archive.stream(number, self.files.get(place)?, stream);
             found.unwrap_or_else(|why| {
-                trouble.get_or_insert(why);
+                read_error.get_or_insert(why);
                 None
             })
         };
@@ -355,7 +355,7 @@ impl View {
         }
         let missing =
             || Damaged::new(first, format!("revision {revision} of {} is in none", stream.escape_ascii()));
-        Err(trouble.unwrap_or_else(missing))
+        Err(read_error.unwrap_or_else(missing))
     }
 
     /// Checks whether a rejected append was already applied, which is the case if its events directly follow
@@ -412,8 +412,8 @@ impl View {
         archive: &Archive<impl Files>,
         positions: RangeInclusive<u64>,
     ) -> Result<Vec<Event>, Damaged> {
-        let wanted: Vec<u64> = self.used_positions(positions).take(EVENTS).collect();
-        self.events(archive, &wanted, ENOUGH, true)
+        let wanted: Vec<u64> = self.used_positions(positions).take(PAGE_EVENTS).collect();
+        self.events(archive, &wanted, PAGE_BYTES, true)
     }
 
     /// Reads up to 256 events of a stream in order, starting at `revision`. Hidden events are included.

@@ -16,12 +16,12 @@ use std::time::Duration;
 use crate::record::Record;
 
 /// The name of the file to which the testbed writes the clock faults.
-const WRONG: &str = "clock";
+const FAULTS_FILE: &str = "clock";
 /// The name of the file to which the node writes its clock usage.
-const USED: &str = "clock.used";
+const USAGE_FILE: &str = "clock.used";
 /// The minimum drift in percent, at which a clock runs at a tenth of its true speed. The limit is needed
 /// because timers would never fire on a stopped clock.
-const SLOWEST: i64 = -90;
+const MIN_DRIFT: i64 = -90;
 
 /// A pair of values for the monotonic clock and the wall clock, in nanoseconds. The values are either
 /// readings or offsets from the true time.
@@ -90,7 +90,7 @@ impl WrongClocks {
     /// Converts a duration on the drifting monotonic clock to real time. For example, 1 s at half speed takes
     /// 2 s.
     pub fn true_wait(&self, wait: Duration) -> Duration {
-        let speed = 100 + self.drift.max(SLOWEST);
+        let speed = 100 + self.drift.max(MIN_DRIFT);
         wait * 100 / u32::try_from(speed).unwrap_or(u32::MAX)
     }
 
@@ -107,7 +107,7 @@ impl WrongClocks {
     /// them down.
     #[must_use]
     pub fn drift(&self, now: u64, percent: i8) -> WrongClocks {
-        WrongClocks { drift: i64::from(percent).max(SLOWEST), ..self.at(now) }
+        WrongClocks { drift: i64::from(percent).max(MIN_DRIFT), ..self.at(now) }
     }
 
     /// Returns these faults with the wall clock jumping back and forth from `now` on.
@@ -152,9 +152,9 @@ pub struct ClockFiles {
 
 impl ClockFiles {
     /// Opens the files in a directory, creating them if necessary.
-    pub fn open(folder: &Path) -> io::Result<ClockFiles> {
-        fs::create_dir_all(folder)?;
-        Ok(ClockFiles { wrong: Record::open(&folder.join(WRONG))?, used: Record::open(&folder.join(USED))? })
+    pub fn open(directory: &Path) -> io::Result<ClockFiles> {
+        fs::create_dir_all(directory)?;
+        Ok(ClockFiles { wrong: Record::open(&directory.join(FAULTS_FILE))?, used: Record::open(&directory.join(USAGE_FILE))? })
     }
 
     /// Reads the current clock faults.
@@ -208,8 +208,8 @@ struct State {
 
 impl NodeClocks {
     /// Opens the files in a directory. The counters continue from earlier processes.
-    pub fn open(folder: &Path) -> io::Result<NodeClocks> {
-        let files = ClockFiles::open(folder)?;
+    pub fn open(directory: &Path) -> io::Result<NodeClocks> {
+        let files = ClockFiles::open(directory)?;
         let state = Mutex::new(State { used: files.used()?, mono: 0 });
         Ok(NodeClocks { files, state })
     }
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn drift_changes_the_speed_and_no_reading() {
+    fn drift_changes_the_speed_without_a_jump() {
         let fast = WrongClocks::default().drift(10 * SECOND, 50);
         assert_eq!(fast.offsets(10 * SECOND), Both::default());
         assert_eq!(fast.offsets(12 * SECOND), Both { mono: SIGNED, wall: SIGNED });
@@ -302,10 +302,10 @@ mod tests {
 
     #[test]
     fn node_reads_what_the_testbed_wrote_and_counts_over_restarts() {
-        let folder = tempfile::tempdir().unwrap();
-        let files = ClockFiles::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let files = ClockFiles::open(directory.path()).unwrap();
         let truth = Both { mono: 9 * SECOND, wall: 50 * SECOND };
-        let node = NodeClocks::open(folder.path()).unwrap();
+        let node = NodeClocks::open(directory.path()).unwrap();
         assert_eq!(node.read(truth).unwrap(), truth);
         let wrong = files.wrong().unwrap().jump(9 * SECOND, -SIGNED).drift(9 * SECOND, -7);
         let wrong = wrong.strobe(9 * SECOND, Strobe { by: -5, every: 3 });
@@ -314,7 +314,7 @@ mod tests {
         assert_eq!(node.read(truth).unwrap(), Both { wall: 49 * SECOND - 5, ..truth });
         node.count(2, 1).unwrap();
         drop(node);
-        let node = NodeClocks::open(folder.path()).unwrap();
+        let node = NodeClocks::open(directory.path()).unwrap();
         node.count(0, 1).unwrap();
         let used = files.used().unwrap();
         assert_eq!((used.stamps, used.timers, used.read_at), (2, 2, 9 * SECOND));
@@ -323,9 +323,9 @@ mod tests {
 
     #[test]
     fn monotonic_clock_never_goes_back() {
-        let folder = tempfile::tempdir().unwrap();
-        let files = ClockFiles::open(folder.path()).unwrap();
-        let node = NodeClocks::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let files = ClockFiles::open(directory.path()).unwrap();
+        let node = NodeClocks::open(directory.path()).unwrap();
         let at = |mono| Both { mono, wall: 0 };
         let before = node.read(at(20 * SECOND)).unwrap().mono;
         files.set_wrong(&WrongClocks::default().drift(10 * SECOND, -50)).unwrap();

@@ -88,9 +88,9 @@ pub struct Control {
 
 impl Control {
     /// Opens a node's fault files in a directory, creating them if necessary.
-    pub fn open(folder: &Path) -> io::Result<Control> {
-        fs::create_dir_all(folder)?;
-        let [troubles, counts] = ["disk", "disk-counts"].map(|name| folder.join(name));
+    pub fn open(directory: &Path) -> io::Result<Control> {
+        fs::create_dir_all(directory)?;
+        let [troubles, counts] = ["disk", "disk-counts"].map(|name| directory.join(name));
         Ok(Control { troubles: Record::open(&troubles)?, counts: Record::open(&counts)? })
     }
 
@@ -125,8 +125,8 @@ pub struct FaultyDisk {
 
 impl FaultyDisk {
     /// Opens the fault files in a directory, creating them if necessary.
-    pub fn open(folder: &Path) -> io::Result<FaultyDisk> {
-        let control = Control::open(folder)?;
+    pub fn open(directory: &Path) -> io::Result<FaultyDisk> {
+        let control = Control::open(directory)?;
         let counts = Mutex::new(control.counts()?);
         Ok(FaultyDisk { control, counts, given_up: AtomicBool::new(false) })
     }
@@ -211,15 +211,15 @@ mod tests {
     const SYNC: Request = Request::Sync { at_risk: 10 };
 
     fn disk() -> (tempfile::TempDir, Control, FaultyDisk) {
-        let folder = tempfile::tempdir().unwrap();
-        let faults = folder.path().join("faults");
+        let directory = tempfile::tempdir().unwrap();
+        let faults = directory.path().join("faults");
         let (control, disk) = (Control::open(&faults).unwrap(), FaultyDisk::open(&faults).unwrap());
-        (folder, control, disk)
+        (directory, control, disk)
     }
 
     #[test]
-    fn sound_disk_admits_everything() {
-        let (_folder, control, disk) = disk();
+    fn healthy_disk_admits_everything() {
+        let (_directory, control, disk) = disk();
         for request in [Request::Write, SYNC, Request::Other] {
             disk.admit(request, false).unwrap();
         }
@@ -227,8 +227,8 @@ mod tests {
     }
 
     #[test]
-    fn full_disk_refuses_writes_only() {
-        let (_folder, control, disk) = disk();
+    fn full_disk_rejects_only_writes() {
+        let (_directory, control, disk) = disk();
         control.set(Troubles { is_full: true, ..Troubles::default() }).unwrap();
         assert_eq!(disk.admit(Request::Write, false).unwrap_err().kind(), io::ErrorKind::StorageFull);
         assert_eq!(disk.admit(Request::Write, true).unwrap_err().kind(), io::ErrorKind::StorageFull);
@@ -242,12 +242,12 @@ mod tests {
 
     #[test]
     fn sync_fails_once_also_across_processes() {
-        let (folder, control, disk) = disk();
+        let (directory, control, disk) = disk();
         control.set(Troubles { failing_syncs: 1, ..Troubles::default() }).unwrap();
         disk.admit(Request::Write, false).unwrap();
         assert_eq!(disk.admit(SYNC, false).unwrap_err().raw_os_error(), Some(EIO));
         disk.admit(SYNC, false).unwrap();
-        let next = FaultyDisk::open(&folder.path().join("faults")).unwrap();
+        let next = FaultyDisk::open(&directory.path().join("faults")).unwrap();
         next.admit(SYNC, false).unwrap();
         let counts = Counts { failed_syncs: 1, fatal: 1, lost: 10, ..Counts::default() };
         assert_eq!(control.counts().unwrap(), counts);
@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn slow_disk_delays_syncs_only() {
-        let (_folder, control, disk) = disk();
+        let (_directory, control, disk) = disk();
         let sync_delay = Duration::from_millis(12);
         control.set(Troubles { sync_delay, ..Troubles::default() }).unwrap();
         disk.admit(Request::Write, false).unwrap();
@@ -268,7 +268,7 @@ mod tests {
 
     #[test]
     fn stuck_disk_completes_requests_after_the_heal() {
-        let (_folder, control, disk) = disk();
+        let (_directory, control, disk) = disk();
         control.set(Troubles { is_stuck: true, ..Troubles::default() }).unwrap();
         let (done, result) = channel();
         thread::scope(|scope| {
@@ -283,8 +283,8 @@ mod tests {
     }
 
     #[test]
-    fn given_up_disk_holds_no_request() {
-        let (_folder, control, disk) = disk();
+    fn stuck_request_fails_after_give_up() {
+        let (_directory, control, disk) = disk();
         control.set(Troubles { is_stuck: true, ..Troubles::default() }).unwrap();
         disk.give_up();
         disk.admit(Request::Write, false).unwrap_err();

@@ -60,8 +60,8 @@ mod tests {
 
     #[test]
     fn record_is_read_whole_while_it_is_written() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("record");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("record");
         let (writer, reader) = (Record::<8>::open(&path).unwrap(), Record::<8>::open(&path).unwrap());
         assert_eq!(reader.read().unwrap(), None);
         thread::scope(|scope| {
@@ -78,8 +78,8 @@ mod tests {
 
     #[test]
     fn damaged_record_is_an_error() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("record");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("record");
         let record = Record::open(&path).unwrap();
         record.write([1, 2]).unwrap();
         std::fs::write(&path, [7; 20]).unwrap();

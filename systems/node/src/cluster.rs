@@ -281,12 +281,12 @@ impl JoinError {
 }
 
 /// How long a replacement node waits for the old member with the same address to be removed.
-const LEAVING: Duration = Duration::from_secs(5);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Determines the node's identity and initial membership. A node that adds itself retries briefly if an old
 /// member still has its address, because that member's removal may be in progress.
 async fn find(start: &place::Start, adds_itself: bool, security: &Security) -> Result<Place, Misplaced> {
-    let deadline = Instant::now() + LEAVING;
+    let deadline = Instant::now() + REMOVAL_TIMEOUT;
     loop {
         match place::find_secured(start, security).await {
             Err(Misplaced::Blank { .. }) if adds_itself && !start.is_new && Instant::now() < deadline => {

@@ -122,7 +122,7 @@ impl fmt::Display for Claim {
 /// Tracks this node's cluster ID, and any evidence from peers that they belong to a different cluster.
 #[derive(Debug)]
 pub(crate) struct Claims {
-    folder: PathBuf,
+    directory: PathBuf,
     state: Mutex<State>,
 }
 
@@ -138,12 +138,12 @@ struct State {
 impl Claims {
     /// Loads the saved cluster ID. If the file is missing or corrupt, the node learns the ID again when it
     /// applies its log.
-    pub(crate) fn open(folder: &Path) -> Claims {
-        let text = fs::read_to_string(folder.join(FILE)).unwrap_or_default();
+    pub(crate) fn open(directory: &Path) -> Claims {
+        let text = fs::read_to_string(directory.join(FILE)).unwrap_or_default();
         let saved = text.lines().next().and_then(Claim::parse).filter(|claim| file_text(*claim) == text);
         let own = saved.unwrap_or(Claim::Unknown);
         let state = State { own, settled_at: BTreeMap::new(), foreign: BTreeSet::new() };
-        Claims { folder: folder.to_owned(), state: Mutex::new(state) }
+        Claims { directory: directory.to_owned(), state: Mutex::new(state) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -166,11 +166,11 @@ impl Claims {
             return;
         };
         state.own = Claim::Settled(id, executed.since);
-        let folder = self.folder.clone();
+        let directory = self.directory.clone();
         let claim = state.own;
         // Save on a detached thread, so that a hung disk blocks neither the event loop nor shutdown.
         std::thread::spawn(move || {
-            if let Err(error) = save(&folder, claim) {
+            if let Err(error) = save(&directory, claim) {
                 tracing::warn!(%error, "cannot save the cluster ID; retrying at the next start");
             }
         });
@@ -186,7 +186,7 @@ impl Claims {
     }
 
     /// Records whether a peer rejected the latest connection attempt because of a cluster ID mismatch.
-    pub(crate) fn note_refusal(&self, peer: NodeId, is_foreign: bool) {
+    pub(crate) fn record_rejection(&self, peer: NodeId, is_foreign: bool) {
         let mut state = self.state();
         if is_foreign {
             state.foreign.insert(peer);
@@ -211,7 +211,7 @@ impl Claims {
                  created with the same flags. To keep the data of the other nodes, remove this member and \
                  add a new one with an empty directory. To keep the data in this directory, stop all nodes \
                  and restore a new cluster from it",
-                self.folder.display()
+                self.directory.display()
             )
         })
     }
@@ -227,11 +227,11 @@ fn file_text(claim: Claim) -> String {
 
 /// Writes and syncs the `cluster-id` file. No atomic rename is needed, because a torn file fails its checksum
 /// and is ignored.
-fn save(folder: &Path, claim: Claim) -> io::Result<()> {
-    let mut file = File::create(folder.join(FILE))?;
+fn save(directory: &Path, claim: Claim) -> io::Result<()> {
+    let mut file = File::create(directory.join(FILE))?;
     file.write_all(file_text(claim).as_bytes())?;
     file.sync_all()?;
-    File::open(folder)?.sync_all()
+    File::open(directory)?.sync_all()
 }
 
 #[cfg(test)]
@@ -260,10 +260,10 @@ mod tests {
 
     #[test]
     fn damaged_file_is_ignored() {
-        let folder = tempfile::tempdir().unwrap();
-        save(folder.path(), OWN).unwrap();
-        assert_eq!(Claims::open(folder.path()).own(), OWN);
-        fs::write(folder.path().join(FILE), file_text(OWN).replace("07 3", "06 3")).unwrap();
-        assert_eq!(Claims::open(folder.path()).own(), Claim::Unknown);
+        let directory = tempfile::tempdir().unwrap();
+        save(directory.path(), OWN).unwrap();
+        assert_eq!(Claims::open(directory.path()).own(), OWN);
+        fs::write(directory.path().join(FILE), file_text(OWN).replace("07 3", "06 3")).unwrap();
+        assert_eq!(Claims::open(directory.path()).own(), Claim::Unknown);
     }
 }

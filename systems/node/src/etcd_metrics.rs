@@ -9,9 +9,9 @@ use crate::peers::Link;
 use crate::shared::Shared;
 
 /// A per-peer counter: its name, its help text, and the function that reads it.
-type OfLink = (&'static str, &'static str, fn(&Link) -> u64);
+type PeerCounter = (&'static str, &'static str, fn(&Link) -> u64);
 
-const OF_LINKS: [OfLink; 2] = [
+const PEER_COUNTERS: [PeerCounter; 2] = [
     ("etcd_network_peer_sent_bytes_total", "Bytes sent to a peer", Link::sent_bytes),
     ("etcd_network_peer_sent_failures_total", "Failed connections and dropped messages", Link::failures),
 ];
@@ -28,7 +28,7 @@ pub(crate) fn add(page: &mut MetricsPage, shared: &Shared, member_id: &dyn Fn(No
     let links: Vec<(String, Arc<Link>)> = shared.links.all().into_iter().map(with_label).collect();
     let received = counters.received_bytes.get();
     page.counter("etcd_network_peer_received_bytes_total", "Bytes received from peers", received);
-    for (name, help, value) in OF_LINKS {
+    for (name, help, value) in PEER_COUNTERS {
         page.head(name, help, "counter");
         for (label, link) in &links {
             page.line(&format!("{name}{{{label}}}"), value(link));

@@ -22,7 +22,7 @@ use crate::timers::Timers;
 
 /// The maximum number of requests per loop iteration. A higher limit would save no syncs or messages, and
 /// would delay heartbeats.
-const TURN: usize = 1024;
+const MAX_REQUESTS: usize = 1024;
 
 /// The result of a completed disk operation.
 pub(crate) type Report = (Ticket, io::Result<()>);
@@ -98,11 +98,11 @@ enum Stop {
 impl<M: Machine> EventLoop<M> {
     /// Runs until the node is asked to stop or halts. `effects` come from opening the replica.
     pub(crate) async fn run(mut self, mut effects: Effects<M::Reply>) -> End {
-        let mut turn = Turn { requests: Vec::with_capacity(TURN), reports: Vec::new(), removed: false };
+        let mut turn = Turn { requests: Vec::with_capacity(MAX_REQUESTS), reports: Vec::new(), removed: false };
         let mut signals = Signals::new(self.stop.clone(), Arc::clone(&self.shared.links));
         let mut now = self.clock.now();
         loop {
-            if let Some(halt) = self.hand_out(now, &mut effects) {
+            if let Some(halt) = self.apply_effects(now, &mut effects) {
                 tracing::error!(reason = %halt, "the node is halting");
                 return End::Halted(halt);
             }
@@ -130,17 +130,17 @@ impl<M: Machine> EventLoop<M> {
                 Signal::Alarm => {}
             },
             report = self.reports.recv() => turn.reports.push(report.ok_or(Stop::NoDisk)?),
-            taken = self.queue.recv_many(&mut turn.requests, TURN) => if taken == 0 { return Err(Stop::Asked) },
+            taken = self.queue.recv_many(&mut turn.requests, MAX_REQUESTS) => if taken == 0 { return Err(Stop::Asked) },
         }
         while let Ok(report) = self.reports.try_recv() {
             turn.reports.push(report);
         }
-        while turn.requests.len() < TURN
+        while turn.requests.len() < MAX_REQUESTS
             && let Ok(request) = self.queue.try_recv()
         {
             turn.requests.push(request);
         }
-        if turn.requests.len() == TURN {
+        if turn.requests.len() == MAX_REQUESTS {
             // The batch is full, so the queue may never run dry. Yield, to avoid starving the socket tasks on
             // this thread.
             tokio::task::yield_now().await;
@@ -238,7 +238,7 @@ impl<M: Machine> EventLoop<M> {
 
     /// Executes the effects: sends messages, arms timers and replies to callers. Returns the reason if the
     /// node must halt.
-    fn hand_out(&mut self, now: Now, effects: &mut Effects<M::Reply>) -> Option<Halt> {
+    fn apply_effects(&mut self, now: Now, effects: &mut Effects<M::Reply>) -> Option<Halt> {
         self.follow_members();
         for (at, envelope) in effects.send.iter().enumerate() {
             if !batching::is_superseded(envelope, &effects.send[at + 1..]) {
@@ -307,7 +307,7 @@ impl<M: Machine> EventLoop<M> {
         self.queue.close();
         let now = self.clock.now();
         self.replica.flush(now, &mut effects);
-        if let Some(halt) = self.hand_out(now, &mut effects) {
+        if let Some(halt) = self.apply_effects(now, &mut effects) {
             return End::Halted(halt);
         }
         let replica = self.replica;

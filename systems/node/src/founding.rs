@@ -11,14 +11,14 @@ use std::path::{Path, PathBuf};
 const UNSTARTED: &str = "unstarted";
 
 /// True if the directory was created by a [`DraftFolder`], and no node has run on it since.
-pub(crate) fn is_unstarted(folder: &Path) -> bool {
-    folder.join(UNSTARTED).exists()
+pub(crate) fn is_unstarted(directory: &Path) -> bool {
+    directory.join(UNSTARTED).exists()
 }
 
 /// Durably removes the `unstarted` marker. Must be called before the node votes or acknowledges anything.
-pub(crate) fn mark_started(folder: &Path) -> io::Result<()> {
-    fs::remove_file(folder.join(UNSTARTED))?;
-    File::open(folder)?.sync_all()
+pub(crate) fn mark_started(directory: &Path) -> io::Result<()> {
+    fs::remove_file(directory.join(UNSTARTED))?;
+    File::open(directory)?.sync_all()
 }
 
 /// A data directory that is built under a temporary name and renamed when complete, so that a node never
@@ -38,7 +38,7 @@ impl DraftFolder {
         // Resolve symlinks and reject mount points, because the final rename can't handle either. Also strip
         // any trailing slash, so that the draft is a sibling of the target.
         let target: PathBuf = fs::canonicalize(target).unwrap_or_else(|_| target.components().collect());
-        let device = |folder: &Path| fs::metadata(folder).map(|metadata| metadata.dev()).ok();
+        let device = |directory: &Path| fs::metadata(directory).map(|metadata| metadata.dev()).ok();
         if device(&target).is_some_and(|own| Some(own) != device(&target.join(".."))) {
             return Err(io::Error::other("this is a mount point; name a directory inside it"));
         }
@@ -105,13 +105,13 @@ mod tests {
     }
 
     #[test]
-    fn link_to_an_empty_folder_is_followed() {
+    fn symlink_to_an_empty_directory_is_followed() {
         let parent = tempfile::tempdir().unwrap();
         let link = parent.path().join("link");
-        let folder = parent.path().join("folder");
-        fs::create_dir(&folder).unwrap();
-        std::os::unix::fs::symlink(&folder, &link).unwrap();
+        let directory = parent.path().join("folder");
+        fs::create_dir(&directory).unwrap();
+        std::os::unix::fs::symlink(&directory, &link).unwrap();
         DraftFolder::of(&link).unwrap().finish().unwrap();
-        assert!(is_unstarted(&folder));
+        assert!(is_unstarted(&directory));
     }
 }

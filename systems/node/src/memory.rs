@@ -26,14 +26,14 @@ fn total(meminfo: &str) -> Option<u64> {
 /// example `0::/system.slice` (v2) or `4:memory:/system.slice` (v1).
 fn limit(line: &str, root: &Path) -> Option<u64> {
     let mut parts = line.splitn(3, ':').skip(1);
-    let (folder, file) = match parts.next()? {
+    let (directory, file) = match parts.next()? {
         "" => (root.to_owned(), "memory.max"),
         "memory" => (root.join("memory"), "memory.limit_in_bytes"),
         _ => return None,
     };
     let group = Path::new(parts.next()?.trim_start_matches('/'));
     // An unlimited v2 cgroup contains `max`, which doesn't parse and is skipped.
-    let limit = |group: &Path| read_to_string(folder.join(group).join(file)).ok()?.trim().parse().ok();
+    let limit = |group: &Path| read_to_string(directory.join(group).join(file)).ok()?.trim().parse().ok();
     group.ancestors().filter_map(limit).min()
 }
 

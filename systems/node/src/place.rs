@@ -186,7 +186,7 @@ async fn admit_restored(
 ) -> Result<(), Misplaced> {
     let (rosters, _) = ask_all(plan.members.token(), &plan.others(), &plan.detours, security).await;
     for roster in rosters.iter().filter(|roster| roster.cluster == found.cluster) {
-        refuse_if_started_before(roster, found.node, plan.peer_urls[0].clone(), folder.to_owned())?;
+        reject_if_started_before(roster, found.node, plan.peer_urls[0].clone(), folder.to_owned())?;
     }
     founding::mark_started(&plan.data_dir)
         .map_err(|source| Misplaced::Folder { folder: folder.to_owned(), source })
@@ -219,7 +219,7 @@ async fn place_in_running_cluster(
         let members = shown.collect::<Vec<_>>().join(", ");
         return Err(Misplaced::NotAdded { url, members });
     };
-    refuse_if_started_before(&roster, node, url, folder)?;
+    reject_if_started_before(&roster, node, url, folder)?;
     let told = urls_from_roster(&roster, node);
     let identity = Identity { cluster: roster.cluster, name: plan.name.clone(), node, members: Vec::new() };
     tracing::info!(%identity, "joining the cluster");
@@ -241,7 +241,7 @@ async fn place_in_new_cluster(plan: &Start, security: &Security, folder: String)
         if was_removed || roster.cluster != cluster {
             return Err(Misplaced::NotNew { cluster: roster.cluster, node, url });
         }
-        refuse_if_started_before(&roster, node, url, folder.clone())?;
+        reject_if_started_before(&roster, node, url, folder.clone())?;
     }
     let identity = first_identity(members, plan.node, &plan.name);
     Ok(Place { told: urls(members, plan.node), membership: first_membership(members), identity })
@@ -259,7 +259,7 @@ fn urls_from_roster(roster: &Roster, own: NodeId) -> BTreeMap<NodeId, String> {
     others.filter_map(|(member, about)| Some((*member, about.peer_urls.first()?.clone()))).collect()
 }
 
-fn refuse_if_started_before(
+fn reject_if_started_before(
     roster: &Roster,
     node: NodeId,
     url: String,

@@ -33,11 +33,11 @@ pub(crate) async fn publish<M: Machine>(handle: Handle<M>, own: NodeId, about: A
     let mut last = String::new();
     // Generate a cluster ID to propose if no member has published one. Every node does this, but only the
     // first proposal commits, because a membership change is a compare-and-swap.
-    let drawn = ClusterId(rand::random());
+    let candidate_id = ClusterId(rand::random());
     let decide = |members: &Membership| {
         let cluster_id = match handle.shared.links.claims().own() {
             Claim::Settled(id, _) => id,
-            Claim::Proposed(_) | Claim::Unknown => ClusterId::of(members).unwrap_or(drawn),
+            Claim::Proposed(_) | Claim::Unknown => ClusterId::of(members).unwrap_or(candidate_id),
         };
         let mut published = Published::new(level, cluster_id);
         published.has_open_peer_port = handle.peer_port.is_err();

@@ -65,7 +65,7 @@ impl Counters {
 }
 
 /// Disk statistics for the metrics.
-pub(crate) struct DiskFigures {
+pub(crate) struct DiskMetrics {
     pub(crate) syncs: Arc<SyncTimes>,
     /// The number of unsynced bytes that killing the process would lose. Only `DiskKind::Lossy` tracks this.
     pub(crate) unsynced: Option<Arc<AtomicU64>>,
@@ -78,7 +78,7 @@ pub(crate) struct Shared {
     members: RwLock<[Arc<Membership>; 2]>,
     pub(crate) links: Arc<Links>,
     pub(crate) counters: Counters,
-    pub(crate) disk: DiskFigures,
+    pub(crate) disk: DiskMetrics,
     pub(crate) clock: Clock,
     /// The server's request handlers. The reference is weak to avoid a cycle, because the server holds a
     /// handle to this node.
@@ -90,7 +90,7 @@ impl Shared {
         status: replica::Status,
         members: Arc<Membership>,
         links: Arc<Links>,
-        disk: DiskFigures,
+        disk: DiskMetrics,
         clock: Clock,
     ) -> Shared {
         let standing = RwLock::new((status, None));

@@ -24,7 +24,7 @@ use crate::operators::{Ids, Operators};
 use crate::peers::{self, Incoming, Links};
 use crate::publish::publish;
 use crate::security::{Security, handshakes};
-use crate::shared::{DiskFigures, Shared};
+use crate::shared::{DiskMetrics, Shared};
 use crate::shutdown::End;
 use crate::timers::Timers;
 use crate::tls::Protocols;
@@ -107,15 +107,15 @@ pub async fn start_secured<M: Machine>(
     };
     let folder = config.folder.clone();
     let hardware = Hardware::new(config.sync_delay, config.fault_dir.as_deref())?;
-    let (disk, figures): (Box<dyn Disk + Send>, DiskFigures) = match config.disk {
+    let (disk, figures): (Box<dyn Disk + Send>, DiskMetrics) = match config.disk {
         DiskKind::Real => {
             let disk = FolderDisk::open_on(folder, hardware, report)?;
-            let figures = DiskFigures { syncs: disk.sync_times(), unsynced: None };
+            let figures = DiskMetrics { syncs: disk.sync_times(), unsynced: None };
             (Box::new(disk), figures)
         }
         DiskKind::Lossy => {
             let disk = LossyDisk::open_on(folder, hardware, report)?;
-            let figures = DiskFigures { syncs: disk.sync_times(), unsynced: Some(disk.unsynced()) };
+            let figures = DiskMetrics { syncs: disk.sync_times(), unsynced: Some(disk.unsynced()) };
             tracing::warn!(
                 lost = disk.lost_before(),
                 "lossy disk, for tests only: unsynced writes are lost when this process ends"
@@ -163,7 +163,7 @@ pub async fn start_secured<M: Machine>(
     });
     let tls = security.peers.as_ref();
     if let Some(tls) = tls {
-        tls.warn_if_peers_refuse(&config.about.peer_urls);
+        tls.warn_if_peers_reject(&config.about.peer_urls);
     }
     let share = Share::of_peers(descriptors, handshakes(tls, descriptors));
     tasks.spawn(peers::listen(

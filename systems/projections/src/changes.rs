@@ -12,9 +12,9 @@ use crate::memory;
 use crate::value::Value;
 
 /// The maximum total size of the data emitted for one input event, in bytes.
-const LARGEST: usize = 1 << 20;
+const MAX_EMITTED_BYTES: usize = 1 << 20;
 /// The maximum number of events emitted for one input event.
-const MOST: usize = 1_000;
+const MAX_EMITTED_EVENTS: usize = 1_000;
 
 /// The record changes and emitted events for one input event. They are collected before any record changes,
 /// so that the event is applied atomically.
@@ -144,8 +144,8 @@ impl<'a> Changes<'a> {
             let data = serde_json::to_vec(data).map_err(|why| why.to_string())?;
             check_type(kind)?;
             let size = data.len() + self.emitted.iter().map(|event| event.data.len()).sum::<usize>();
-            if size > LARGEST || self.emitted.len() == MOST {
-                return Err(format!("one event can emit at most {MOST} events with {LARGEST} bytes"));
+            if size > MAX_EMITTED_BYTES || self.emitted.len() == MAX_EMITTED_EVENTS {
+                return Err(format!("one event can emit at most {MAX_EMITTED_EVENTS} events with {MAX_EMITTED_BYTES} bytes"));
             }
             self.emitted.push(Emitted { kind: Bytes::copy_from_slice(kind.as_bytes()), data: data.into() });
         }

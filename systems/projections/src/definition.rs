@@ -15,7 +15,7 @@ use crate::path::{Needed, Opened};
 use crate::rule::{Rule, RuleTable};
 
 /// The maximum length of a projection's name, in bytes.
-const LONGEST_NAME: usize = 64;
+const MAX_NAME_LENGTH: usize = 64;
 
 /// A projection, as described by a TOML document.
 #[derive(Clone, Debug)]
@@ -107,8 +107,8 @@ impl Definition {
         })?;
         let (at, name) = (document.name.span(), document.name.into_inner());
         let is_plain = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_');
-        if name.is_empty() || name.len() > LONGEST_NAME || !name.chars().all(is_plain) {
-            let why = format!("name: must be 1 to {LONGEST_NAME} letters, digits, `-` or `_`");
+        if name.is_empty() || name.len() > MAX_NAME_LENGTH || !name.chars().all(is_plain) {
+            let why = format!("name: must be 1 to {MAX_NAME_LENGTH} letters, digits, `-` or `_`");
             return Err(bad(at, why));
         }
         let logic = match (document.code, document.rules.first()) {

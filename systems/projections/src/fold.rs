@@ -21,10 +21,10 @@ use crate::version::{Author, Version, Window};
 pub type Record = BTreeMap<String, Value>;
 
 /// The minimum number of events between two state files.
-const LEAST_EVENTS: u64 = 1 << 17;
+const MIN_EVENTS_PER_FILE: u64 = 1 << 17;
 /// A state file is due only once the new events total this multiple of the last state file's size. All state
 /// files except the newest therefore take at most a quarter as much space as the events.
-const LEAST_BYTES: u64 = 4;
+const MIN_SIZE_RATIO: u64 = 4;
 
 /// A projection and the state that it has computed so far. Clones are cheap, because the records are
 /// copy-on-write.
@@ -54,8 +54,8 @@ struct Scanned {
     events: u64,
     bytes: u64,
     last_file: u64,
-    /// The minimum number of events between state files. The default is [`LEAST_EVENTS`].
-    least: u64,
+    /// The minimum number of events between state files. The default is [`MIN_EVENTS_PER_FILE`].
+    min_events: u64,
 }
 
 /// The contents of a state file.
@@ -105,7 +105,7 @@ impl Fold {
     /// Resumes from a stored state, computing only the records in `scope`.
     pub(crate) fn resume(version: Version, state: State, scope: Scope) -> Fold {
         let State { position, last, emitted, records, memory, size } = state;
-        let since_file = Scanned { events: 0, bytes: 0, last_file: size, least: LEAST_EVENTS };
+        let since_file = Scanned { events: 0, bytes: 0, last_file: size, min_events: MIN_EVENTS_PER_FILE };
         let (failure, is_too_large) = (None, false);
         Fold { version, position, last, records, memory, emitted, scope, since_file, failure, is_too_large }
     }
@@ -120,7 +120,7 @@ impl Fold {
     /// Sets the minimum number of events between state files.
     #[must_use]
     pub fn with_files_every(mut self, events: u64) -> Fold {
-        self.since_file.least = events;
+        self.since_file.min_events = events;
         self
     }
 
@@ -211,8 +211,8 @@ impl Fold {
     /// True if it is time to save the state to a file. The decision depends only on the events, so every node
     /// saves at the same positions.
     pub fn is_file_due(&self) -> bool {
-        let Scanned { events, bytes, last_file, least } = self.since_file;
-        events >= least && bytes >= LEAST_BYTES * last_file
+        let Scanned { events, bytes, last_file, min_events } = self.since_file;
+        events >= min_events && bytes >= MIN_SIZE_RATIO * last_file
     }
 
     /// Starts counting toward the next state file. `size` is the size of the file that was due, even if
@@ -288,7 +288,7 @@ impl Fold {
         event: &Event,
         is_erased: bool,
     ) -> (Changes<'a>, Result<(), String>) {
-        let room = self.version.most_memory.saturating_sub(self.memory);
+        let room = self.version.max_memory.saturating_sub(self.memory);
         let output = (self.version.emits_for(event.position), self.version.needs_output_for(event.position));
         let mut changes = Changes::new(self.records.clone(), output, room);
         let result = match self.version.author_of(&event.stream) {
@@ -340,7 +340,7 @@ impl Fold {
     fn give_up_records(&mut self) -> String {
         self.records = Map::default();
         self.memory = 0;
-        let most = self.version.most_memory >> 20;
+        let most = self.version.max_memory >> 20;
         format!(
             "with it, the state would take more than {most} MiB of memory, the limit of this node. To continue, restart the node with a higher --max-projection-state"
         )

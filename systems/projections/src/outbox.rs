@@ -1,7 +1,7 @@
 //! Queues a projection's emitted events until they are stored in its output stream.
 //!
 //! Every node computes the same events. Event n is appended at revision n, so no node can append it a second
-//! time. To avoid redundant log entries, normally only the leader appends (see [`Turns`]).
+//! time. To avoid redundant log entries, normally only the leader appends (see [`AppendSchedule`]).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,43 +13,43 @@ use crate::mutants;
 use crate::version::Version;
 
 /// The delay before retrying an append.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a follower waits without progress before it appends the events itself.
-const SILENCE: Duration = Duration::from_secs(5);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a follower keeps appending after it has taken over from a leader that made no progress. The
 /// leader's problem may persist, for example if the disk for its projections has failed.
-const DEPUTY: Duration = Duration::from_mins(1);
-/// The number of queued events at which the projection pauses. It also pauses at `MOST_BYTES` bytes.
-const MOST: usize = 10_000;
-const MOST_BYTES: usize = 64 << 20;
-/// The maximum number of events per append. A batch also ends once it reaches `ENOUGH` bytes.
-const AT_ONCE: usize = 1_000;
-const ENOUGH: usize = 256 << 10;
+const TAKEOVER_DURATION: Duration = Duration::from_mins(1);
+/// The number of queued events at which the projection pauses. It also pauses at `MAX_QUEUED_BYTES` bytes.
+const MAX_QUEUED_EVENTS: usize = 10_000;
+const MAX_QUEUED_BYTES: usize = 64 << 20;
+/// The maximum number of events per append. A batch also ends once it reaches `TARGET_BATCH_BYTES` bytes.
+const MAX_BATCH_EVENTS: usize = 1_000;
+const TARGET_BATCH_BYTES: usize = 256 << 10;
 
 /// Decides when this node appends. Normally the leader appends, but a follower takes over if progress stalls.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Turns {
+pub(crate) struct AppendSchedule {
     /// The start of the current wait, and whether this node has attempted an append since the last progress.
     since: Option<(Mono, bool)>,
     /// The time until which this node appends in the leader's place.
     deputy: Option<Mono>,
 }
 
-impl Turns {
+impl AppendSchedule {
     /// True if this node should append now. Call this only when there is something to append.
     pub(crate) fn is_due(&mut self, now: Mono, is_leader: bool) -> bool {
         let (since, has_tried) = *self.since.get_or_insert((now, false));
         let is_deputy = self.deputy.is_some_and(|until| now < until);
         let pause = match (is_leader || is_deputy, has_tried) {
             (true, false) => Duration::ZERO,
-            (true, true) => AGAIN,
-            (false, _) => SILENCE,
+            (true, true) => RETRY_INTERVAL,
+            (false, _) => TAKEOVER_TIMEOUT,
         };
         let is_due = now.since(since) >= pause;
         if is_due {
             self.since = Some((now, true));
             if !is_leader && !is_deputy {
-                self.deputy = Some(now.after(DEPUTY));
+                self.deputy = Some(now.after(TAKEOVER_DURATION));
             }
         }
         is_due
@@ -69,7 +69,7 @@ pub(crate) struct Outbox {
     waiting: VecDeque<NewEvent>,
     /// The total size of the queued events, in bytes.
     size: usize,
-    turns: Turns,
+    schedule: AppendSchedule,
     /// True if the output stream contains an event that the projection didn't emit. Nothing more is appended,
     /// and the projection stops at that event.
     is_blocked: bool,
@@ -102,7 +102,7 @@ impl Outbox {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.waiting.len() >= MOST || self.size >= MOST_BYTES
+        self.waiting.len() >= MAX_QUEUED_EVENTS || self.size >= MAX_QUEUED_BYTES
     }
 
     pub(crate) fn is_blocked(&self) -> bool {
@@ -133,7 +133,7 @@ impl Outbox {
                 self.size -= size(own);
                 self.waiting.pop_front();
                 self.first += 1;
-                self.turns.moved();
+                self.schedule.moved();
             }
         }
         Ok(())
@@ -160,16 +160,16 @@ impl Outbox {
         is_leader: bool,
         bugs: Bugs,
     ) -> Option<Append> {
-        if self.waiting.is_empty() || !self.turns.is_due(now, is_leader) {
+        if self.waiting.is_empty() || !self.schedule.is_due(now, is_leader) {
             return None;
         }
         let mut sum = 0;
         let fits = |event: &&NewEvent| {
-            let fits = sum < ENOUGH;
+            let fits = sum < TARGET_BATCH_BYTES;
             sum += size(event);
             fits
         };
-        let events = self.waiting.iter().take(AT_ONCE).take_while(fits).cloned().collect();
+        let events = self.waiting.iter().take(MAX_BATCH_EVENTS).take_while(fits).cloned().collect();
         let expected = self.first.checked_sub(1).map_or(Expected::NoStream, Expected::Exactly);
         let write = Write { stream: version.output().into(), expected, events };
         Some(mutants::appended(Append { writes: vec![write], checks: Vec::new() }, now, bugs))
@@ -183,14 +183,14 @@ mod tests {
     #[test]
     fn other_node_appends_after_silence() {
         let at = |milliseconds: u64| Mono(milliseconds * 1_000_000);
-        let mut leader = Turns::default();
+        let mut leader = AppendSchedule::default();
         assert!(
             leader.is_due(at(0), true) && !leader.is_due(at(999), true) && leader.is_due(at(1_000), true)
         );
         leader.moved();
         assert!(leader.is_due(at(1_001), true), "the next append follows immediately");
 
-        let mut other = Turns::default();
+        let mut other = AppendSchedule::default();
         assert!(
             !other.is_due(at(0), false) && !other.is_due(at(4_999), false) && other.is_due(at(5_000), false)
         );

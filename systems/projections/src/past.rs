@@ -63,7 +63,7 @@ impl Moment {
     }
 }
 
-/// Returns the state as of `position`, and the number of events replayed to compute it. Calls `goes_on`
+/// Returns the state as of `position`, and the number of events replayed to compute it. Calls `should_continue`
 /// before each batch, and stops early if it returns false.
 ///
 /// # Errors
@@ -74,14 +74,14 @@ pub fn state_at(
     scope: &Scope,
     files: &impl Storage,
     (view, archive): (&View, &Archive<impl Files>),
-    mut goes_on: impl FnMut() -> bool,
+    mut should_continue: impl FnMut() -> bool,
 ) -> Result<(Fold, u64), Damaged> {
     // Round down to the position of an existing event, because the replay can only stop at such a position.
     let position = view.position_at_or_before(position);
     let mut fold = storage::latest(files, version, (view, archive), position, scope);
     let begin = fold.position();
     let end = if view.bugs().has(Bug::AsOfIncludesNext) { position + 1 } else { position };
-    while fold.position() < position && fold.failure().is_none() && goes_on() {
+    while fold.position() < position && fold.failure().is_none() && should_continue() {
         for event in
             view.events_after(archive, fold.position())?.iter().take_while(|event| event.position <= end)
         {

@@ -149,7 +149,7 @@ pub struct Registry {
     next: u64,
     codes: Codes,
     /// The memory limit for each state on this node, in bytes.
-    most_memory: u64,
+    max_memory: u64,
     bugs: Bugs,
 }
 
@@ -163,13 +163,13 @@ impl Registry {
     /// Creates an empty registry. `codes` holds the Rust projections that definitions can refer to.
     pub fn new(codes: Codes) -> Registry {
         let (entries, retired, rebuilds) = Default::default();
-        Registry { entries, retired, rebuilds, next: 0, codes, most_memory: u64::MAX, bugs: Bugs::none() }
+        Registry { entries, retired, rebuilds, next: 0, codes, max_memory: u64::MAX, bugs: Bugs::none() }
     }
 
     /// Sets the memory limit for each state, in bytes. The limit may differ between nodes.
     #[must_use]
     pub fn with_most_memory(self, bytes: u64) -> Registry {
-        Registry { most_memory: bytes, ..self }
+        Registry { max_memory: bytes, ..self }
     }
 
     /// Enables bugs.
@@ -257,7 +257,7 @@ impl Registry {
                 let name = definition.name().to_owned();
                 let definition = definition.with_code_of(&self.codes).with_bugs(self.bugs);
                 let mut version = Version::new(number, definition);
-                version.most_memory = self.most_memory;
+                version.max_memory = self.max_memory;
                 if let Some(entry) = self.entries.get_mut(&name) {
                     if self.bugs.has(Bug::ReplacedTooEarly) {
                         version.begin_to_emit(position);

@@ -10,7 +10,7 @@ use raft::{Mono, Wall};
 use crate::code::Codes;
 use crate::fold::Fold;
 use crate::mutants;
-use crate::outbox::{Outbox, Turns};
+use crate::outbox::{Outbox, AppendSchedule};
 use crate::rebuild::{Rebuild, RebuildState};
 use crate::registry::{Change, Named, Registry};
 use crate::scope::Scope;
@@ -49,7 +49,7 @@ pub struct Runner<S> {
     /// The registry includes all events up to this position.
     position: u64,
     /// Decides when this node marks replaced versions as finished.
-    ends: Turns,
+    ends: AppendSchedule,
     /// The version whose output [`appends`](Runner::appends) returned last, for round-robin scheduling.
     served: Option<Id>,
     bugs: Bugs,
@@ -73,7 +73,7 @@ impl<S: Storage> Runner<S> {
             options,
             running: BTreeMap::new(),
             position: 0,
-            ends: Turns::default(),
+            ends: AppendSchedule::default(),
             served: None,
             bugs: Bugs::none(),
         }
@@ -176,7 +176,7 @@ impl<S: Storage> Runner<S> {
         self.running.values().filter_map(|running| running.rebuild.as_ref()?.position())
     }
 
-    /// Applies the view's events while `goes_on` returns true. An unreadable event only blocks the
+    /// Applies the view's events while `should_continue` returns true. An unreadable event only blocks the
     /// projections that need it. The result doesn't depend on `now`, unless a [bug](Bug::StateDependsOnClock)
     /// is enabled.
     ///
@@ -187,7 +187,7 @@ impl<S: Storage> Runner<S> {
         view: &View,
         archive: &Archive<impl Files>,
         now: Wall,
-        mut goes_on: impl FnMut() -> bool,
+        mut should_continue: impl FnMut() -> bool,
     ) -> Result<(), Damaged> {
         self.bugs = view.bugs();
         self.registry.set_bugs(self.bugs);
@@ -196,13 +196,13 @@ impl<S: Storage> Runner<S> {
             self.ends.moved();
         }
         self.position = view.position();
-        let mut trouble = Ok(());
+        let mut result = Ok(());
         for running in self.running.values_mut() {
-            trouble = running.settle(&self.files, view, archive).and(trouble);
+            result = running.settle(&self.files, view, archive).and(result);
         }
         // Track the positions at which a read has failed, so that this call doesn't retry them.
         let mut stuck = BTreeSet::new();
-        while goes_on() {
+        while should_continue() {
             // Advance each rebuild by only one page per round, so that rebuilds don't delay new events.
             for Running { fold, rebuild, .. } in self.running.values_mut() {
                 if let Some(rebuild) = rebuild
@@ -211,7 +211,7 @@ impl<S: Storage> Runner<S> {
                     && let Err(why) = rebuild.advance(fold, &self.files, (view, archive))
                 {
                     stuck.insert(position);
-                    trouble = Err(why);
+                    result = Err(why);
                 }
             }
             let is_replaying = self.replay_positions().any(|position| !stuck.contains(&position));
@@ -228,7 +228,7 @@ impl<S: Storage> Runner<S> {
                     Ok(events) => events,
                     Err(why) => {
                         stuck.insert(position);
-                        trouble = Err(why);
+                        result = Err(why);
                         continue;
                     }
                 };
@@ -237,11 +237,11 @@ impl<S: Storage> Runner<S> {
                     let events = &events[..events.partition_point(|event| event.position <= last)];
                     let Some(running) = self.running.get_mut(&id) else { continue };
                     running.apply(view, events, (now, self.options.process, self.bugs));
-                    trouble = running.settle(&self.files, view, archive).and(trouble);
+                    result = running.settle(&self.files, view, archive).and(result);
                 }
             }
         }
-        trouble
+        result
     }
 
     /// Starts new versions, and drops the versions that are no longer in the registry.

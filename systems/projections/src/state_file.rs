@@ -271,7 +271,7 @@ impl<F: ReadAt> StateFile<F> {
                 let (key, record) = codec::get(&mut rest)?;
                 if scope.has(&key) {
                     memory += memory::of_record(&key, &record);
-                    if memory > version.most_memory {
+                    if memory > version.max_memory {
                         let why = "its state takes more memory than this node allows";
                         return Err(io::Error::new(io::ErrorKind::OutOfMemory, why));
                     }

@@ -23,7 +23,7 @@ pub struct Version {
     /// The range of input events for which this version emits output.
     pub(crate) emits: Window,
     /// The memory limit for this version's state on this node, in bytes.
-    pub(crate) most_memory: u64,
+    pub(crate) max_memory: u64,
 }
 
 /// The range of input positions for which a version emits output.
@@ -60,7 +60,7 @@ pub(crate) enum Author {
 impl Version {
     /// Creates a version that doesn't emit events yet, and has no memory limit.
     pub fn new(number: u64, definition: Definition) -> Version {
-        Version { number, definition: Arc::new(definition), emits: Window::default(), most_memory: u64::MAX }
+        Version { number, definition: Arc::new(definition), emits: Window::default(), max_memory: u64::MAX }
     }
 
     /// Enables output from the position that the definition specifies, or else after `now`. `now` is the

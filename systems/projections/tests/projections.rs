@@ -348,8 +348,8 @@ fn fold_from_a_state_file_ends_like_a_fold_from_the_start() {
 }
 
 /// Registers a projection with a memory limit, and returns its version.
-fn limited(text: &str, most_memory: u64) -> Version {
-    let mut registry = Registry::default().with_most_memory(most_memory);
+fn limited(text: &str, max_memory: u64) -> Version {
+    let mut registry = Registry::default().with_most_memory(max_memory);
     let mut created = event(1, "$projections", "$projection-created", "");
     created.sent.data = text.to_owned().into();
     registry.apply(&created);
@@ -441,7 +441,7 @@ fn state_without_records_can_be_stored() {
 }
 
 #[test]
-fn damaged_state_file_is_refused() {
+fn damaged_state_file_is_rejected() {
     let fold = fold(BALANCES, &transfers(1..=3_000));
     let sound = saved(&fold).0;
     let all = |file: Vec<u8>| opened(Memory(file), &fold)?.resume(fold.version().clone(), Scope::All);

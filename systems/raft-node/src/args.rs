@@ -383,7 +383,7 @@ impl Args {
     /// Checks the flags of a node without TLS, as far as that is possible without I/O.
     pub fn plan(&self) -> Result<Plan, BadArgs> {
         let plan = self.plan_of_any_scheme()?;
-        crate::tls::refuse_https(&plan)?;
+        crate::tls::reject_https(&plan)?;
         Ok(plan)
     }
 

@@ -43,13 +43,13 @@ const CODES: [&str; 17] = [
 #[derive(Debug)]
 pub(crate) struct Calls {
     /// The metrics of each method, in the order of [`METHODS`].
-    methods: Vec<OfMethod>,
+    methods: Vec<MethodMetrics>,
     pub(crate) received_bytes: AtomicU64,
     pub(crate) sent_bytes: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct OfMethod {
+struct MethodMetrics {
     started: AtomicU64,
     handled: [AtomicU64; CODES.len()],
     durations: Histogram,
@@ -57,7 +57,7 @@ struct OfMethod {
 
 impl Default for Calls {
     fn default() -> Calls {
-        let methods = METHODS.iter().map(|_| OfMethod::default()).collect();
+        let methods = METHODS.iter().map(|_| MethodMetrics::default()).collect();
         Calls { methods, received_bytes: AtomicU64::new(0), sent_bytes: AtomicU64::new(0) }
     }
 }
@@ -72,7 +72,7 @@ impl Calls {
         );
         page.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes sent to clients", sent);
 
-        let all: Vec<(String, &OfMethod)> = (0..).map(labels).zip(&self.methods).collect();
+        let all: Vec<(String, &MethodMetrics)> = (0..).map(labels).zip(&self.methods).collect();
         page.head("grpc_server_started_total", "Requests started", "counter");
         for (labels, method) in &all {
             page.line(&format!("grpc_server_started_total{{{labels}}}"), method.started.load(Relaxed));

@@ -18,10 +18,10 @@ use crate::auth::Client;
 use crate::calls::Calls;
 use crate::outgoing::Unsent;
 
-/// The time within which a client must read [`LEAST`] bytes of its pending responses.
+/// The time within which a client must read [`MIN_READ_BYTES`] bytes of its pending responses.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// The minimum number of bytes that a client must read between checks, unless fewer were pending.
-const LEAST: usize = 1 << 20;
+const MIN_READ_BYTES: usize = 1 << 20;
 
 /// A client's connection. Its bytes are counted, and a client that does not read its responses is
 /// disconnected.
@@ -43,7 +43,7 @@ struct ReadCheck {
 
 impl ReadCheck {
     fn begin(unsent: &Unsent) -> ReadCheck {
-        let due = unsent.waiting().min(LEAST);
+        let due = unsent.waiting().min(MIN_READ_BYTES);
         ReadCheck { next: Box::pin(tokio::time::sleep(CHECK_EVERY)), taken: unsent.taken(), due }
     }
 }
@@ -218,7 +218,7 @@ mod tests {
         client.call(request).await.expect("the response begins")
     }
 
-    fn is_refused(answer: &http::Response<Body>) -> bool {
+    fn is_rejected(answer: &http::Response<Body>) -> bool {
         answer.headers().contains_key(Status::GRPC_STATUS)
     }
 
@@ -227,11 +227,11 @@ mod tests {
         let budget = Budget::of(ANSWER_SIZE + ANSWER_SIZE / 2);
         let (mut stalling, mut other) = (client(&budget).await, client(&budget).await);
         let first = ask(&mut stalling).await;
-        assert!(!is_refused(&first));
-        assert!(is_refused(&ask(&mut other).await), "the first answer uses up the budget");
+        assert!(!is_rejected(&first));
+        assert!(is_rejected(&ask(&mut other).await), "the first answer uses up the budget");
         tokio::time::sleep(2 * CHECK_EVERY).await;
         let answer = ask(&mut other).await;
-        assert!(!is_refused(&answer), "the budget is free again");
+        assert!(!is_rejected(&answer), "the budget is free again");
         assert!(first.into_body().collect().await.is_err(), "the first client was disconnected");
         let whole = answer.into_body().collect().await.expect("a client that reads gets everything");
         assert!(whole.to_bytes().len() > ANSWER_SIZE);

@@ -114,18 +114,18 @@ struct MoreFlags {
 fn command() -> clap::Command {
     let command = augmented::<Sources>(augmented::<MoreFlags>(CommandLine::command()));
     #[cfg(feature = "commands")]
-    let command = described(command, <commands::Command as clap::Subcommand>::augment_subcommands);
+    let command = extend_keeping_about(command, <commands::Command as clap::Subcommand>::augment_subcommands);
     command.mut_subcommand("recover", augmented::<Revisions>)
 }
 
 /// Adds flags to a command.
 fn augmented<Flags: clap::Args>(command: clap::Command) -> clap::Command {
-    described(command, Flags::augment_args)
+    extend_keeping_about(command, Flags::augment_args)
 }
 
 /// Applies `extend` to a command, and restores the command's description. clap would otherwise replace it
 /// with the doc comment of the added type.
-fn described(command: clap::Command, extend: fn(clap::Command) -> clap::Command) -> clap::Command {
+fn extend_keeping_about(command: clap::Command, extend: fn(clap::Command) -> clap::Command) -> clap::Command {
     let (about, long_about) = (command.get_about().cloned(), command.get_long_about().cloned());
     extend(command).about(about.unwrap_or_default()).long_about(long_about.unwrap_or_default())
 }

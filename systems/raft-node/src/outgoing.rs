@@ -37,11 +37,11 @@ const SMALL: usize = 2 << 10;
 /// The total size in bytes that unsent responses may use, not counting responses up to [`SMALL`].
 const BUDGET: usize = 512 << 20;
 /// The largest response, as in etcd: no client accepts more.
-pub(crate) const MAX_ANSWER: usize = i32::MAX as usize;
+pub(crate) const MAX_RESPONSE_SIZE: usize = i32::MAX as usize;
 /// The budget is counted in units of this size.
 const UNIT: usize = 1 << 10;
 /// The maximum size of a chunk that is passed to the transport.
-const PIECE: usize = 256 << 10;
+const CHUNK_SIZE: usize = 256 << 10;
 
 /// The memory budget that all unsent responses share.
 #[derive(Clone, Debug)]
@@ -66,11 +66,11 @@ impl Budget {
         if size <= SMALL {
             return Ok(Response::new(message));
         }
-        if size > MAX_ANSWER {
-            return Err(refusal::unsendable(size, MAX_ANSWER));
+        if size > MAX_RESPONSE_SIZE {
+            return Err(refusal::unsendable(size, MAX_RESPONSE_SIZE));
         }
         let permit = self.reserve(size).ok_or_else(|| refusal::failed(replica::Failed::Busy))?;
-        Ok(held(message, Part::new(Some(permit), size, Arc::clone(unsent))))
+        Ok(held(message, Reservation::new(Some(permit), size, Arc::clone(unsent))))
     }
 
     /// Wraps the response to a write that has already taken effect. Unlike `answer`, this succeeds even if
@@ -84,10 +84,10 @@ impl Budget {
         if size <= SMALL {
             return Ok(Response::new(message));
         }
-        if size > MAX_ANSWER {
-            return Err(refusal::executed(size, MAX_ANSWER));
+        if size > MAX_RESPONSE_SIZE {
+            return Err(refusal::executed(size, MAX_RESPONSE_SIZE));
         }
-        Ok(held(message, Part::new(self.reserve(size), size, Arc::clone(unsent))))
+        Ok(held(message, Reservation::new(self.reserve(size), size, Arc::clone(unsent))))
     }
 
     fn reserve(&self, size: usize) -> Option<OwnedSemaphorePermit> {
@@ -96,7 +96,7 @@ impl Budget {
     }
 }
 
-fn held<M>(message: M, part: Part) -> Response<M> {
+fn held<M>(message: M, part: Reservation) -> Response<M> {
     let mut response = Response::new(message);
     response.extensions_mut().insert(Hold(Arc::new(Mutex::new(part))));
     response
@@ -138,31 +138,31 @@ impl Unsent {
 
 /// A reservation for `bytes` bytes. It has no permit if the response was sent despite an exhausted budget.
 #[derive(Debug)]
-struct Part {
+struct Reservation {
     permit: Option<OwnedSemaphorePermit>,
     bytes: usize,
     unsent: Arc<Unsent>,
 }
 
-impl Part {
-    fn new(permit: Option<OwnedSemaphorePermit>, bytes: usize, unsent: Arc<Unsent>) -> Part {
+impl Reservation {
+    fn new(permit: Option<OwnedSemaphorePermit>, bytes: usize, unsent: Arc<Unsent>) -> Reservation {
         unsent.waiting.fetch_add(bytes, Ordering::Relaxed);
-        Part { permit, bytes, unsent }
+        Reservation { permit, bytes, unsent }
     }
 
     /// Splits off a reservation for up to `bytes` bytes.
-    fn split(&mut self, bytes: usize) -> Part {
+    fn split(&mut self, bytes: usize) -> Reservation {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
         let permit = self
             .permit
             .as_mut()
             .and_then(|permit| permit.split(permit.num_permits().saturating_sub(self.bytes.div_ceil(UNIT))));
-        Part { permit, bytes, unsent: Arc::clone(&self.unsent) }
+        Reservation { permit, bytes, unsent: Arc::clone(&self.unsent) }
     }
 }
 
-impl Drop for Part {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.unsent.waiting.fetch_sub(self.bytes, Ordering::Relaxed);
         self.unsent.taken.fetch_add(self.bytes, Ordering::Relaxed);
@@ -171,10 +171,10 @@ impl Drop for Part {
 
 /// A response's reservation. Each chunk of the encoded body splits off its own share.
 #[derive(Clone, Debug)]
-struct Hold(Arc<Mutex<Part>>);
+struct Hold(Arc<Mutex<Reservation>>);
 
 impl Hold {
-    fn split(&self, bytes: usize) -> Part {
+    fn split(&self, bytes: usize) -> Reservation {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).split(bytes)
     }
 }
@@ -212,7 +212,7 @@ impl http_body::Body for Held {
                 other => return Poll::Ready(other),
             }
         }
-        let most = self.rest.len().min(PIECE);
+        let most = self.rest.len().min(CHUNK_SIZE);
         let bytes = self.rest.split_to(most);
         let part = self.hold.split(bytes.len());
         Poll::Ready(Some(Ok(Frame::data(Bytes::from_owner(HeldBytes { bytes, _part: part })))))
@@ -229,7 +229,7 @@ impl http_body::Body for Held {
 
 struct HeldBytes {
     bytes: Bytes,
-    _part: Part,
+    _part: Reservation,
 }
 
 impl AsRef<[u8]> for HeldBytes {
@@ -248,12 +248,12 @@ mod tests {
         PutRequest { value: vec![0; size].into(), ..PutRequest::default() }
     }
 
-    fn is_refused(budget: &Budget, size: usize) -> bool {
+    fn is_rejected(budget: &Budget, size: usize) -> bool {
         budget.answer(&Arc::default(), message(size)).is_err()
     }
 
     #[test]
-    fn response_beyond_the_budget_is_refused() {
+    fn response_beyond_the_budget_is_rejected() {
         let (budget, unsent) = (Budget::of(1 << 20), Arc::default());
         let first = budget.answer(&unsent, message(600 << 10)).unwrap();
         assert!(unsent.waiting() > 600 << 10);
@@ -274,15 +274,15 @@ mod tests {
     }
 
     #[test]
-    fn response_to_a_write_is_counted_but_never_refused() {
+    fn response_to_a_write_is_counted_but_never_rejected() {
         let (budget, unsent) = (Budget::of(1 << 20), Arc::default());
         let answers: Vec<_> =
             (0..3).map(|_| budget.answer_always(&unsent, message(600 << 10)).unwrap()).collect();
         assert!(unsent.waiting() > 1800 << 10);
-        assert!(is_refused(&budget, 600 << 10), "the first response used up the budget");
+        assert!(is_rejected(&budget, 600 << 10), "the first response used up the budget");
         drop(answers);
         assert_eq!(unsent.waiting(), 0);
-        assert!(!is_refused(&budget, 1000 << 10));
+        assert!(!is_rejected(&budget, 1000 << 10));
     }
 
     /// Builds an HTTP response with a reservation and a body of `size` bytes, as the gRPC server would.
@@ -303,42 +303,42 @@ mod tests {
     async fn response_larger_than_the_budget_needs_all_of_it() {
         let (budget, unsent) = (Budget::of(1 << 20), Arc::default());
         let other = budget.answer(&unsent, message(16 << 10)).unwrap();
-        assert!(is_refused(&budget, 2 << 20));
+        assert!(is_rejected(&budget, 2 << 20));
         drop(other);
         let mut response = response(&budget, &unsent, 2 << 20);
         while unsent.waiting() > 600 << 10 {
-            assert!(is_refused(&budget, 500 << 10), "{} bytes are waiting", unsent.waiting());
+            assert!(is_rejected(&budget, 500 << 10), "{} bytes are waiting", unsent.waiting());
             piece(&mut response).await;
         }
-        assert!(!is_refused(&budget, 400 << 10), "the rest needs only a part of the budget");
+        assert!(!is_rejected(&budget, 400 << 10), "the rest needs only a part of the budget");
     }
 
     #[tokio::test]
     async fn bytes_hold_their_budget_after_the_body_is_dropped() {
         let (budget, unsent) = (Budget::of(1 << 20), Arc::default());
-        let mut response = response(&budget, &unsent, PIECE);
+        let mut response = response(&budget, &unsent, CHUNK_SIZE);
         let bytes = piece(&mut response).await;
         drop(response);
-        assert_eq!(bytes.len(), PIECE);
-        assert!(is_refused(&budget, 900 << 10), "the bytes are still being sent");
+        assert_eq!(bytes.len(), CHUNK_SIZE);
+        assert!(is_rejected(&budget, 900 << 10), "the bytes are still being sent");
         drop(bytes);
-        assert!(!is_refused(&budget, 900 << 10));
+        assert!(!is_rejected(&budget, 900 << 10));
     }
 
     #[tokio::test]
     async fn long_response_releases_its_budget_in_pieces() {
         let (budget, unsent) = (Budget::of(1 << 20), Arc::default());
-        let mut response = response(&budget, &unsent, 3 * PIECE + 1);
+        let mut response = response(&budget, &unsent, 3 * CHUNK_SIZE + 1);
         for taken in 0..3 {
-            assert_eq!(unsent.taken(), taken * PIECE);
-            assert_eq!(piece(&mut response).await.len(), PIECE);
+            assert_eq!(unsent.taken(), taken * CHUNK_SIZE);
+            assert_eq!(piece(&mut response).await.len(), CHUNK_SIZE);
         }
-        assert!(!is_refused(&budget, 3 * PIECE), "three pieces have been sent");
+        assert!(!is_rejected(&budget, 3 * CHUNK_SIZE), "three pieces have been sent");
         assert!(!response.body().is_end_stream());
         assert_eq!(piece(&mut response).await.len(), 1);
         assert!(response.body().is_end_stream());
         drop(response);
         assert_eq!(unsent.waiting(), 0);
-        assert!(!is_refused(&budget, (1 << 20) - 64));
+        assert!(!is_rejected(&budget, (1 << 20) - 64));
     }
 }

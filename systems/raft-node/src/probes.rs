@@ -42,9 +42,9 @@ impl Check {
     async fn run(self, api: &Api) -> Result<(), String> {
         let node = api.handle();
         match self {
-            Check::SerializableRead => troubles(api, true).await.map(drop),
-            Check::LinearizableRead => troubles(api, false).await.map(drop),
-            Check::DataCorruption if troubles(api, true).await?.contains(&Trouble::Corrupt) => {
+            Check::SerializableRead => active_alarms(api, true).await.map(drop),
+            Check::LinearizableRead => active_alarms(api, false).await.map(drop),
+            Check::DataCorruption if active_alarms(api, true).await?.contains(&Trouble::Corrupt) => {
                 Err("alarm activated: CORRUPT".to_owned())
             }
             Check::NonLearner if node.known_members().learners().contains(&node.status().replica.id) => {
@@ -56,7 +56,7 @@ impl Check {
 }
 
 /// Reads the kinds of the active alarms.
-async fn troubles(api: &Api, stale_allowed: bool) -> Result<Vec<Trouble>, String> {
+async fn active_alarms(api: &Api, stale_allowed: bool) -> Result<Vec<Trouble>, String> {
     // As in etcd, probes need no credentials.
     let done = api.read(&Caller::System, Query::Alarms, stale_allowed).await;
     let done = done.map_err(|error| error.message().to_owned())?;
@@ -116,8 +116,8 @@ async fn health(api: &Api, uri: &Uri) -> Page {
     let counts = |trouble: &Trouble| {
         !excluded.contains(&if *trouble == Trouble::NoSpace { "NOSPACE" } else { "CORRUPT" })
     };
-    let unhealthy_reason = match troubles(api, true).await {
-        Ok(troubles) if troubles.iter().any(counts) => api.latest().alarm_notice(),
+    let unhealthy_reason = match active_alarms(api, true).await {
+        Ok(active_alarms) if active_alarms.iter().any(counts) => api.latest().alarm_notice(),
         Ok(_) => None,
         Err(why) => Some(why),
     };

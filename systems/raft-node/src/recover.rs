@@ -155,18 +155,18 @@ pub(crate) fn recover_with(flags: &Recover, revisions: Revisions) -> Result<Stri
     for url in &flags.initial_advertise_peer_urls {
         host_and_port("initial-advertise-peer-urls", url)?;
     }
-    if let Some(folder) = flags.data_dir.as_ref().filter(|folder| folder.exists()) {
-        return Err(RecoverError::DataDirExists(folder.display().to_string()));
+    if let Some(directory) = flags.data_dir.as_ref().filter(|directory| directory.exists()) {
+        return Err(RecoverError::DataDirExists(directory.display().to_string()));
     }
     let (old, mut salvaged) =
-        if flags.from.is_dir() { of_folder(&flags.from)? } else { of_file(&flags.from)? };
+        if flags.from.is_dir() { read_directory(&flags.from)? } else { read_snapshot_file(&flags.from)? };
     let from = flags.from.display();
     let read = format!(
         "read            {from}: last entry {}, revision {}",
         salvaged.last,
         salvaged.machine.store().revision()
     );
-    let Some(folder) = &flags.data_dir else { return Ok(read) };
+    let Some(directory) = &flags.data_dir else { return Ok(read) };
     if let Some(count) = revisions.bump_revision {
         salvaged.machine.store_mut().skip_revisions(count);
     }
@@ -176,19 +176,19 @@ pub(crate) fn recover_with(flags: &Recover, revisions: Revisions) -> Result<Stri
     let name = flags.name.clone();
     let cluster = old.recovered(rand::random());
     let identity = Identity { cluster, name, node, members: Vec::new() };
-    write_folder(flags, &identity, &salvaged, folder)?;
-    Ok(format!("{read}\n{}", report(flags, &identity, &salvaged, folder)))
+    write_directory(flags, &identity, &salvaged, directory)?;
+    Ok(format!("{read}\n{}", report(flags, &identity, &salvaged, directory)))
 }
 
-fn write_folder(
+fn write_directory(
     flags: &Recover,
     identity: &Identity,
     salvaged: &Salvaged<AuthStore>,
-    folder: &Path,
+    directory: &Path,
 ) -> Result<(), RecoverError> {
-    let path = folder.display().to_string();
+    let path = directory.display().to_string();
     let io = |source| RecoverError::Io { path: path.clone(), source };
-    let draft = DraftFolder::of(folder).map_err(io)?;
+    let draft = DraftFolder::of(directory).map_err(io)?;
     let name = flags.name.clone();
     let peer_urls = flags.initial_advertise_peer_urls.clone();
     let about = About { name, peer_urls, ..About::default() };
@@ -199,9 +199,9 @@ fn write_folder(
     draft.finish().map_err(io)
 }
 
-fn report(flags: &Recover, identity: &Identity, salvaged: &Salvaged<AuthStore>, folder: &Path) -> String {
+fn report(flags: &Recover, identity: &Identity, salvaged: &Salvaged<AuthStore>, directory: &Path) -> String {
     let members = &salvaged.members;
-    let to = folder.display();
+    let to = directory.display();
     let name = &flags.name;
     let token = identity.token();
     let urls = &flags.initial_advertise_peer_urls;
@@ -223,16 +223,16 @@ fn report(flags: &Recover, identity: &Identity, salvaged: &Salvaged<AuthStore>, 
     )
 }
 
-fn of_folder(folder: &Path) -> Result<(Identity, Salvaged<AuthStore>), RecoverError> {
-    let path = folder.display().to_string();
-    let old = identity_in(folder)?.ok_or_else(|| RecoverError::NoData(path.clone()))?;
+fn read_directory(directory: &Path) -> Result<(Identity, Salvaged<AuthStore>), RecoverError> {
+    let path = directory.display().to_string();
+    let old = identity_in(directory)?.ok_or_else(|| RecoverError::NoData(path.clone()))?;
     let members = Members::parse(old.token(), &old.members.join(","))
         .map_err(|source| RecoverError::Members { path: path.clone(), source })?;
     let salvaged = Salvaged::from_disk(
         old.clone(),
         node::place::first_membership(&members),
         AuthStore::new(Store::new()),
-        disk(folder)?,
+        disk(directory)?,
     );
     let salvaged = salvaged.map_err(|source| RecoverError::Open { path: path.clone(), source })?;
     if salvaged.last.index == Index(0) {
@@ -241,7 +241,7 @@ fn of_folder(folder: &Path) -> Result<(Identity, Salvaged<AuthStore>), RecoverEr
     Ok((old, salvaged))
 }
 
-fn of_file(file: &Path) -> Result<(Identity, Salvaged<AuthStore>), RecoverError> {
+fn read_snapshot_file(file: &Path) -> Result<(Identity, Salvaged<AuthStore>), RecoverError> {
     let path = file.display().to_string();
     let bytes = std::fs::read(file).map_err(|source| RecoverError::Io { path: path.clone(), source })?;
     let read = saved::read_into(&Bytes::from(bytes), AuthStore::new(Store::new()));
@@ -250,12 +250,12 @@ fn of_file(file: &Path) -> Result<(Identity, Salvaged<AuthStore>), RecoverError>
     Ok((identity, Salvaged::from_state(store)))
 }
 
-fn identity_in(folder: &Path) -> Result<Option<Identity>, RecoverError> {
-    let path = folder.display().to_string();
-    Identity::in_folder(folder).map_err(|source| RecoverError::Io { path, source })
+fn identity_in(directory: &Path) -> Result<Option<Identity>, RecoverError> {
+    let path = directory.display().to_string();
+    Identity::in_folder(directory).map_err(|source| RecoverError::Io { path, source })
 }
 
 /// Opens a data directory. Recovery uses the disk synchronously, so the completion callback does nothing.
-fn disk(folder: &Path) -> Result<FolderDisk, FolderError> {
-    FolderDisk::open(folder, |_, _| {})
+fn disk(directory: &Path) -> Result<FolderDisk, FolderError> {
+    FolderDisk::open(directory, |_, _| {})
 }

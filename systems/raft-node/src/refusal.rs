@@ -92,13 +92,13 @@ pub fn refused(why: &kv::Refusal) -> Status {
 }
 
 /// Returns the error for a read whose response is too large for any client.
-pub(crate) fn unsendable(size: usize, most: usize) -> Status {
-    Status::resource_exhausted(format!("grpc: trying to send message larger than max ({size} vs. {most})"))
+pub(crate) fn unsendable(size: usize, limit: usize) -> Status {
+    Status::resource_exhausted(format!("grpc: trying to send message larger than max ({size} vs. {limit})"))
 }
 
 /// Returns the error for an executed write whose response is too large for any client.
-pub(crate) fn executed(size: usize, most: usize) -> Status {
-    Status::unknown(format!("raft-node: executed, but the answer is too long to send ({size} vs. {most})"))
+pub(crate) fn executed(size: usize, limit: usize) -> Status {
+    Status::unknown(format!("raft-node: executed, but the answer is too long to send ({size} vs. {limit})"))
 }
 
 /// Replaces the gRPC library's error for an oversized request with etcd's error. Other responses are
@@ -110,8 +110,8 @@ pub(crate) fn too_long(response: http::Response<Body>) -> http::Response<Body> {
     }
     let lengths = Status::from_header_map(headers).and_then(|status| {
         let lengths = status.message().strip_prefix("Error, decoded message length too large: found ")?;
-        let (found, most) = lengths.strip_suffix(" bytes")?.split_once(" bytes, the limit is: ")?;
-        Some(format!("grpc: received message larger than max ({found} vs. {most})"))
+        let (found, limit) = lengths.strip_suffix(" bytes")?.split_once(" bytes, the limit is: ")?;
+        Some(format!("grpc: received message larger than max ({found} vs. {limit})"))
     });
     lengths.map_or(response, |text| Status::resource_exhausted(text).into_http())
 }
@@ -141,7 +141,7 @@ mod tests {
     ];
 
     #[test]
-    fn texts_that_guarantee_no_effect_are_not_used_in_doubt() {
+    fn unknown_outcomes_are_not_reported_as_definite_failures() {
         let definite = ["etcdserver: no leader", "etcdserver: too many requests"];
         for why in UNKNOWN {
             assert!(!definite.contains(&unknown(why).message()), "{why}");
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_are_those_of_etcd() {
+    fn status_codes_match_etcd() {
         let codes = [
             (refused(&kv::Refusal::EmptyKey), Code::InvalidArgument),
             (refused(&kv::Refusal::Compacted), Code::OutOfRange),

@@ -100,7 +100,7 @@ mod tests {
     ];
 
     #[test]
-    fn id_reads_as_it_is_displayed() {
+    fn id_round_trips() {
         let id = RequestId { session: SessionId(0x5f), seq: 12 };
         assert_eq!(under(KEY, "5f-12"), Ok(Given::Id(id)));
         assert_eq!(id.to_string(), "5f-12");
@@ -110,14 +110,14 @@ mod tests {
     }
 
     #[test]
-    fn malformed_id_is_refused() {
+    fn malformed_id_is_rejected() {
         for text in WRONG {
             assert_eq!(under(KEY, text), Err(Rejected::RequestId(text.to_owned())));
         }
     }
 
     #[test]
-    fn old_name_is_never_refused() {
+    fn id_under_old_key_is_never_rejected() {
         let id = RequestId { session: SessionId(0x5f), seq: 12 };
         assert_eq!(under(OLD_KEY, "5f-12"), Ok(Given::IdIfOpen(id)));
         for text in WRONG {
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn new_name_counts_beside_old_one() {
+    fn new_key_takes_precedence_over_old_key() {
         let mut metadata = MetadataMap::new();
         metadata.insert(KEY, "5f-1".parse().unwrap());
         metadata.insert(OLD_KEY, "a-trace".parse().unwrap());

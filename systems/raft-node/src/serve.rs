@@ -34,7 +34,7 @@ use crate::gateway::Gateway;
 use crate::ids::Ids;
 use crate::leader::Led;
 use crate::metrics::Latest;
-use crate::outgoing::{self, MAX_ANSWER};
+use crate::outgoing::{self, MAX_RESPONSE_SIZE};
 use crate::place::{self, Misplaced, Place};
 use crate::refusal::{self, MAX_REQUEST};
 use crate::services::Services;
@@ -91,7 +91,7 @@ pub enum ServeError {
 
 /// Runs a node without TLS until it is asked to stop or exits.
 pub async fn serve(plan: Plan) -> Result<End, ServeError> {
-    tls::refuse_https(&plan).map_err(io::Error::other)?;
+    tls::reject_https(&plan).map_err(io::Error::other)?;
     serve_secured(plan, Ports::default(), AuthSettings::default(), wal::Options::default()).await
 }
 
@@ -309,7 +309,7 @@ fn layer_with<S, T, W>(state: Arc<T>, wrap: fn(S, Arc<T>) -> W) -> impl tower::L
 }
 
 fn bounded_kv(api: &Api) -> KvServer<Api> {
-    KvServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_ANSWER)
+    KvServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_RESPONSE_SIZE)
 }
 
 /// Waits until the first API server ends.

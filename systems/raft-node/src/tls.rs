@@ -203,7 +203,7 @@ impl TlsFlags {
 }
 
 /// Rejects `https://` URLs, for a node that runs without certificates.
-pub(crate) fn refuse_https(plan: &Plan) -> Result<(), BadArgs> {
+pub(crate) fn reject_https(plan: &Plan) -> Result<(), BadArgs> {
     check_schemes(plan, false, false)
 }
 
@@ -266,13 +266,13 @@ impl Ports {
         }
         for listen in &plan.client_listen {
             if self.of_clients(listen).is_none_or(Tls::admits_anonymous) {
-                let remedy = "use https://, with --cert-file, --key-file and --trusted-ca-file";
-                warn_of_open_port(&format!("--listen-client-urls {}", listen.url), remedy);
+                let hint = "use https://, with --cert-file, --key-file and --trusted-ca-file";
+                warn_of_open_port(&format!("--listen-client-urls {}", listen.url), hint);
             }
         }
         if self.node.peers.is_none() {
-            let remedy = format!("use https://, with {FOR_PEERS}");
-            warn_of_open_port(&format!("--listen-peer-urls {}", plan.peer_listen.url), &remedy);
+            let hint = format!("use https://, with {FOR_PEERS}");
+            warn_of_open_port(&format!("--listen-peer-urls {}", plan.peer_listen.url), &hint);
         }
     }
 }

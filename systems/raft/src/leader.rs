@@ -52,9 +52,9 @@ impl Leader {
     }
 
     /// Rejects all pending reads.
-    pub(crate) fn refuse_reads(self, node: &Raft, out: &mut Output) {
+    pub(crate) fn reject_reads(self, node: &Raft, out: &mut Output) {
         for (origin, ids) in self.reads.into_batches() {
-            node.refuse(origin, ids, Refusal::NotLeader, out);
+            node.reject(origin, ids, Refusal::NotLeader, out);
         }
     }
 }
@@ -69,7 +69,7 @@ impl Raft {
     }
 
     /// Rejects requests. `origin` is the node that forwarded them, or `None` if they came from local clients.
-    pub(crate) fn refuse(&self, origin: Option<NodeId>, ids: Vec<RequestId>, why: Refusal, out: &mut Output) {
+    pub(crate) fn reject(&self, origin: Option<NodeId>, ids: Vec<RequestId>, why: Refusal, out: &mut Output) {
         match origin {
             Some(node) if !ids.is_empty() => self.send_now(node, Message::Refused { ids, why }, out),
             Some(_) => {}
@@ -87,7 +87,7 @@ impl Raft {
                     self.send_now(leader, Message::Forward { proposals }, out);
                 }
             }
-            None => self.refuse(None, ids().collect(), Refusal::NoLeader, out),
+            None => self.reject(None, ids().collect(), Refusal::NoLeader, out),
         }
     }
 
@@ -98,7 +98,7 @@ impl Raft {
             self.append_proposals(Some(from), proposals, out);
         } else {
             let ids = proposals.iter().map(|proposal| proposal.request.id).collect();
-            self.refuse(Some(from), ids, Refusal::NotLeader, out);
+            self.reject(Some(from), ids, Refusal::NotLeader, out);
         }
     }
 
@@ -129,7 +129,7 @@ impl Raft {
         }
         // Report all proposals that were rejected for the same reason in one message.
         for (why, ids) in rejected {
-            self.refuse(origin, ids, why, out);
+            self.reject(origin, ids, why, out);
         }
         if accepted.is_empty() {
             return;

@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_changes_refused() {
+    fn invalid_changes_rejected() {
         let cluster = three().change(&[learner()]).unwrap();
         let refused = |changes: &[Change]| cluster.change(changes).unwrap_err();
         assert_eq!(refused(&[]), Unfit::Nothing);
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn inconsistent_parts_refused() {
+    fn inconsistent_parts_rejected() {
         let voters = || Voters::new(nodes(&[1, 2]));
         let parts = |before, learners: &[u16], last| {
             Membership::from_parts(voters(), before, nodes(learners), BTreeMap::new(), NodeId(last))

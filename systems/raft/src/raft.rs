@@ -244,7 +244,7 @@ impl Raft {
         match message {
             Message::Forward { proposals } => self.on_forward(from, proposals, out),
             Message::ForwardRead { ids } => self.on_forward_read(from, ids, out),
-            Message::Refused { ids, why } => self.refuse(None, ids, why, out),
+            Message::Refused { ids, why } => self.reject(None, ids, why, out),
             Message::ReadAt { ids, index } => self.on_read_at(ids, index, out),
             Message::RequestPreVote { .. }
             | Message::RequestVote { .. }
@@ -310,7 +310,7 @@ impl Raft {
         }
         let before = std::mem::replace(&mut self.standing, Standing::Follower { leader });
         if let Standing::Leader(leader) = before {
-            leader.refuse_reads(self, out);
+            leader.reject_reads(self, out);
             out.arm.insert(Timer::Election);
         }
     }

@@ -30,7 +30,7 @@ use crate::snapshots::{attachments_of, not_installed};
 
 /// The number of unanswered requests after which a fetch is stuck. Another offer may then replace the fetch,
 /// and an attachment is requested from the next member.
-const STUCK: u32 = 5;
+const MAX_TRIES: u32 = 5;
 
 /// A fetch in progress. Files are fetched one at a time.
 pub(crate) struct Fetching {
@@ -91,7 +91,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
                 }
                 return;
             }
-            if fetching.tries < STUCK {
+            if fetching.tries < MAX_TRIES {
                 return;
             }
             self.stop_fetching(Discarded::Stuck);
@@ -151,7 +151,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         if fetching.writing || fetching.total == Some(fetching.received) {
             return;
         }
-        if fetching.missing.is_some() && fetching.tries > 0 && fetching.tries.is_multiple_of(STUCK) {
+        if fetching.missing.is_some() && fetching.tries > 0 && fetching.tries.is_multiple_of(MAX_TRIES) {
             fetching.select_next_member(self.raft.id());
         }
         fetching.tries = fetching.tries.saturating_add(1);

@@ -26,7 +26,7 @@ use wal::{Completion, Disk, Identity, Source, Wal};
 use crate::interface::Effects;
 use crate::replica::{Config, OpenError, Replica};
 use crate::sessions::{self, Sessions};
-use crate::snapshots::with_count;
+use crate::snapshots::with_header;
 
 /// The state recovered from a surviving node.
 pub struct Salvaged<M: StateMachine> {
@@ -116,7 +116,7 @@ impl<M: StateMachine> Salvaged<M> {
         let checkpoint = Checkpoint { id, stamp: self.stamp, membership: Arc::new(members), since: id.index };
         wal.begin_draft(Source::Taken, &checkpoint).map_err(|why| failed(&why))?;
         let sessions = self.sessions.pieces(M::encode_reply);
-        let state = with_count(sessions, &attachments).into_iter().chain(self.machine.freeze());
+        let state = with_header(sessions, &attachments).into_iter().chain(self.machine.freeze());
         for piece in state {
             written(&mut wal)?;
             wal.add_state(&piece);

@@ -68,7 +68,7 @@ pub struct Replica<M: StateMachine, D: Disk> {
     /// sent.
     held: VecDeque<(PersistId, Envelope)>,
     /// The calls since the last flush, which are passed to the core as a batch.
-    turn: Turn,
+    batch: Batch,
     /// The time of the latest event.
     pub(crate) now: Mono,
     halted: bool,
@@ -77,7 +77,7 @@ pub struct Replica<M: StateMachine, D: Disk> {
 }
 
 #[derive(Debug, Default)]
-struct Turn {
+struct Batch {
     proposals: Vec<Proposal>,
     reads: Vec<RequestId>,
 }
@@ -139,7 +139,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             unwritten: (Group::default(), PersistId(0)),
             writing: None,
             held: VecDeque::new(),
-            turn: Turn::default(),
+            batch: Batch::default(),
             now: now.mono,
             halted: false,
             torn,
@@ -175,7 +175,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         let Envelope { from, to, message, .. } = envelope;
         let here = to == self.raft.id();
         match message {
-            Message::Fetch { id, offset } if here => self.give_piece(from, id, offset, effects),
+            Message::Fetch { id, offset } if here => self.send_piece(from, id, offset, effects),
             Message::Piece { id, offset, total, bytes } if here => self.on_piece(id, offset, total, bytes),
             Message::FetchAttachment { number, offset } if here => {
                 self.send_attachment(from, (number, offset), effects);
@@ -212,24 +212,24 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             return;
         }
         self.open_own_session(now);
-        let mut turn = std::mem::take(&mut self.turn);
+        let mut batch = std::mem::take(&mut self.batch);
         let waiting = &self.waiting;
-        turn.proposals.retain(|proposal| {
+        batch.proposals.retain(|proposal| {
             // Drop writes that have completed since they were queued, which happens when the result of an
             // earlier attempt arrives. A write that was reported as failed must not be proposed.
             matches!(proposal.wanted, raft::Wanted::Session) || waiting.is_unsent(proposal.request.id)
         });
-        if !turn.proposals.is_empty() {
-            self.drive(now, Input::Propose(turn.proposals), effects);
+        if !batch.proposals.is_empty() {
+            self.drive(now, Input::Propose(batch.proposals), effects);
         }
-        if !turn.reads.is_empty() {
-            self.drive(now, Input::Read(turn.reads), effects);
+        if !batch.reads.is_empty() {
+            self.drive(now, Input::Read(batch.reads), effects);
         }
         if self.writing.is_none() {
             self.finish_reclaiming();
         }
         self.write(effects);
-        self.tell_of_snapshot(now, effects);
+        self.report_snapshot(now, effects);
         self.store();
         self.take_snapshot();
     }

@@ -144,7 +144,7 @@ impl<F> Snapshots<F> {
 /// Prepends a header piece to the session table's pieces. The header has the number of table pieces (u64),
 /// followed by each attachment's length (u64) and hash (32 bytes). The caller adds the state machine's
 /// pieces.
-pub(crate) fn with_count(sessions: Vec<Bytes>, attachments: &[Attachment]) -> VecDeque<Bytes> {
+pub(crate) fn with_header(sessions: Vec<Bytes>, attachments: &[Attachment]) -> VecDeque<Bytes> {
     let mut first = Vec::with_capacity(8 + 40 * attachments.len());
     first.put_u64_le(sessions.len() as u64);
     for Attachment { length, hash } in attachments {
@@ -154,7 +154,7 @@ pub(crate) fn with_count(sessions: Vec<Bytes>, attachments: &[Attachment]) -> Ve
     std::iter::once(Bytes::from(first)).chain(sessions).collect()
 }
 
-/// Decodes the list of attachments from a snapshot's header piece. See [`with_count`] for the format.
+/// Decodes the list of attachments from a snapshot's header piece. See [`with_header`] for the format.
 pub(crate) fn attachments_of(mut first: Bytes) -> Result<Vec<Attachment>, TryGetError> {
     first.try_get_u64_le()?;
     let mut found = Vec::with_capacity(first.len() / 40);
@@ -218,7 +218,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             return self.reclaiming.fail(failure);
         }
         let sessions = self.claimed_sessions().pieces(M::encode_reply);
-        let sessions = with_count(sessions, &self.machine.attachments());
+        let sessions = with_header(sessions, &self.machine.attachments());
         self.snapshots.taking = Some(Taking { sessions, machine: self.machine.freeze(), written: 0 });
         if let Some(journal) = &mut self.journal {
             let state = (journal.wanted.state)(&self.machine, &self.sessions);
@@ -306,7 +306,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
                 self.note_discarded(id, Discarded::Unneeded);
             }
         }
-        self.tell_of_snapshot(now, effects);
+        self.report_snapshot(now, effects);
     }
 
     /// Reports the latest durable snapshot to the core, once its index has been applied. A fetched snapshot
@@ -314,7 +314,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     ///
     /// Older snapshots are deleted only afterward, so the core never offers a missing file. They are kept if
     /// a peer is still fetching them.
-    pub(crate) fn tell_of_snapshot(&mut self, now: Now, effects: &mut Effects<M::Reply>) {
+    pub(crate) fn report_snapshot(&mut self, now: Now, effects: &mut Effects<M::Reply>) {
         let latest = self.wal.snapshot().map_or(Index(0), Checkpoint::index);
         if latest <= self.snapshots.reported || latest > self.applied {
             return;
@@ -332,7 +332,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
 
     /// Sends a peer the requested piece of snapshot `id`. An empty piece means that the snapshot is missing
     /// or corrupt.
-    pub(crate) fn give_piece(
+    pub(crate) fn send_piece(
         &mut self,
         to: NodeId,
         id: EntryId,

@@ -27,9 +27,9 @@ use crate::snapshot::{BLOCK, Source, Sum};
 /// The extension of an attachment's file. Only the event store has attachments.
 pub const SUFFIX: &str = ".events";
 /// The size in bytes of the trailer after the block checksums: SHA-256, content length and CRC.
-const END: usize = 32 + 8 + 4;
+const TRAILER_BYTES: usize = 32 + 8 + 4;
 /// The maximum number of attachment files that are kept open for reading.
-const OPEN: usize = 4;
+const MAX_OPEN_FILES: usize = 4;
 
 /// The name of an attachment's file.
 pub fn file_name(number: u64) -> String {
@@ -57,7 +57,7 @@ fn damaged(why: &str) -> io::Error {
 
 impl Sums {
     fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(4 * self.blocks.len() + END);
+        let mut out = Vec::with_capacity(4 * self.blocks.len() + TRAILER_BYTES);
         for sum in &self.blocks {
             out.put_u32_le(*sum);
         }
@@ -74,9 +74,9 @@ impl Sums {
     /// The file cannot be read, or is damaged.
     pub fn read(length: u64, read: impl Fn(u64, usize) -> io::Result<Vec<u8>>) -> io::Result<Sums> {
         let short = || damaged("the file is too short");
-        let end = length.checked_sub(END as u64).ok_or_else(short)?;
-        let bytes = Bytes::from(read(end, END)?);
-        if bytes.len() != END {
+        let end = length.checked_sub(TRAILER_BYTES as u64).ok_or_else(short)?;
+        let bytes = Bytes::from(read(end, TRAILER_BYTES)?);
+        if bytes.len() != TRAILER_BYTES {
             return Err(short());
         }
         let mut hash = [0; 32];
@@ -88,8 +88,8 @@ impl Sums {
             return Err(damaged("the end of the file is damaged"));
         }
         let count = usize::try_from(count).map_err(|_| short())?;
-        let sums = Bytes::from(read(attachment.length, 4 * count + END)?);
-        let (summed, sum) = sums.split_at_checked(4 * count + END - 4).ok_or_else(short)?;
+        let sums = Bytes::from(read(attachment.length, 4 * count + TRAILER_BYTES)?);
+        let (summed, sum) = sums.split_at_checked(4 * count + TRAILER_BYTES - 4).ok_or_else(short)?;
         if crc32c::crc32c(summed).to_le_bytes() != *sum {
             return Err(damaged("the end of the file is damaged"));
         }
@@ -174,7 +174,7 @@ pub(crate) struct Attachments {
 }
 
 /// Returns the file names in `names` that are temporary attachment files left by a crash.
-pub(crate) fn useless(names: &[String]) -> impl Iterator<Item = String> {
+pub(crate) fn obsolete(names: &[String]) -> impl Iterator<Item = String> {
     let drafts = [Source::Taken, Source::Fetched].map(draft);
     names.iter().filter(move |name| drafts.contains(&name.as_str())).cloned()
 }
@@ -259,7 +259,7 @@ impl<D: Disk> Wal<D> {
 
     /// Abandons the attachment that is being written, unless its final rename is already queued.
     pub fn give_up_attachment(&mut self, source: Source) {
-        if self.names_attachment(source) {
+        if self.is_renaming_attachment(source) {
             return;
         }
         if let Some(draft_file) = self.attachments.writing.remove(&source) {
@@ -312,7 +312,7 @@ impl<D: Disk> Wal<D> {
                 return Err(why);
             }
         };
-        if self.attachments.open.len() == OPEN {
+        if self.attachments.open.len() == MAX_OPEN_FILES {
             let (_, old, _) = self.attachments.open.remove(0);
             self.disk.close(old);
         }
@@ -321,13 +321,13 @@ impl<D: Disk> Wal<D> {
     }
 
     /// If `ticket` identifies a pending disk operation on an attachment, returns that attachment's source.
-    pub(crate) fn filing_of(&self, ticket: Ticket) -> Option<Source> {
+    pub(crate) fn attachment_source(&self, ticket: Ticket) -> Option<Source> {
         let mut writing = self.attachments.writing.iter();
         writing.find(|(_, draft_file)| draft_file.waiting.contains(&ticket)).map(|(source, _)| *source)
     }
 
     /// Handles the result of a disk operation on an attachment's draft.
-    pub(crate) fn filing_completed(
+    pub(crate) fn attachment_completed(
         &mut self,
         source: Source,
         ticket: Ticket,
@@ -347,7 +347,7 @@ impl<D: Disk> Wal<D> {
             return Some(Completion::Filed(source));
         }
         let to = file_name(draft_file.number);
-        self.name_attachment_later(source, draft(source).to_owned(), to);
+        self.queue_attachment_rename(source, draft(source).to_owned(), to);
         None
     }
 

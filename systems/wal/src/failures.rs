@@ -9,15 +9,15 @@ use crate::disk::Ticket;
 /// The exception is a failed change to a draft (a temporary file), which doesn't affect later changes.
 #[derive(Debug, Default)]
 pub(crate) struct Failures {
-    first: Option<(Ticket, Why)>,
+    first: Option<(Ticket, StoredError)>,
     /// The errors of changes to drafts. Cleared whenever a draft is opened.
-    drafts: BTreeMap<Ticket, Why>,
+    drafts: BTreeMap<Ticket, StoredError>,
 }
 
 #[derive(Debug)]
-struct Why(io::ErrorKind, String);
+struct StoredError(io::ErrorKind, String);
 
-impl Why {
+impl StoredError {
     fn error(&self) -> io::Error {
         io::Error::new(self.0, self.1.clone())
     }
@@ -27,7 +27,7 @@ impl Failures {
     /// Records the result of a change.
     pub(crate) fn record(&mut self, ticket: Ticket, result: &io::Result<()>, of_draft: bool) {
         let (Err(error), None) = (result, &self.first) else { return };
-        let why = Why(error.kind(), error.to_string());
+        let why = StoredError(error.kind(), error.to_string());
         if of_draft {
             self.drafts.insert(ticket, why);
         } else {

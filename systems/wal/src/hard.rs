@@ -118,15 +118,15 @@ impl Hard {
     /// True if both slots of `file` are valid, and either could be lost without losing acknowledged state.
     pub fn is_held_twice(file: &[u8]) -> bool {
         match Hard::slots(file) {
-            [Some(one), Some(other)] if one.sequence > other.sequence => !one.withdraws(&other),
-            [Some(one), Some(other)] => !other.withdraws(&one),
+            [Some(one), Some(other)] if one.sequence > other.sequence => !one.invalidates(&other),
+            [Some(one), Some(other)] => !other.invalidates(&one),
             _ => false,
         }
     }
 
     /// True if falling back from this state to `before` would be unsafe, because the term or vote changed or
     /// the log was truncated.
-    pub(crate) fn withdraws(&self, before: &Hard) -> bool {
+    pub(crate) fn invalidates(&self, before: &Hard) -> bool {
         self.state != before.state || self.mark.synced < before.mark.synced
     }
 

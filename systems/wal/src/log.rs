@@ -44,7 +44,7 @@ pub struct GroupNumber(pub u64);
 
 /// The number of bytes by which the persisted sync position ([`Mark`]) may lag before it is advanced, even if
 /// the log is busy. Startup rewrites everything after the mark, so this limits startup time.
-const FAR: u64 = 4 << 20;
+const MAX_MARK_LAG: u64 = 4 << 20;
 
 impl GroupNumber {
     fn next(self) -> GroupNumber {
@@ -116,7 +116,7 @@ pub struct Wal<D: Disk> {
     segments: Vec<OpenSegment>,
     places: Vec<Place>,
     group: GroupNumber,
-    under_way: Option<GroupNumber>,
+    in_flight: Option<GroupNumber>,
     steps: VecDeque<Step>,
     waiting: BTreeMap<Ticket, String>,
     failed: Option<Failure>,
@@ -174,15 +174,15 @@ impl<D: Disk> Wal<D> {
         let entries = std::mem::take(&mut scan.entries);
         let covered = std::mem::take(&mut scan.covered);
         let cut = scan.cut.take();
-        let useless = scan.useless.iter().map(|number| number.file_name()).chain(found.useless);
-        let useless = useless.map(|name| (name, None)).collect();
+        let obsolete = scan.obsolete.iter().map(|number| number.file_name()).chain(found.obsolete);
+        let obsolete = obsolete.map(|name| (name, None)).collect();
         let mut wal = Wal::from_scan(disk, options, identity, (hard_file, hard), scan);
         wal.snapshots.extend(found.latest);
         let entries = if wal.id_at(base.index) == Some(base) { entries } else { Vec::new() };
         if !is_held_twice {
             wal.plan_hard_once(wal.hard);
         }
-        wal.make_durable((covered, useless), base)?;
+        wal.make_durable((covered, obsolete), base)?;
         let recovered = Recovered { hard: wal.hard.state, snapshot: wal.snapshot().cloned(), entries, cut };
         Ok((wal, recovered))
     }
@@ -221,7 +221,7 @@ impl<D: Disk> Wal<D> {
             segments,
             places: scan.places,
             group: scan.group,
-            under_way: None,
+            in_flight: None,
             steps: VecDeque::new(),
             waiting: BTreeMap::new(),
             failed: None,
@@ -231,7 +231,7 @@ impl<D: Disk> Wal<D> {
     /// Makes the recovered log durable, and invalidates everything else on the disk.
     fn make_durable(
         &mut self,
-        (covered, useless): (Vec<SegmentNumber>, Vec<(String, Option<FileId>)>),
+        (covered, obsolete): (Vec<SegmentNumber>, Vec<(String, Option<FileId>)>),
         base: EntryId,
     ) -> Result<(), Failure> {
         self.rewrite_end()?;
@@ -248,7 +248,7 @@ impl<D: Disk> Wal<D> {
         for number in covered {
             self.remove_later(vec![(number.file_name(), None)]);
         }
-        self.remove_later(useless);
+        self.remove_later(obsolete);
         self.settle();
         self.failed.clone().map_or(Ok(()), Err)
     }
@@ -291,7 +291,7 @@ impl<D: Disk> Wal<D> {
             return Err(failure.clone());
         }
         assert!(
-            self.under_way.is_none(),
+            self.in_flight.is_none(),
             "there is at most one unsynced group, so that recovery can tell a torn write from damage"
         );
         assert!(!group.is_empty(), "a group must not be empty");
@@ -300,7 +300,7 @@ impl<D: Disk> Wal<D> {
         }
         let complete = self.group;
         self.group = complete.next();
-        self.under_way = Some(self.group);
+        self.in_flight = Some(self.group);
         self.plan(group, complete);
         self.steps.push_back(Step::Done(self.group));
         if self.waiting.is_empty() {
@@ -312,7 +312,7 @@ impl<D: Disk> Wal<D> {
 
     /// True if a group of writes has been appended, but isn't durable yet.
     pub fn is_busy(&self) -> bool {
-        self.under_way.is_some()
+        self.in_flight.is_some()
     }
 
     /// Handles the result of a disk operation. Ignores tickets that don't belong to the log.
@@ -320,8 +320,8 @@ impl<D: Disk> Wal<D> {
         if let Some(draft) = self.draft_of(ticket) {
             return self.draft_completed(draft, ticket, &result);
         }
-        if let Some(filing) = self.filing_of(ticket) {
-            return self.filing_completed(filing, ticket, &result);
+        if let Some(filing) = self.attachment_source(ticket) {
+            return self.attachment_completed(filing, ticket, &result);
         }
         let what = self.waiting.remove(&ticket)?;
         if self.failed.is_some() {
@@ -338,7 +338,7 @@ impl<D: Disk> Wal<D> {
     /// Records on disk that the whole log is synced, by advancing the [`Mark`]. Recovery can then tell
     /// corruption of the last write from a torn write. Call this when the log has been idle for about 10 ms.
     pub fn idle(&mut self) {
-        if self.under_way.is_some() || self.failed.is_some() {
+        if self.in_flight.is_some() || self.failed.is_some() {
             return;
         }
         self.raise_mark();
@@ -417,21 +417,21 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    pub(crate) fn name_later(&mut self, source: Source, from: String, to: String) {
+    pub(crate) fn queue_snapshot_rename(&mut self, source: Source, from: String, to: String) {
         self.plan_steps([Step::Name { from, to }, Step::Named(source)]);
     }
 
     /// True if the snapshot from `source` is fully written, and its final rename is queued or in progress.
-    pub(crate) fn names_draft(&self, source: Source) -> bool {
+    pub(crate) fn is_renaming_snapshot(&self, source: Source) -> bool {
         self.steps.iter().any(|step| matches!(step, Step::Named(other) if *other == source))
     }
 
-    pub(crate) fn name_attachment_later(&mut self, source: Source, from: String, to: String) {
+    pub(crate) fn queue_attachment_rename(&mut self, source: Source, from: String, to: String) {
         self.plan_steps([Step::Name { from, to }, Step::Attached(source)]);
     }
 
     /// True if the attachment from `source` is fully written, and its final rename is queued or in progress.
-    pub(crate) fn names_attachment(&self, source: Source) -> bool {
+    pub(crate) fn is_renaming_attachment(&self, source: Source) -> bool {
         self.steps.iter().any(|step| matches!(step, Step::Attached(other) if *other == source))
     }
 
@@ -543,9 +543,9 @@ impl<D: Disk> Wal<D> {
     /// Queues a write of `next` to the `hard` file. Writes both of the file's slots if it would be unsafe for
     /// recovery to fall back to the previous state, for example after a vote.
     fn plan_hard(&mut self, next: Hard) {
-        let withdraws = next.withdraws(&self.hard);
+        let invalidates = next.invalidates(&self.hard);
         self.plan_hard_once(next);
-        if withdraws {
+        if invalidates {
             self.plan_hard_once(next);
         }
     }
@@ -558,7 +558,7 @@ impl<D: Disk> Wal<D> {
     fn is_mark_far_behind(&self) -> bool {
         let (end, mark) = (self.end(), self.hard.mark.synced);
         let from = if end.segment == mark.segment { mark.offset } else { 0 };
-        end.offset > from + FAR
+        end.offset > from + MAX_MARK_LAG
     }
 
     fn raise_mark(&mut self) {
@@ -738,7 +738,7 @@ impl<D: Disk> Wal<D> {
                 self.wait_for(tickets, "writing", &number.file_name());
             }
             Step::Done(group) => {
-                self.under_way = None;
+                self.in_flight = None;
                 return Ok(Some(Completion::Durable(group)));
             }
         }

@@ -45,7 +45,7 @@ use crate::hardware::Hardware;
 /// The name of the file that holds the number of unsynced bytes, as decimal text.
 pub const COUNT: &str = ".unsynced";
 /// The prefix of the temporary name that a new file has until the directory is synced.
-const PRIVATE: &str = ".unnamed-";
+const TEMP_PREFIX: &str = ".unnamed-";
 
 /// A directory whose unsynced changes are lost when this value is dropped or the process exits.
 pub struct LossyDisk {
@@ -233,7 +233,7 @@ impl Cache {
     fn new(mut below: FolderDisk, count: Count) -> io::Result<Cache> {
         let (mut files, mut names) = (BTreeMap::new(), BTreeMap::new());
         for name in below.list()? {
-            if name.starts_with(PRIVATE) {
+            if name.starts_with(TEMP_PREFIX) {
                 let removal = below.remove(&name);
                 below.wait(removal)?;
             } else if name != COUNT {
@@ -256,7 +256,7 @@ impl Cache {
         self.private += 1;
         // Keep the draft suffix, so that the underlying disk also treats this file's failures as non-fatal.
         let kind = if name.ends_with(DRAFT) { DRAFT } else { "" };
-        let private = format!("{PRIVATE}{}{kind}", self.private);
+        let private = format!("{TEMP_PREFIX}{}{kind}", self.private);
         let file = self.below.open(&private)?;
         self.files.insert(file, CachedFile { length: 0, unsynced: Vec::new() });
         self.names.insert(name.to_owned(), file);

@@ -92,7 +92,7 @@ pub(crate) struct Scan {
     /// The segments with valid entries.
     pub(crate) files: Vec<(SegmentNumber, FileId)>,
     /// The segments after the end of the log, which must be removed.
-    pub(crate) useless: Vec<SegmentNumber>,
+    pub(crate) obsolete: Vec<SegmentNumber>,
     /// The segments that were not read, because the snapshot covers all their entries.
     pub(crate) covered: Vec<SegmentNumber>,
     /// The highest group number found on disk, including in stale records. New groups get higher numbers.
@@ -324,11 +324,11 @@ impl Reader {
             if self.is_leftover(record.group, at) {
                 return Ok(Break { at, reason: Reason::Leftover });
             }
-            let refuse = |reason| Break { at, reason }.corrupt(self.last().index.next());
-            let entry = record.entry().map_err(refuse)?;
+            let corruption = |reason| Break { at, reason }.corrupt(self.last().index.next());
+            let entry = record.entry().map_err(corruption)?;
             let last = self.last();
             if entry.id.index != last.index.next() || entry.id.term < last.term {
-                return Err(refuse(Reason::Discontinuous));
+                return Err(corruption(Reason::Discontinuous));
             }
             offset += record.size();
             let end = Position { segment: segment.number, offset: offset as u64 };
@@ -404,9 +404,9 @@ impl Reader {
         let leftovers = leftovers.map(|(group, _)| group).max();
         let torn =
             tail.iter().find(|segment| segment.number == end.segment && !segment.is_blank_from(end.offset));
-        let useless: Vec<_> =
+        let obsolete: Vec<_> =
             self.files.iter().map(|&(number, _)| number).filter(|&n| n > end.segment).collect();
-        let cut = match (torn, useless.first()) {
+        let cut = match (torn, obsolete.first()) {
             (Some(segment), _) => Some(Cut { file: segment.number.file_name(), offset: end.offset }),
             (None, Some(number)) => Some(Cut { file: number.file_name(), offset: 0 }),
             (None, None) => None,
@@ -415,6 +415,6 @@ impl Reader {
         let group = self.group.max(self.mark.group).max(leftovers.unwrap_or_default());
         let before = if self.places.is_empty() { Before::starting_after(self.base) } else { self.before };
         let Reader { entries, places, files, .. } = self;
-        Scan { before, entries, places, files, useless, covered: Vec::new(), group, cut }
+        Scan { before, entries, places, files, obsolete, covered: Vec::new(), group, cut }
     }
 }

@@ -78,7 +78,7 @@ const PREAMBLE: usize = 8 + 2 + 2 + 16;
 const PIECE_HEADER: u64 = 4 + 4;
 const FOOTER: u64 = 4 + 8 + 4;
 /// The size of each read when verifying a snapshot, in bytes.
-const READ: usize = 1 << 20;
+const READ_BYTES: usize = 1 << 20;
 /// The number of bytes that each block checksum covers, in snapshots and attachments.
 pub(crate) const BLOCK: usize = 16 << 10;
 
@@ -202,7 +202,7 @@ fn read_header(bytes: &[u8]) -> Result<([u8; 16], Checkpoint, u64), Reason> {
 /// The latest snapshot in the directory, and the files that are no longer needed.
 pub(crate) struct Found {
     pub(crate) latest: Option<Stored>,
-    pub(crate) useless: Vec<String>,
+    pub(crate) obsolete: Vec<String>,
 }
 
 /// Finds the snapshot files, and verifies the header and checksum of the latest snapshot. Doesn't modify the
@@ -214,22 +214,22 @@ pub(crate) fn find<D: Disk>(disk: &mut D, cluster: [u8; 16]) -> Result<Found, Op
     ids.sort_unstable_by_key(|id| id.index);
     let latest = ids.pop();
     let old = ids.into_iter().map(file_name);
-    let useless = names.iter().filter(|name| drafts.contains(&name.as_str())).cloned().chain(old);
-    let useless = useless.chain(crate::attachment::useless(&names)).collect();
+    let obsolete = names.iter().filter(|name| drafts.contains(&name.as_str())).cloned().chain(old);
+    let obsolete = obsolete.chain(crate::attachment::obsolete(&names)).collect();
     let latest = latest.map(|id| check(disk, cluster, id)).transpose()?;
-    Ok(Found { latest, useless })
+    Ok(Found { latest, obsolete })
 }
 
 fn check<D: Disk>(disk: &mut D, cluster: [u8; 16], id: EntryId) -> Result<Stored, OpenError> {
     let name = file_name(id);
     let reading = |error| Failure::new(format!("reading {name}"), &error);
-    let refuse = |offset, reason| Corrupt { file: name.clone(), offset, entry: None, reason };
+    let corruption = |offset, reason| Corrupt { file: name.clone(), offset, entry: None, reason };
     let file = disk.open(&name).map_err(reading)?;
     let length = disk.len(file).map_err(reading)?;
     let mut sum = Sum::default();
     let mut first = Vec::new();
     while sum.length < length {
-        let bytes = disk.read_at(file, sum.length, READ).map_err(reading)?;
+        let bytes = disk.read_at(file, sum.length, READ_BYTES).map_err(reading)?;
         if bytes.is_empty() {
             break;
         }
@@ -238,12 +238,12 @@ fn check<D: Disk>(disk: &mut D, cluster: [u8; 16], id: EntryId) -> Result<Stored
             first = bytes;
         }
     }
-    let (of, checkpoint, _) = read_header(&first).map_err(|reason| refuse(0, reason))?;
+    let (of, checkpoint, _) = read_header(&first).map_err(|reason| corruption(0, reason))?;
     if of != cluster {
-        return Err(refuse(0, Reason::ForeignSnapshot).into());
+        return Err(corruption(0, Reason::ForeignSnapshot).into());
     }
     if checkpoint.id != id || !sum.has_valid_checksum() {
-        return Err(refuse(length, Reason::Snapshot).into());
+        return Err(corruption(length, Reason::Snapshot).into());
     }
     Ok(Stored { checkpoint, file, length, blocks: sum.blocks, damaged: false })
 }
@@ -366,7 +366,7 @@ impl<D: Disk> Wal<D> {
 
     /// Abandons the snapshot that is being written, unless its final rename is already queued.
     pub fn give_up_draft(&mut self, source: Source) {
-        if self.names_draft(source) {
+        if self.is_renaming_snapshot(source) {
             return;
         }
         if let Some(draft) = self.drafts.remove(&source) {
@@ -473,7 +473,7 @@ impl<D: Disk> Wal<D> {
             return Some(Completion::Written(source));
         }
         let to = file_name(draft.checkpoint.id);
-        self.name_later(source, source.draft().to_owned(), to);
+        self.queue_snapshot_rename(source, source.draft().to_owned(), to);
         None
     }
 
@@ -509,9 +509,9 @@ impl<D: Disk> Pieces<'_, D> {
     fn piece(&mut self, stored: &Stored) -> Result<Option<Bytes>, OpenError> {
         let name = file_name(stored.checkpoint.id);
         let reading = |error| Failure::new(format!("reading {name}"), &error);
-        let refuse = |offset| Corrupt { file: name.clone(), offset, entry: None, reason: Reason::Snapshot };
+        let corruption = |offset| Corrupt { file: name.clone(), offset, entry: None, reason: Reason::Snapshot };
         let front = self.disk.read_at(stored.file, self.offset, 8).map_err(reading)?;
-        let Ok(front) = <[u8; 8]>::try_from(front) else { return Err(refuse(self.offset).into()) };
+        let Ok(front) = <[u8; 8]>::try_from(front) else { return Err(corruption(self.offset).into()) };
         let mut front = &front[..];
         let (length, checksum) = (front.get_u32_le(), front.get_u32_le());
         if length == 0 {
@@ -519,12 +519,12 @@ impl<D: Disk> Pieces<'_, D> {
         }
         let end = self.offset + PIECE_HEADER + u64::from(length);
         if end > stored.length {
-            return Err(refuse(self.offset).into());
+            return Err(corruption(self.offset).into());
         }
         let length = usize::try_from(length).expect("a piece fits into memory");
         let bytes = self.disk.read_at(stored.file, self.offset + PIECE_HEADER, length).map_err(reading)?;
         if bytes.len() != length || crc32c::crc32c(&bytes) != checksum {
-            return Err(refuse(self.offset).into());
+            return Err(corruption(self.offset).into());
         }
         self.offset = end;
         Ok(Some(Bytes::from(bytes)))

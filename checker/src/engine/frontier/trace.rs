@@ -7,7 +7,7 @@ use super::open::Open;
 use super::sweep::{Precision, Progress, Sweep, TraceStep};
 use crate::engine::events::Event;
 use crate::engine::meter::{Reserved, Stop};
-use crate::engine::{MOST_STATES, Problem};
+use crate::engine::{MAX_REPORTED_STATES, Problem};
 use crate::evidence::certificate::small;
 
 /// How large a frontier may grow before other methods are tried.
@@ -58,7 +58,7 @@ pub(crate) fn sweep<const W: usize>(
             Progress::Stuck => {
                 let (Event::Invoked(op) | Event::Acknowledged(op)) = *event;
                 if traces {
-                    sweep.report(MOST_STATES);
+                    sweep.report(MAX_REPORTED_STATES);
                 }
                 return Ok(Swept::Stuck(op));
             }

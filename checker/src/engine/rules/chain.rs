@@ -40,8 +40,8 @@ pub(super) struct Chain {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cluster {
     /// The span that wrote the value. [`NONE`] for the initial value and for a value that was never written.
-    pub maker: u32,
-    /// The line on which `maker` was invoked.
+    pub writer: u32,
+    /// The line on which `writer` was invoked.
     pub made: u32,
     /// The first completion and last invocation among the cluster's ops, including the write.
     pub zone: Zone,
@@ -58,7 +58,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) const EMPTY: Cluster = Cluster {
-        maker: NONE,
+        writer: NONE,
         made: 0,
         zone: Zone::EMPTY,
         before: NONE,
@@ -131,7 +131,7 @@ impl Chain {
         for number in self.block_from(first) {
             let Cluster { zone, made, .. } = self.clusters[number as usize];
             if zone.first_end < made {
-                return Err(Conflict::BeforeMaker { end: zone.first_end });
+                return Err(Conflict::BeforeWrite { end: zone.first_end });
             }
             if zone.first_end < block.last_start && !mutant.is(Mutant::TrustsBlockOrder) {
                 return Err(Conflict::Reversed { end: zone.first_end, start: block.last });
@@ -160,11 +160,11 @@ impl Chain {
         let mut order = Vec::new();
         for first in first_clusters {
             for number in self.block_from(first) {
-                let Cluster { maker, size, .. } = self.clusters[number as usize];
+                let Cluster { writer, size, .. } = self.clusters[number as usize];
                 order.resize((length + size) as usize, NONE);
                 next[number as usize] = length;
-                if maker != NONE {
-                    order[length as usize] = maker;
+                if writer != NONE {
+                    order[length as usize] = writer;
                     next[number as usize] += 1;
                 }
                 length += size;
@@ -173,7 +173,7 @@ impl Chain {
         for (span, &cluster) in (0..).zip(&self.of) {
             if cluster == NONE
                 || next[cluster as usize] == NONE
-                || self.clusters[cluster as usize].maker == span
+                || self.clusters[cluster as usize].writer == span
             {
                 continue;
             }
@@ -205,7 +205,7 @@ pub(super) enum Conflict {
     /// `start` was invoked.
     Reversed { end: u32, start: u32 },
     /// An op completed on this line, before the write of its value was invoked.
-    BeforeMaker { end: u32 },
+    BeforeWrite { end: u32 },
     /// This cluster is derived from itself.
     Cycle(u32),
 }
@@ -231,7 +231,7 @@ impl<'s, 'a, O: Operation> Evidence<'s, 'a, O> {
                 self.ending(one.first_end).ending(two.first_end).op(one.last).op(two.last)
             }
             Conflict::Reversed { end, start } => self.ending(end).op(start),
-            Conflict::BeforeMaker { end } => self.ending(end),
+            Conflict::BeforeWrite { end } => self.ending(end),
             Conflict::Cycle(cluster) => self.cluster(cluster),
         }
     }
@@ -260,8 +260,8 @@ impl<'s, 'a, O: Operation> Evidence<'s, 'a, O> {
             from.push(self.chain.of[shown_by as usize]);
         }
         for cluster in from.into_iter().filter(|&cluster| cluster != NONE) {
-            let makers = self.chain.ancestors(cluster);
-            self.ops.extend(makers.map(|cluster| self.chain.clusters[cluster as usize].maker));
+            let writers = self.chain.ancestors(cluster);
+            self.ops.extend(writers.map(|cluster| self.chain.clusters[cluster as usize].writer));
         }
         self
     }
@@ -269,7 +269,7 @@ impl<'s, 'a, O: Operation> Evidence<'s, 'a, O> {
     /// Adds the op that wrote this cluster's value, whether or not it was acknowledged.
     #[must_use]
     pub(super) fn made(mut self, cluster: u32) -> Evidence<'s, 'a, O> {
-        self.ops.push(self.chain.clusters[cluster as usize].maker);
+        self.ops.push(self.chain.clusters[cluster as usize].writer);
         self
     }
 

@@ -98,10 +98,10 @@ impl<'s, 'a> Swaps<'s, 'a> {
         let value = self.value(value);
         let made = line(self.spans[span as usize].from())?;
         let cluster = &mut self.chain.clusters[value as usize];
-        if cluster.maker != NONE {
+        if cluster.writer != NONE {
             return None;
         }
-        cluster.maker = span;
+        cluster.writer = span;
         cluster.made = made;
         Some(value)
     }
@@ -112,8 +112,8 @@ impl<'s, 'a> Swaps<'s, 'a> {
         let answered = (0..).zip(&self.chain.clusters).filter(|(_, cluster)| cluster.shown_by != NONE);
         let mut found: Vec<u32> = answered.map(|(value, _)| value).collect();
         while let Some(value) = found.pop() {
-            let Cluster { maker, before, shown_by, .. } = self.chain.clusters[value as usize];
-            if maker == NONE && value != NOTHING {
+            let Cluster { writer, before, shown_by, .. } = self.chain.clusters[value as usize];
+            if writer == NONE && value != NOTHING {
                 return Some(Evidence::of(&self.chain, self.spans).cluster(value).ruling());
             }
             if before == NONE {

@@ -196,18 +196,18 @@ impl<'s, 'a> Offsets<'s, 'a> {
         }
         let lengths = self.lengths_by_end();
         let mut ended = lengths.iter().peekable();
-        let (mut least, mut since) = (0, NONE);
-        for (number, most) in empty {
+        let (mut min_length, mut since) = (0, NONE);
+        for (number, max_length) in empty {
             let from = self.spans[number as usize].from();
             while let Some(&(_, length, span)) = ended.next_if(|&&(end, ..)| end < from) {
-                if length > least {
-                    (least, since) = (length, span);
+                if length > min_length {
+                    (min_length, since) = (length, span);
                 }
             }
-            if u64::from(least) > most && !self.mutant.is(Mutant::IgnoresRealTime) {
+            if u64::from(min_length) > max_length && !self.mutant.is(Mutant::IgnoresRealTime) {
                 return Err(vec![since, number]);
             }
-            self.reads.push((least, number));
+            self.reads.push((min_length, number));
         }
         Ok(())
     }

@@ -40,13 +40,13 @@ pub(crate) const RULE: Rule<Kv> =
     Rule { name: "tokens", assumes: "every piece of text tells which op it came from", decide };
 
 fn decide(_: &Kv, spans: &[Span<'_, Op>], meter: &Meter, mutant: Mutant) -> Result<Ruling, Stop> {
-    let _reserved = Reserved::new(meter, spans.len(), Chain::BYTES + Texts::BYTES)?;
-    let Some(texts) = Texts::of(spans) else { return Ok(Ruling::Declined) };
-    let ruling = decide_unambiguous(spans, &texts, meter, mutant)?;
-    let (Ruling::Contradiction(_), Some(repeats)) = (&ruling, texts.repeat_from) else { return Ok(ruling) };
+    let _reserved = Reserved::new(meter, spans.len(), Chain::BYTES + Tokens::BYTES)?;
+    let Some(tokens) = Tokens::of(spans) else { return Ok(Ruling::Declined) };
+    let ruling = decide_unambiguous(spans, &tokens, meter, mutant)?;
+    let (Ruling::Contradiction(_), Some(repeats)) = (&ruling, tokens.repeat_from) else { return Ok(ruling) };
     let before = until(spans, repeats);
-    let Some(texts) = Texts::of(&before) else { return Ok(Ruling::Declined) };
-    match decide_unambiguous(&before, &texts, meter, mutant)? {
+    let Some(tokens) = Tokens::of(&before) else { return Ok(Ruling::Declined) };
+    match decide_unambiguous(&before, &tokens, meter, mutant)? {
         Ruling::Order(_) => Ok(Ruling::Declined),
         ruling => Ok(ruling),
     }
@@ -61,11 +61,11 @@ fn until<'a>(spans: &[Span<'a, Op>], line: u64) -> Vec<Span<'a, Op>> {
 /// Checks the history on the assumption that each token identifies one op.
 fn decide_unambiguous(
     spans: &[Span<'_, Op>],
-    texts: &Texts<'_>,
+    tokens: &Tokens<'_>,
     meter: &Meter,
     mutant: Mutant,
 ) -> Result<Ruling, Stop> {
-    let Some(mut reading) = Reading::new(spans, texts, mutant) else { return Ok(Ruling::Declined) };
+    let Some(mut reading) = Reading::new(spans, tokens, mutant) else { return Ok(Ruling::Declined) };
     for (number, span) in (0..).zip(spans) {
         if number % (1 << 10) == 0 {
             meter.check(0)?;
@@ -88,7 +88,7 @@ const EMPTY: u32 = 0;
 
 
 /// The tokens that were put or appended. No token is a proper prefix of another.
-struct Texts<'s> {
+struct Tokens<'s> {
     /// The clusters of the ops that wrote each token, in invocation order.
     clusters: FxHashMap<&'s [u8], SmallVec<[u32; 2]>>,
     /// The distinct token lengths, in ascending order.
@@ -97,32 +97,32 @@ struct Texts<'s> {
     repeat_from: Option<u64>,
 }
 
-impl<'s> Texts<'s> {
+impl<'s> Tokens<'s> {
     /// The bytes needed per op: one entry in a hash table that may be half empty.
     const BYTES: usize = 2 * (16 + size_of::<SmallVec<[u32; 2]>>());
 
     /// Collects the tokens. Returns `None` if a token is empty or is a proper prefix of another.
-    fn of(spans: &'s [Span<'_, Op>]) -> Option<Texts<'s>> {
+    fn of(spans: &'s [Span<'_, Op>]) -> Option<Tokens<'s>> {
         let clusters = FxHashMap::with_capacity_and_hasher(spans.len(), FxBuildHasher);
-        let mut texts = Texts { clusters, lengths: Vec::new(), repeat_from: None };
+        let mut tokens = Tokens { clusters, lengths: Vec::new(), repeat_from: None };
         let asked = spans.iter().filter_map(|span| Some((span, written(span)?)));
         for (cluster, (span, text)) in (EMPTY + 1..).zip(asked) {
             if text.is_empty() {
                 return None;
             }
-            let same = texts.clusters.entry(text.as_bytes()).or_default();
+            let same = tokens.clusters.entry(text.as_bytes()).or_default();
             same.push(cluster);
             if same.len() > 1 {
-                texts.repeat_from.get_or_insert(span.from());
-            } else if let Err(place) = texts.lengths.binary_search(&text.len()) {
-                texts.lengths.insert(place, text.len());
+                tokens.repeat_from.get_or_insert(span.from());
+            } else if let Err(place) = tokens.lengths.binary_search(&text.len()) {
+                tokens.lengths.insert(place, text.len());
             }
         }
-        let ambiguous = texts.clusters.keys().any(|text| {
-            let shorter = texts.lengths.iter().take_while(|&&length| length < text.len());
-            { shorter }.any(|&length| texts.clusters.contains_key(&text[..length]))
+        let ambiguous = tokens.clusters.keys().any(|text| {
+            let shorter = tokens.lengths.iter().take_while(|&&length| length < text.len());
+            { shorter }.any(|&length| tokens.clusters.contains_key(&text[..length]))
         });
-        (!ambiguous).then_some(texts)
+        (!ambiguous).then_some(tokens)
     }
 
     /// Finds the token at the start of `text`, and returns its candidate clusters and its length.
@@ -143,7 +143,7 @@ fn written<'s>(span: &'s Span<'_, Op>) -> Option<&'s str> {
 /// Parses the results of gets and links their tokens into a chain.
 struct Reading<'s, 'a> {
     spans: &'s [Span<'a, Op>],
-    texts: &'s Texts<'s>,
+    tokens: &'s Tokens<'s>,
     chain: Chain,
     /// For each put, and for the initial empty string, the longest result of a get that starts from it. Keyed
     /// by cluster ID.
@@ -161,25 +161,25 @@ struct Longest<'s> {
 
 impl<'s, 'a> Reading<'s, 'a> {
     /// Creates a cluster for each put and append. Returns `None` if a line number doesn't fit in 32 bits.
-    fn new(spans: &'s [Span<'a, Op>], texts: &'s Texts<'s>, mutant: Mutant) -> Option<Reading<'s, 'a>> {
+    fn new(spans: &'s [Span<'a, Op>], tokens: &'s Tokens<'s>, mutant: Mutant) -> Option<Reading<'s, 'a>> {
         let mut chain = Chain { of: vec![NONE; spans.len()], clusters: vec![Cluster::BEGINNING] };
         for (number, span) in (0..).zip(spans) {
             let made = line(span.from())?;
             let to = span.to().map_or(Some(NEVER), line)?;
             if written(span).is_some() {
                 chain.of[number as usize] = small(chain.clusters.len());
-                let mut cluster = Cluster { maker: number, made, ..Cluster::EMPTY };
+                let mut cluster = Cluster { writer: number, made, ..Cluster::EMPTY };
                 cluster.add(number, made, to);
                 chain.clusters.push(cluster);
             }
         }
-        Some(Reading { spans, texts, chain, longest: FxHashMap::default(), mutant })
+        Some(Reading { spans, tokens, chain, longest: FxHashMap::default(), mutant })
     }
 
     /// Parses the result of a get, or returns a contradiction.
     fn read(&mut self, get: u32, text: &'s str) -> Result<(), Ruling> {
         let text = text.as_bytes();
-        let (first, length) = match self.texts.first_of(text) {
+        let (first, length) = match self.tokens.first_of(text) {
             Some((clusters, length)) => self.first_put(get, clusters).map_or((EMPTY, 0), |put| (put, length)),
             None if text.is_empty() => (EMPTY, 0),
             None => return Err(self.unreadable(get)),
@@ -211,9 +211,9 @@ impl<'s, 'a> Reading<'s, 'a> {
         }
         let Longest { mut ends, .. } = known;
         let (mut at, mut before) = *ends.last().expect("`known` has at least one piece");
-        ends.reserve((text.len() - at) / self.texts.lengths.last().copied().unwrap_or(1));
+        ends.reserve((text.len() - at) / self.tokens.lengths.last().copied().unwrap_or(1));
         while at < text.len() {
-            let Some((pieces, length)) = self.texts.first_of(&text[at..]) else {
+            let Some((pieces, length)) = self.tokens.first_of(&text[at..]) else {
                 return Err(self.unreadable(get));
             };
             at += length;
@@ -231,7 +231,7 @@ impl<'s, 'a> Reading<'s, 'a> {
         let mut puts = clusters.iter().copied().filter(|&cluster| self.is_put(cluster));
         let first = puts.next()?;
         let end = self.spans[get as usize].end();
-        let begun = |&put: &u32| self.maker(put).from() < end;
+        let begun = |&put: &u32| self.writer(put).from() < end;
         Some(puts.rfind(begun).unwrap_or(first))
     }
 
@@ -239,12 +239,12 @@ impl<'s, 'a> Reading<'s, 'a> {
     /// candidate.
     fn append_after(&self, get: u32, before: u32, pieces: &[u32]) -> u32 {
         let [first, .., _] = *pieces else { return pieces[0] };
-        let earliest = if before == EMPTY { 0 } else { self.maker(before).from() };
+        let earliest = if before == EMPTY { 0 } else { self.writer(before).from() };
         let end = self.spans[get as usize].end();
         let can = |&piece: &u32| {
-            let maker = self.maker(piece);
+            let writer = self.writer(piece);
             let unused = self.chain.clusters[piece as usize].before == NONE && !self.is_put(piece);
-            unused && maker.end() > earliest && maker.from() < end
+            unused && writer.end() > earliest && writer.from() < end
         };
         pieces.iter().copied().find(can).unwrap_or(first)
     }
@@ -267,11 +267,11 @@ impl<'s, 'a> Reading<'s, 'a> {
     }
 
     fn is_put(&self, cluster: u32) -> bool {
-        matches!(self.maker(cluster).attempt.op, Op::Put(_))
+        matches!(self.writer(cluster).attempt.op, Op::Put(_))
     }
 
-    fn maker(&self, cluster: u32) -> &'s Span<'a, Op> {
-        &self.spans[self.chain.clusters[cluster as usize].maker as usize]
+    fn writer(&self, cluster: u32) -> &'s Span<'a, Op> {
+        &self.spans[self.chain.clusters[cluster as usize].writer as usize]
     }
 
     /// Records that a get's result ends with this cluster's token.
@@ -314,7 +314,7 @@ impl<'s, 'a> Reading<'s, 'a> {
         let Some(Ret::Value(text)) = self.spans[get as usize].ret() else { return Vec::new() };
         let mut rest = text.as_bytes();
         let mut pieces = Vec::new();
-        while let Some((same, length)) = self.texts.first_of(rest) {
+        while let Some((same, length)) = self.tokens.first_of(rest) {
             pieces.extend(same);
             rest = &rest[length..];
         }

@@ -137,8 +137,8 @@ impl<O: Operation> Evidence<'_, O> {
         }
         // In a custom model, a key that is never written may be a view of all keys, such as `$all` in an
         // event store. Treat such keys as damaged too.
-        let has_doubts = !damaged.is_empty() || !lagging.is_empty();
-        if has_doubts && !self.assessment.has_standard_model {
+        let has_affected_keys = !damaged.is_empty() || !lagging.is_empty();
+        if has_affected_keys && !self.assessment.has_standard_model {
             let written: Keys<'_> = attempts.iter().filter(|op| op.op.is_write()).map(|op| &op.key).collect();
             damaged.extend(attempts.iter().map(|op| &op.key).filter(|key| !written.contains(key)));
         }

@@ -137,7 +137,7 @@ impl Circumstances {
     /// Formats the time of a nemesis action as `at …`, or as `between … and …` if it was slow. The range
     /// matters because, for example, a process may serve requests until its kill completes.
     fn when(&self, requested: u64, completed: u64) -> String {
-        if Duration::from_nanos(completed.saturating_sub(requested)) < INSTANT {
+        if Duration::from_nanos(completed.saturating_sub(requested)) < SLOW_ACTION {
             return format!("at {}", self.clock.time(completed));
         }
         format!("between {} and {}", self.clock.time(requested), self.clock.time(completed))
@@ -165,7 +165,7 @@ impl Circumstances {
 }
 
 /// A nemesis action that takes less time than this is shown with its completion time instead of a range.
-const INSTANT: Duration = Duration::from_millis(100);
+const SLOW_ACTION: Duration = Duration::from_millis(100);
 
 /// The maximum number of network links to list by name. Above that, only their count is shown.
 const MAX_LINKS: usize = 4;

@@ -14,7 +14,7 @@ use crate::evidence::names::Names;
 /// The assumed maximum delay between a leader change and its observation, in nanoseconds.
 const MAX_LAG: u64 = 2_000_000_000;
 /// How long a former leader is still described as deposed, in nanoseconds.
-const RECENT: u64 = 30_000_000_000;
+const DEPOSED_WINDOW: u64 = 30_000_000_000;
 
 /// The leaders that a run has observed, in the order of time.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
@@ -74,7 +74,7 @@ impl Leadership {
                     clock.time(current.from)
                 )
             }
-            (Some(current), Some(own), _) if op.to.saturating_sub(own.to) <= RECENT => {
+            (Some(current), Some(own), _) if op.to.saturating_sub(own.to) <= DEPOSED_WINDOW => {
                 is_deposed = true;
                 let (until, since) = (clock.time(own.to), clock.time(current.from));
                 format!(

@@ -7,7 +7,7 @@
 use history::{Attempt, History, Kind, Line, Moment, NodeId, Observation, Operation, Outcome, Process};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::Sorts;
+use super::OpKinds;
 use crate::shared_sort::SharedSort as _;
 
 /// Collects the part of a history that [`unproven`](super::unproven) needs.
@@ -26,7 +26,7 @@ pub struct Excerpt<O: Operation> {
 struct Class {
     nemesis_lines_before: usize,
     node: Option<NodeId>,
-    sorts: Sorts,
+    kinds: OpKinds,
     /// Whether the op was rejected. `None` if it ended with `fail` or `info`.
     is_refused: Option<bool>,
 }
@@ -74,11 +74,11 @@ impl<O: Operation> Excerpt<O> {
             Kind::Fail(_) | Kind::Info(_) => None,
         };
         let Some((attempt, nemesis_lines_before)) = self.open.remove(&process) else { return };
-        let mut sorts = Sorts::default();
-        sorts.add(&attempt.op);
+        let mut kinds = OpKinds::default();
+        kinds.add(&attempt.op);
         let is_refused = ret.map(|ret| attempt.op.is_refused(ret));
         let is_new =
-            self.classes.insert(Class { nemesis_lines_before, node: attempt.node, sorts, is_refused });
+            self.classes.insert(Class { nemesis_lines_before, node: attempt.node, kinds, is_refused });
         if !is_new && !self.keeps_all {
             return;
         }

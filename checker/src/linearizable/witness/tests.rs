@@ -108,7 +108,7 @@ fn culprit_is_found_without_the_shortest_prefix() {
 }
 
 #[test]
-fn contradiction_in_a_window_is_one_in_the_whole_history() {
+fn contradiction_in_a_window_holds_in_the_whole_history() {
     let checker = cas_register();
     let mut found = 0;
     for seed in 0..u64::from(cases(16_000)) {

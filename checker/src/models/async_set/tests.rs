@@ -77,7 +77,7 @@ fn survivors_are_the_first_elements() {
 }
 
 #[test]
-fn count_fits_the_missing_adds() {
+fn reported_losses_must_match_missing_adds() {
     let ops =
         |writes| [add(0, 1), add(10, 2), (20, "", "add", json!(3)), read(900, &[]), losses(950, writes, 0)];
     let said = "2 writes that running processes had acknowledged were lost, and 1 were counted (index 9); the first missing one is 1 (index 1)";

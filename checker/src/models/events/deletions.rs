@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn ops_and_answers_survive_as_json() {
+    fn ops_and_results_round_trip_through_json() {
         let is_final = Op::Delete { event: 3, expected: Expected::Exactly(4), is_final: true };
         for (op, ret) in [
             (is_final.clone(), Ret::Changed { position: 9 }),

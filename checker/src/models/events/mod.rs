@@ -444,7 +444,7 @@ impl Checker<Op, Ret> for Events {
     }
 
     fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {
-        ordered::check(history, ordered::EVERY, order::contradiction)
+        ordered::check(history, ordered::NO_SEARCH_REASON, order::contradiction)
     }
 
     fn audit(&self) -> Option<Audit<Op, Ret>> {

@@ -23,7 +23,7 @@ pub(crate) fn explain(refuted: Prefix<'_, '_>) -> Explanation {
 /// Finds a contradiction between two or three ops. A linearizable history has none.
 fn contradiction(refuted: Prefix<'_, '_>, text: &str) -> Option<Explanation> {
     let puts = Puts::of(refuted, text);
-    never_asked(refuted, text)
+    never_written(refuted, text)
         .or_else(|| lost(refuted, text, &puts))
         .or_else(|| swapped(refuted, text, &puts))
 }
@@ -31,7 +31,7 @@ fn contradiction(refuted: Prefix<'_, '_>, text: &str) -> Option<Explanation> {
 // --- the contradictions ---------------------------------------------------------------------------
 
 /// Detects a result that ends with a string that no op wrote.
-fn never_asked(refuted: Prefix<'_, '_>, text: &str) -> Option<Explanation> {
+fn never_written(refuted: Prefix<'_, '_>, text: &str) -> Option<Explanation> {
     let ends_so = |span: &Span<'_, Op>| writes(span).is_some_and(|written| text.ends_with(written));
     if text.is_empty() || refuted.spans.iter().any(|span| ends_so(span) && !span.attempt.failed()) {
         return None;

@@ -7,7 +7,7 @@ use crate::models::lock::{Op, Ret};
 
 /// The token state of one lock.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Numbers {
+pub(super) struct Tokens {
     /// The last token issued to a holder.
     given: u64,
     /// A lower bound on the highest token written. Writes from before the history began are unknown.
@@ -22,14 +22,14 @@ pub(super) struct Fencing;
 
 impl Model for Fencing {
     type Op = Op;
-    type State = Numbers;
+    type State = Tokens;
 
-    fn init(&self) -> Numbers {
-        Numbers::default()
+    fn init(&self) -> Tokens {
+        Tokens::default()
     }
 
-    fn advance(&self, numbers: &mut Numbers, op: &Op, ret: Option<&Ret>, _: Interval) -> Option<bool> {
-        let Numbers { given, seen, is_known } = numbers;
+    fn advance(&self, numbers: &mut Tokens, op: &Op, ret: Option<&Ret>, _: Interval) -> Option<bool> {
+        let Tokens { given, seen, is_known } = numbers;
         Some(match (*op, ret) {
             (Op::Acquire(_), Some(Ret::Token(number))) => {
                 let is_greater = *number > *given;
@@ -76,8 +76,8 @@ impl Model for Fencing {
         explain::in_general(refuted)
     }
 
-    fn show(&self, numbers: &Numbers) -> String {
-        let Numbers { given, seen, is_known } = numbers;
+    fn show(&self, numbers: &Tokens) -> String {
+        let Tokens { given, seen, is_known } = numbers;
         let seen = if *is_known { format!("{seen} written") } else { "nothing written".to_owned() };
         format!("{given} given, {seen}")
     }

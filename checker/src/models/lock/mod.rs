@@ -29,7 +29,7 @@ use std::time::Duration;
 use fencing::Fencing;
 use history::{Answered, Asked, Attempt, History, Key, Operation, Unreadable};
 use serde_json::Value;
-use turns::{Order, Turn, turns};
+use turns::{Order, LockEvent, turns};
 
 use crate::TimeUse;
 use crate::assessment::Assessment;
@@ -247,17 +247,17 @@ fn held_twice(
     order: Order,
 ) -> Option<Clash> {
     let mut held: HashMap<Option<&Key>, usize> = HashMap::new();
-    for (turn, number) in turns(spans, order) {
+    for (event, number) in turns(spans, order) {
         let span = &spans[number];
         let (key, process) = (span.attempt.key.as_ref(), span.attempt.process);
         let is_own = |holder: usize| spans[holder].attempt.process == process;
         let lasts = |holder: &usize| {
             let now = span.attempt.completed.map_or(0, |end| end.time);
-            turn != Turn::Acquired
+            event != LockEvent::Acquired
                 || Duration::from_nanos(now.saturating_sub(spans[*holder].attempt.invoked.time)) < most
         };
-        match (turn, held.get(&key).copied().filter(lasts)) {
-            (Turn::Acquired, Some(holder)) if !is_own(holder) && !fenced.contains(&key) => {
+        match (event, held.get(&key).copied().filter(lasts)) {
+            (LockEvent::Acquired, Some(holder)) if !is_own(holder) && !fenced.contains(&key) => {
                 let since = &spans[holder];
                 let name = key.map_or_else(|| "the lock".to_owned(), |key| format!("lock `{key}`"));
                 let sentence = format!(
@@ -268,10 +268,10 @@ fn held_twice(
                 );
                 return Some(Clash { sentence, ops: vec![holder, number] });
             }
-            (Turn::Acquired, _) => drop(held.insert(key, number)),
-            (Turn::Released, Some(holder)) if is_own(holder) => drop(held.remove(&key)),
-            (Turn::Released, _) => {}
-            (Turn::Left, _) => held.retain(|_, holder| !is_own(*holder)),
+            (LockEvent::Acquired, _) => drop(held.insert(key, number)),
+            (LockEvent::Released, Some(holder)) if is_own(holder) => drop(held.remove(&key)),
+            (LockEvent::Released, _) => {}
+            (LockEvent::Left, _) => held.retain(|_, holder| !is_own(*holder)),
         }
     }
     None

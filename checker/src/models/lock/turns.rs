@@ -9,7 +9,7 @@ use crate::span::Span;
 
 /// The effect of a history line on the locks that its client holds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Turn {
+pub(super) enum LockEvent {
     Acquired,
     Released,
     /// An op ended with `info`, so the client counts as crashed and loses all its locks.
@@ -38,23 +38,23 @@ impl Order {
 }
 
 /// Returns all acquires, releases and client crashes in order, each with the index of its span.
-pub(super) fn turns(spans: &[Span<'_, Op>], order: Order) -> Vec<(Turn, usize)> {
-    let mut turns: Vec<(Moment, Turn, usize)> = Vec::new();
+pub(super) fn turns(spans: &[Span<'_, Op>], order: Order) -> Vec<(LockEvent, usize)> {
+    let mut turns: Vec<(Moment, LockEvent, usize)> = Vec::new();
     for (number, span) in spans.iter().enumerate() {
         let attempt = span.attempt;
         match attempt.op {
             Op::Acquire(_) if span.ret() == Some(&Ret::Refused) => {}
-            Op::Acquire(_) => turns.extend(span.when().to.map(|end| (end, Turn::Acquired, number))),
-            Op::Release(_) if !attempt.failed() => turns.push((attempt.invoked, Turn::Released, number)),
+            Op::Acquire(_) => turns.extend(span.when().to.map(|end| (end, LockEvent::Acquired, number))),
+            Op::Release(_) if !attempt.failed() => turns.push((attempt.invoked, LockEvent::Released, number)),
             Op::Release(_) | Op::Write(_) => {}
         }
         if attempt.is_open() {
-            turns.extend(attempt.completed.map(|end| (end, Turn::Left, number)));
+            turns.extend(attempt.completed.map(|end| (end, LockEvent::Left, number)));
         }
     }
-    turns.sort_unstable_by_key(|&(at, turn, number)| (at.index, turn, number));
+    turns.sort_unstable_by_key(|&(at, event, number)| (at.index, event, number));
 
-    let without_moment = |&(_, turn, number): &(Moment, Turn, usize)| (turn, number);
+    let without_moment = |&(_, event, number): &(Moment, LockEvent, usize)| (event, number);
     match order {
         Order::ByLine => turns.iter().map(without_moment).collect(),
         Order::ByTime => {
@@ -68,9 +68,9 @@ pub(super) fn turns(spans: &[Span<'_, Op>], order: Order) -> Vec<(Turn, usize)> 
 ///
 /// Locks that were acquired earlier are released first. Next, one client at a time, come the locks that are
 /// both acquired and released at this timestamp. Locks that are still held afterwards are acquired last.
-fn untangle(spans: &[Span<'_, Op>], mut tick: Vec<(Turn, usize)>) -> Vec<(Turn, usize)> {
-    tick.shared_sort_by_key(|&(turn, number)| (spans[number].attempt.process, number, turn));
-    let endings = tick.iter().copied().filter(|&(turn, _)| turn != Turn::Acquired);
+fn untangle(spans: &[Span<'_, Op>], mut tick: Vec<(LockEvent, usize)>) -> Vec<(LockEvent, usize)> {
+    tick.shared_sort_by_key(|&(event, number)| (spans[number].attempt.process, number, event));
+    let endings = tick.iter().copied().filter(|&(event, _)| event != LockEvent::Acquired);
 
     // Iterate backwards, so that we know at each acquire whether the lock is released again at the same
     // timestamp.
@@ -78,16 +78,16 @@ fn untangle(spans: &[Span<'_, Op>], mut tick: Vec<(Turn, usize)>) -> Vec<(Turn, 
     let mut gone = FxHashSet::default();
     let mut brief = Vec::new();
     let mut lasting = Vec::new();
-    for &(turn, number) in tick.iter().rev() {
+    for &(event, number) in tick.iter().rev() {
         let process = spans[number].attempt.process;
         let hold = (process, spans[number].attempt.key.as_ref());
-        match turn {
-            Turn::Released => _ = released.insert(hold),
-            Turn::Left => _ = gone.insert(process),
-            Turn::Acquired => {}
+        match event {
+            LockEvent::Released => _ = released.insert(hold),
+            LockEvent::Left => _ = gone.insert(process),
+            LockEvent::Acquired => {}
         }
         let is_brief = released.contains(&hold) || gone.contains(&process);
-        if is_brief { &mut brief } else { &mut lasting }.push((turn, number));
+        if is_brief { &mut brief } else { &mut lasting }.push((event, number));
     }
     endings.chain(brief.into_iter().rev()).chain(lasting.into_iter().rev()).collect()
 }

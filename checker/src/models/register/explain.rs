@@ -8,7 +8,7 @@
 //!
 //! The initial empty state, *nothing*, is simpler: the register never returns to it.
 
-use crate::evidence::explain::{Explanation, Refuted, among_themselves, index, place};
+use crate::evidence::explain::{Explanation, Refuted, by_listing_ops, index, place};
 use crate::models::interned::Shown;
 use crate::register::{Op, Register, Ret};
 use crate::span::Span;
@@ -29,7 +29,7 @@ pub(crate) fn explain(refuted: Prefix<'_, '_>) -> Explanation {
     };
     special
         .or_else(|| not_put_back(refuted))
-        .or_else(|| among_themselves(refuted, statement))
+        .or_else(|| by_listing_ops(refuted, statement))
         .or_else(|| found_another(refuted))
         .unwrap_or_else(|| by_states(refuted))
 }
@@ -152,37 +152,37 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Builds a cluster from `speakers`, the ops that wrote or observed `value`. Returns `None` unless there
+    /// Builds a cluster from `members`, the ops that wrote or observed `value`. Returns `None` unless there
     /// is exactly one writer and at least one acknowledged op.
-    fn of(refuted: Prefix<'_, '_>, value: u64, speakers: &[usize]) -> Option<Cluster> {
+    fn of(refuted: Prefix<'_, '_>, value: u64, members: &[usize]) -> Option<Cluster> {
         let spans = &refuted.spans;
         let content = Some(Content::Value(value));
         let produces =
             |&&number: &&usize| put(&spans[number]) == Some(value) && seen(&spans[number]) != content;
-        let producers: Vec<&usize> = speakers.iter().filter(produces).collect();
+        let producers: Vec<&usize> = members.iter().filter(produces).collect();
         let [&producer] = producers[..] else { return None };
-        let acknowledged = speakers.iter().filter(|&&number| !spans[number].is_open());
+        let acknowledged = members.iter().filter(|&&number| !spans[number].is_open());
         let first_end = *acknowledged.min_by_key(|&&number| spans[number].end())?;
-        let last_start = *speakers.iter().max_by_key(|&&number| spans[number].from())?;
+        let last_start = *members.iter().max_by_key(|&&number| spans[number].from())?;
         Some(Cluster { producer, first_end, last_start })
     }
 
     /// All clusters, by their values.
     fn all(refuted: Prefix<'_, '_>) -> Vec<(u64, Cluster)> {
-        let mut speakers: Vec<(u64, usize)> = Vec::new();
+        let mut members: Vec<(u64, usize)> = Vec::new();
         for (number, span) in refuted.spans.iter().enumerate().filter(|(_, span)| !failed(span)) {
             let found = seen(span).and_then(Content::value);
             for value in [found, put(span).filter(|&value| found != Some(value))].into_iter().flatten() {
-                speakers.push((value, number));
+                members.push((value, number));
             }
         }
-        speakers.retain(|(value, _)| refuted.initial != Some(*value));
-        speakers.sort_unstable();
+        members.retain(|(value, _)| refuted.initial != Some(*value));
+        members.sort_unstable();
         let of_value = |all: &[(u64, usize)]| {
             let (value, ops): (u64, Vec<usize>) = (all[0].0, all.iter().map(|&(_, op)| op).collect());
             Some((value, Cluster::of(refuted, value, &ops)?))
         };
-        speakers.chunk_by(|one, two| one.0 == two.0).filter_map(of_value).collect()
+        members.chunk_by(|one, two| one.0 == two.0).filter_map(of_value).collect()
     }
 }
 

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::evidence::explain::{Explanation, Refuted, among_themselves, in_general, index, place};
+use crate::evidence::explain::{Explanation, Refuted, by_listing_ops, in_general, index, place};
 use crate::models::interned::{self, Shown};
 use crate::set::{Op, Ret, Set, listed};
 use crate::span::Span;
@@ -21,11 +21,11 @@ type Prefix<'r, 'a> = &'r Refuted<'a, Set>;
 pub(crate) fn explain(refuted: Prefix<'_, '_>) -> Explanation {
     let Some(Ret::Elements(shown)) = refuted.culprit().ret() else { return in_general(refuted) };
     listed_twice(refuted, shown)
-        .or_else(|| never_asked(refuted, shown))
+        .or_else(|| never_added(refuted, shown))
         .or_else(|| lost(refuted, shown))
         .or_else(|| unordered(refuted, shown))
         .or_else(|| skipped(refuted, shown))
-        .or_else(|| among_themselves(refuted, statement))
+        .or_else(|| by_listing_ops(refuted, statement))
         .unwrap_or_else(|| in_general(refuted))
 }
 
@@ -40,7 +40,7 @@ fn listed_twice(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explan
 }
 
 /// Detects a read of a value that no op can have added.
-fn never_asked(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanation> {
+fn never_added(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanation> {
     let spans = &refuted.spans;
     let adds = |span: &Span<'_, Op>, value| span.attempt.op == Op::Add(value);
     let asked = |value| spans.iter().any(|span| adds(span, value) && !span.attempt.failed());

@@ -119,7 +119,7 @@ fn automatic_compaction_is_valid() {
 }
 
 #[test]
-fn compaction_must_concern_the_watch_and_the_past() {
+fn irrelevant_or_future_compaction_is_invalid() {
     assert!(verdict(&[(2, json!({"compacted": 2}))]).contains("but it began at revision 2"));
     assert!(verdict_with(&[(1, json!({"compacted": 4}))], Some(3)).contains("came later and got revision 3"));
 }

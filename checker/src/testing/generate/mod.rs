@@ -17,7 +17,7 @@ use history::History;
 
 use crate::{kv, log, register};
 use play::play;
-use subjects::{Logs, Registers, Texts};
+use subjects::{Logs, Registers, Strings};
 
 /// The settings for generating a history.
 #[derive(Clone, PartialEq, Debug)]
@@ -117,7 +117,7 @@ impl Plan {
 
     /// Generates a key-value history. Puts are frequent enough to keep the strings short.
     pub fn kv(&self) -> History<kv::Op, kv::Ret> {
-        play(self, &Texts { values: self.values })
+        play(self, &Strings { values: self.values })
     }
 
     /// A history of a log. Reads begin near its end.

@@ -13,14 +13,14 @@ pub(super) fn play<S: Subject>(plan: &Plan, subject: &S) -> History<S::Op, S::Re
     let mut idle = simulation.clients.len();
     while simulation.history.attempts.len() < plan.ops || idle < simulation.clients.len() {
         let client = simulation.rng.random_range(0..simulation.clients.len());
-        match simulation.clients[client].turn {
-            Turn::Idle if simulation.history.attempts.len() < plan.ops => {
+        match simulation.clients[client].phase {
+            Phase::Idle if simulation.history.attempts.len() < plan.ops => {
                 simulation.ask(client);
                 idle -= 1;
             }
-            Turn::Idle => {}
-            Turn::Asked => simulation.take_effect(client),
-            Turn::Answered(_) | Turn::GivenUp | Turn::Refused => {
+            Phase::Idle => {}
+            Phase::Asked => simulation.take_effect(client),
+            Phase::Answered(_) | Phase::GivenUp | Phase::Refused => {
                 simulation.end(client);
                 idle += 1;
             }
@@ -33,7 +33,7 @@ pub(super) fn play<S: Subject>(plan: &Plan, subject: &S) -> History<S::Op, S::Re
 /// A client, and the progress of its op.
 struct Client<R, M> {
     process: u64,
-    turn: Turn<R>,
+    phase: Phase<R>,
     /// The index of the current op in `history.attempts`.
     attempt: usize,
     planned: Planned,
@@ -50,7 +50,7 @@ struct Client<R, M> {
     losing: Option<M>,
 }
 
-enum Turn<R> {
+enum Phase<R> {
     Idle,
     Asked,
     Answered(R),
@@ -97,7 +97,7 @@ impl<'p, S: Subject> Simulation<'p, S> {
     fn new(plan: &'p Plan, subject: &'p S) -> Simulation<'p, S> {
         let client = |process| Client {
             process,
-            turn: Turn::Idle,
+            phase: Phase::Idle,
             attempt: 0,
             planned: Planned::Answer,
             key: 0,
@@ -146,7 +146,7 @@ impl<'p, S: Subject> Simulation<'p, S> {
         let content = &self.contents[key];
         let attempt = self.history.attempts.len();
         let client = &mut self.clients[number];
-        client.turn = Turn::Asked;
+        client.phase = Phase::Asked;
         client.attempt = attempt;
         client.key = key;
         client.planned = match chance {
@@ -174,18 +174,18 @@ impl<'p, S: Subject> Simulation<'p, S> {
     /// Applies, defers or rejects the client's op, according to its planned outcome.
     fn take_effect(&mut self, number: usize) {
         let client = &self.clients[number];
-        let turn = match client.planned {
-            Planned::Fail => Turn::Refused,
+        let phase = match client.planned {
+            Planned::Fail => Phase::Refused,
             Planned::Info => {
                 self.pending.push((client.attempt, client.key));
-                Turn::GivenUp
+                Phase::GivenUp
             }
             Planned::Answer => self.effect(number),
         };
-        self.clients[number].turn = turn;
+        self.clients[number].phase = phase;
     }
 
-    fn effect(&mut self, number: usize) -> Turn<S::Ret> {
+    fn effect(&mut self, number: usize) -> Phase<S::Ret> {
         let client = &mut self.clients[number];
         let content = &mut self.contents[client.key];
         let op = &self.history.attempts[client.attempt].op;
@@ -195,18 +195,18 @@ impl<'p, S: Subject> Simulation<'p, S> {
                 let began = self.history.attempts[client.attempt].invoked.index;
                 let before = content.acknowledged.as_ref().filter(|(end, _)| *end < began);
                 client.losing = before.map(|(_, mark)| mark.clone());
-                return Turn::Answered(self.subject.answer_without_effect(&content.state, op));
+                return Phase::Answered(self.subject.answer_without_effect(&content.state, op));
             }
         } else if due && let Some(wrong) = wrong(self.plan, self.subject, client, &content.state, op) {
             self.wrong_from = None;
-            return Turn::Answered(wrong);
+            return Phase::Answered(wrong);
         }
         match self.subject.effect(&mut content.state, op) {
-            None => Turn::Refused,
+            None => Phase::Refused,
             Some(ret) => {
                 let marked = self.wrong_from.is_some() && S::writes(op);
                 client.left = marked.then(|| S::mark(&content.state));
-                Turn::Answered(ret)
+                Phase::Answered(ret)
             }
         }
     }
@@ -217,8 +217,8 @@ impl<'p, S: Subject> Simulation<'p, S> {
         let client = &mut self.clients[number];
         let attempt = &mut self.history.attempts[client.attempt];
         attempt.completed = Some(at);
-        attempt.outcome = match std::mem::replace(&mut client.turn, Turn::Idle) {
-            Turn::Answered(ret) => {
+        attempt.outcome = match std::mem::replace(&mut client.phase, Phase::Idle) {
+            Phase::Answered(ret) => {
                 let content = &mut self.contents[client.key];
                 if let Some(left) = client.left.take() {
                     if content.acknowledged.as_ref().is_some_and(|(end, _)| *end < attempt.invoked.index) {
@@ -236,12 +236,12 @@ impl<'p, S: Subject> Simulation<'p, S> {
                 }
                 Outcome::Ok(ret)
             }
-            Turn::Refused => Outcome::Fail("refused".to_owned()),
-            Turn::GivenUp => {
+            Phase::Refused => Outcome::Fail("refused".to_owned()),
+            Phase::GivenUp => {
                 client.process += clients;
                 Outcome::Info("no answer".to_owned())
             }
-            Turn::Idle | Turn::Asked => unreachable!("only an op with an outcome ends"),
+            Phase::Idle | Phase::Asked => unreachable!("only an op with an outcome ends"),
         };
     }
 

@@ -135,25 +135,25 @@ impl Subject for Registers {
 
 // --- strings --------------------------------------------------------------------------------------
 
-pub(super) struct Texts {
+pub(super) struct Strings {
     pub values: Values,
 }
 
-impl Texts {
+impl Strings {
     /// Formats a number with a terminator, so that no value is a prefix of another.
     fn text(number: u64) -> Arc<str> {
         format!("{number};").into()
     }
 }
 
-impl Subject for Texts {
+impl Subject for Strings {
     type Op = kv::Op;
     type Ret = kv::Ret;
     type State = String;
     type Mark = Arc<str>;
 
     fn ask(&self, _: &String, fresh: u64, rng: &mut ChaCha8Rng) -> kv::Op {
-        let text = |rng: &mut ChaCha8Rng| Texts::text(self.values.of(fresh, rng));
+        let text = |rng: &mut ChaCha8Rng| Strings::text(self.values.of(fresh, rng));
         match rng.random_range(0..40) {
             0..20 => kv::Op::Get,
             20 => kv::Op::Put(text(rng)),
@@ -188,11 +188,11 @@ impl Subject for Texts {
 
     fn read_never(&self, op: &kv::Op, state: &String) -> Option<kv::Ret> {
         let more = format!("{state}{NEVER};");
-        Texts::read_at(op, &more.into(), state)
+        Strings::read_at(op, &more.into(), state)
     }
 
     fn read_any(&self, op: &kv::Op, state: &String, number: u64) -> Option<kv::Ret> {
-        Texts::read_at(op, &Texts::text(number), state)
+        Strings::read_at(op, &Strings::text(number), state)
     }
 }
 

@@ -48,7 +48,7 @@ const BYTES_PER_WRITE: usize = 80;
 const STEPS_WITH_TIMELY_WRITES: u64 = 2_000;
 
 /// The initial limit on dead ends without progress, after which the search restarts.
-const PATIENCE: usize = 200;
+const INITIAL_MAX_DEAD_ENDS: usize = 200;
 /// The initial radius, in positions of the order, of the window in which [`saturate`] infers edges after the
 /// search gets stuck.
 const FIRST_RADIUS: usize = 1 << 10;
@@ -111,10 +111,10 @@ fn complete(problem: &Problem<'_>, order: &Order, meter: &mut Meter) -> Result<O
     hard_places.extend(
         order.points().first().filter(|_| ALWAYS_SATURATES.get()).map(|point| (*point, FIRST_RADIUS)),
     );
-    let mut patience = PATIENCE;
+    let mut max_dead_ends = INITIAL_MAX_DEAD_ENDS;
     loop {
         let stuck_at =
-            match meter.scope(|meter| attempt(problem, order.clone(), &hard_places, patience, meter))? {
+            match meter.scope(|meter| attempt(problem, order.clone(), &hard_places, max_dead_ends, meter))? {
                 ControlFlow::Break(outcome) => return Ok(outcome),
                 ControlFlow::Continue(point) => point,
             };
@@ -126,7 +126,7 @@ fn complete(problem: &Problem<'_>, order: &Order, meter: &mut Meter) -> Result<O
         };
         if let Some((_, radius)) = hard_places.iter_mut().find(is_near) {
             *radius = MAX_RADIUS.min(2 * *radius);
-            patience = patience.saturating_mul(4);
+            max_dead_ends = max_dead_ends.saturating_mul(4);
         } else {
             hard_places.push((stuck_at, FIRST_RADIUS));
         }
@@ -138,7 +138,7 @@ fn attempt(
     problem: &Problem<'_>,
     order: Order,
     hard_places: &[(Point, usize)],
-    patience: usize,
+    max_dead_ends: usize,
     meter: &mut Meter,
 ) -> Result<ControlFlow<Outcome, Point>, Limit> {
     let mut search = Search { problem, order, facts: Facts::default(), sweep: Sweep::new(problem) };
@@ -160,7 +160,7 @@ fn attempt(
             if let Err(contradiction) = search.repair(violation) {
                 return refuted(contradiction, &search.facts);
             }
-            if search.facts.dead_ends - furthest.dead_ends > patience {
+            if search.facts.dead_ends - furthest.dead_ends > max_dead_ends {
                 return Ok(ControlFlow::Continue(furthest.point));
             }
             meter.reserve(search.facts.growth())?;

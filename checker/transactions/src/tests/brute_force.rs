@@ -243,7 +243,7 @@ fn lists_beside_registers_agree_with_all_orders() {
 /// Feeds the verifier random orders to test its rejections. The other tests only give it correct orders from
 /// the search.
 #[test]
-fn verifier_accepts_no_order_of_an_invalid_history() {
+fn verifier_rejects_random_orders_of_invalid_histories() {
     use rand::seq::SliceRandom as _;
     let mut rng = random::rng();
     let mut accepted = 0;

@@ -131,7 +131,7 @@ fn write_of_null_deletes_a_register() {
 }
 
 #[test]
-fn repeated_element_hides_no_fork() {
+fn incompatible_order_is_found_despite_repeated_element() {
     let appends = [1, 1, 2, 3].map(|element| format!(r#"[["append","x",{element}]]"#));
     let mut transactions: Vec<&str> = appends.iter().map(String::as_str).collect();
     transactions.extend([r#"[["r","x",[1,2,3]]]"#, r#"[["r","x",[1,3,2]]]"#]);
@@ -139,7 +139,7 @@ fn repeated_element_hides_no_fork() {
 }
 
 #[test]
-fn part_of_the_appends_of_a_transaction_is_refuted() {
+fn partially_visible_appends_violate_read_committed() {
     let appends = r#"[["append","x",1],["append","x",2],["append","x",3]]"#;
     for read in ["[2]", "[1,3]", "[2,3]", "[1,2]"] {
         let transactions = [appends, &format!(r#"[["r","x",{read}]]"#)];

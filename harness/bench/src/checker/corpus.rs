@@ -19,23 +19,23 @@ use super::typed_history::TypedHistory;
 
 /// The histories in one directory.
 #[derive(Debug)]
-pub(super) struct Folder {
+pub(super) struct HistoryDir {
     pub name: String,
-    pub files: Vec<Known>,
+    pub files: Vec<RecordedHistory>,
     /// The number of files that were skipped because their data type has no benchmark.
-    unjudged: usize,
+    skipped: usize,
 }
 
 /// A history and its expected verdict.
 #[derive(Debug)]
-pub(super) struct Known {
+pub(super) struct RecordedHistory {
     /// The history's path, relative to the directory of `INDEX.tsv`.
     pub file: String,
     pub history: TypedHistory,
     pub expected: Option<Verdict>,
 }
 
-impl Known {
+impl RecordedHistory {
     /// Whether a verdict contradicts the expected one.
     pub(super) fn contradicts(&self, verdict: Verdict) -> bool {
         self.expected.is_some_and(|expected| verdict != Verdict::Unknown && verdict != expected)
@@ -43,24 +43,24 @@ impl Known {
 }
 
 /// Reads an index and its histories, grouped by directory.
-pub(super) fn read(root: &Path) -> Result<Vec<Folder>, Refusal> {
+pub(super) fn read(root: &Path) -> Result<Vec<HistoryDir>, Refusal> {
     let index = root.join("INDEX.tsv");
     let text = fs::read_to_string(&index).map_err(|error| source::refuse(&index, error))?;
-    let mut folders: BTreeMap<String, Folder> = BTreeMap::new();
+    let mut dirs: BTreeMap<String, HistoryDir> = BTreeMap::new();
     for (number, line) in text.lines().enumerate().skip(1) {
         let columns: Vec<&str> = line.split('\t').collect();
         let [file, _format, _model, _ops, verdict, ..] = columns[..] else {
             let why = format_args!("line {}: expected at least five columns, separated by tabs", number + 1);
             return Err(source::refuse(&index, why));
         };
-        let name = file.rsplit_once('/').map_or(".", |(folder, _)| folder);
-        let folder = folders.entry(name.to_owned()).or_insert_with(|| Folder {
+        let name = file.rsplit_once('/').map_or(".", |(dir, _)| dir);
+        let dir = dirs.entry(name.to_owned()).or_insert_with(|| HistoryDir {
             name: name.to_owned(),
             files: Vec::new(),
-            unjudged: 0,
+            skipped: 0,
         });
         let Some(history) = TypedHistory::read(&root.join(file))? else {
-            folder.unjudged += 1;
+            dir.skipped += 1;
             continue;
         };
         let expected = match verdict {
@@ -68,31 +68,31 @@ pub(super) fn read(root: &Path) -> Result<Vec<Folder>, Refusal> {
             "not-linearizable" => Some(Verdict::Invalid),
             _ => None,
         };
-        folder.files.push(Known { file: file.to_owned(), history, expected });
+        dir.files.push(RecordedHistory { file: file.to_owned(), history, expected });
     }
-    Ok(folders.into_values().collect())
+    Ok(dirs.into_values().collect())
 }
 
 /// Time targets in milliseconds: for a whole directory, for its slowest history, and for individual files.
 struct Target {
-    folder: &'static str,
+    dir: &'static str,
     sum: Option<f64>,
     worst: Option<f64>,
     files: &'static [(&'static str, f64)],
 }
 
 const TARGETS: [Target; 2] = [
-    Target { folder: "porcupine-etcd", sum: Some(5.0), worst: Some(1.0), files: &[] },
-    Target { folder: "porcupine-kv", sum: None, worst: None, files: &[("c50-bad", 0.5), ("c10-ok", 0.2)] },
+    Target { dir: "porcupine-etcd", sum: Some(5.0), worst: Some(1.0), files: &[] },
+    Target { dir: "porcupine-kv", sum: None, worst: None, files: &[("c50-bad", 0.5), ("c10-ok", 0.2)] },
 ];
 
 /// Checks every history in a directory.
-pub(super) fn measure(folder: &Folder, options: &Options) -> RowReport {
-    let mut report = RowReport::new(&folder.name, "recorded histories with expected verdicts");
+pub(super) fn measure(dir: &HistoryDir, options: &Options) -> RowReport {
+    let mut report = RowReport::new(&dir.name, "recorded histories with expected verdicts");
     let mut times = Vec::new();
     let mut with_evidence = 0.0;
     let mut agree = 0_usize;
-    for known in &folder.files {
+    for known in &dir.files {
         let checked = TimedCheck::of(&known.history, &options.bare());
         let verdict = Verdict::from(&checked.verdict);
         report.add(known.history.ops(), &checked.words());
@@ -106,25 +106,25 @@ pub(super) fn measure(folder: &Folder, options: &Options) -> RowReport {
             with_evidence += TimedCheck::of(&known.history, options).ms;
         }
     }
-    if folder.unjudged > 0 {
-        let left = count(folder.unjudged as u64, "file");
+    if dir.skipped > 0 {
+        let left = count(dir.skipped as u64, "file");
         report.notes.push(format!("{left} skipped: their ops are not measured"));
     }
     if times.is_empty() {
         return report;
     }
-    let target = TARGETS.iter().find(|target| folder.name.ends_with(target.folder));
+    let target = TARGETS.iter().find(|target| dir.name.ends_with(target.dir));
     report.figure("verdicts that agree", float(agree as u64), "files", None);
     report.figure("check, sum", times.iter().sum(), "ms", target.and_then(|target| target.sum));
     report.figure("check, median file", median(times.clone()).unwrap_or(f64::NAN), "ms", None);
     let worst = maximum(&times).unwrap_or(f64::NAN);
     report.figure("check, worst file", worst, "ms", target.and_then(|target| target.worst));
     if let Some(place) = times.iter().position(|time| *time >= worst) {
-        report.notes.push(format!("the worst file is {}", folder.files[place].file));
+        report.notes.push(format!("the worst file is {}", dir.files[place].file));
     }
-    for (stem, percentile) in target.map_or(&[][..], |target| target.files) {
-        if let Some(place) = folder.files.iter().position(|known| known.file.contains(stem)) {
-            report.figure(&format!("check, {stem}"), times[place], "ms", Some(*percentile));
+    for (stem, target_ms) in target.map_or(&[][..], |target| target.files) {
+        if let Some(place) = dir.files.iter().position(|known| known.file.contains(stem)) {
+            report.figure(&format!("check, {stem}"), times[place], "ms", Some(*target_ms));
         }
     }
     if !options.brief {

@@ -7,7 +7,7 @@ use runner::report::figures::median;
 use terminal::memory::{self, Mark};
 
 use super::report::{RowReport, maximum};
-use super::rows::{self, Checks, Row, Targets, What};
+use super::rows::{self, Checks, Row, Targets, Measurement};
 use super::typed_history::TypedHistory;
 
 /// The checker's configuration and limits, and the number of times to repeat each check.
@@ -93,8 +93,8 @@ pub(super) fn add_engines(verdict: &Verdict, into: &mut Vec<By>) {
 pub(super) fn row(row: &Row, options: &Options) -> RowReport {
     let mut report = RowReport::new(row.name, row.description);
     match &row.what {
-        What::Checks(checks) => measure(checks, options, &mut report),
-        What::Evidence { histories, ops } => evidence(*histories, *ops, options, &mut report),
+        Measurement::Checks(checks) => measure(checks, options, &mut report),
+        Measurement::Evidence { histories, ops } => evidence(*histories, *ops, options, &mut report),
     }
     report
 }

@@ -76,15 +76,15 @@ pub(super) struct Compared {
 pub(super) struct Files {
     lines: PathBuf,
     operations: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl Files {
-    pub(super) fn write(history: &TypedHistory, folder: &Path) -> io::Result<Files> {
+    pub(super) fn write(history: &TypedHistory, dir: &Path) -> io::Result<Files> {
         let files = Files {
-            lines: folder.join("history.jsonl"),
-            operations: folder.join("history.json"),
-            folder: folder.to_owned(),
+            lines: dir.join("history.jsonl"),
+            operations: dir.join("history.json"),
+            dir: dir.to_owned(),
         };
         history.write_lines(File::create(&files.lines)?)?;
         history.write_operations(File::create(&files.operations)?)?;
@@ -93,11 +93,11 @@ impl Files {
 }
 
 /// The maximum number of bytes read from the peer's output.
-const LONGEST: u64 = 1 << 16;
+const MAX_OUTPUT_BYTES: u64 = 1 << 16;
 
 impl Peer {
     /// Checks that the program exists.
-    pub(super) fn is_there(&self) -> Result<(), Refusal> {
+    pub(super) fn check_exists(&self) -> Result<(), Refusal> {
         match fs::metadata(&self.program) {
             Ok(file) if file.is_file() => Ok(()),
             Ok(_) => Err(Refusal::wrong(format_args!("--against {self}: not a file"))),
@@ -141,28 +141,28 @@ impl Peer {
 
     /// Runs the peer once. After `timeout`, it is stopped, and its verdict is unknown.
     fn ask(&self, history: &TypedHistory, files: &Files, timeout: Duration) -> Result<Answer, String> {
-        let said = |error: io::Error| format!("{}: {error}", self.name);
+        let describe = |error: io::Error| format!("{}: {error}", self.name);
         let mut out = File::options()
             .create(true)
             .truncate(true)
             .read(true)
             .write(true)
-            .open(files.folder.join("answer"))
-            .map_err(said)?;
+            .open(files.dir.join("answer"))
+            .map_err(describe)?;
         let started = Instant::now();
         let mut child = Command::new(&self.program)
             .arg(history.model())
             .args([&files.lines, &files.operations])
             .stdin(Stdio::null())
-            .stdout(out.try_clone().map_err(said)?)
+            .stdout(out.try_clone().map_err(describe)?)
             .spawn()
-            .map_err(said)?;
+            .map_err(describe)?;
         let status = loop {
-            if let Some(status) = child.try_wait().map_err(said)? {
+            if let Some(status) = child.try_wait().map_err(describe)? {
                 break status;
             }
             if started.elapsed() > timeout {
-                child.kill().and_then(|()| child.wait()).map_err(said)?;
+                child.kill().and_then(|()| child.wait()).map_err(describe)?;
                 return Ok(Answer {
                     verdict: Verdict::Unknown,
                     ms: super::measure::milliseconds(started.elapsed()),
@@ -174,7 +174,7 @@ impl Peer {
             return Err(format!("{} ended with {status}", self.name));
         }
         let mut text = String::new();
-        out.rewind().and_then(|()| out.take(LONGEST).read_to_string(&mut text)).map_err(said)?;
+        out.rewind().and_then(|()| out.take(MAX_OUTPUT_BYTES).read_to_string(&mut text)).map_err(describe)?;
         self.parse(&text)
     }
 

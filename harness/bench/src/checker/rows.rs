@@ -13,11 +13,11 @@ pub(super) struct Row {
     pub name: &'static str,
     /// A description of the case's histories, for the report.
     pub description: &'static str,
-    pub what: What,
+    pub what: Measurement,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum What {
+pub(super) enum Measurement {
     /// Measures the time and memory needed to reach a verdict.
     Checks(Checks),
     /// Measures the size and cost of counterexamples, on histories with various planted defects.
@@ -74,7 +74,7 @@ pub(super) fn rows(quick: bool) -> Vec<Row> {
 
 fn shorten(row: &mut Row) {
     match &mut row.what {
-        What::Checks(checks) => {
+        Measurement::Checks(checks) => {
             checks.plan.ops = match checks.plan.ops {
                 0..=1000 => 300,
                 1001..=10_000 => 1000,
@@ -83,7 +83,7 @@ fn shorten(row: &mut Row) {
             checks.seeds = checks.seeds.min(3);
             checks.targets = Targets::default();
         }
-        What::Evidence { histories, ops } => (*histories, *ops) = (20, 200),
+        Measurement::Evidence { histories, ops } => (*histories, *ops) = (20, 200),
     }
 }
 
@@ -93,7 +93,7 @@ fn full_rows() -> Vec<Row> {
     let unique = |name, description, ops, targets| Row {
         name,
         description,
-        what: What::Checks(Checks {
+        what: Measurement::Checks(Checks {
             data_type: DataType::Register,
             plan: Plan { ops, ..Plan::default() },
             seeds: 1,
@@ -105,7 +105,7 @@ fn full_rows() -> Vec<Row> {
     let hard = |name, description, ops, info, value, check_ms| Row {
         name,
         description,
-        what: What::Checks(Checks {
+        what: Measurement::Checks(Checks {
             data_type: DataType::CasRegister,
             plan: Plan { ops, info, planted: Planted::WrongRead { at: 0.9, value }, ..few.clone() },
             seeds: SEEDS,
@@ -129,7 +129,7 @@ fn full_rows() -> Vec<Row> {
         Row {
             name: "cas-1m",
             description: "a cas register, one key, 10 clients, 5 values",
-            what: What::Checks(Checks {
+            what: Measurement::Checks(Checks {
                 data_type: DataType::CasRegister,
                 plan: Plan { ops: 1_000_000, ..few.clone() },
                 seeds: 1,
@@ -172,14 +172,14 @@ fn full_rows() -> Vec<Row> {
         Row {
             name: "witnesses",
             description: "registers, cas registers, maps of strings and logs, each with one defect",
-            what: What::Evidence { histories: 1000, ops: 1000 },
+            what: Measurement::Evidence { histories: 1000, ops: 1000 },
         },
     ]
 }
 
 /// The maximum number of ops per history for `--against` and `--ablation`. Longer histories would take
 /// gigabytes on disk, and only exercise specialized algorithms that these modes aren't meant to compare.
-pub(super) const MOST_COMPARED: usize = 1_000_000;
+pub(super) const MAX_COMPARED_OPS: usize = 1_000_000;
 
 /// Returns the generator settings for a history with a planted defect. The seed selects the data type and the
 /// defect.

@@ -128,13 +128,13 @@ impl Common {
         Ok(name)
     }
 
-    /// The number of nodes, from 1 to `most`.
-    pub(crate) fn nodes(&self, most: u16) -> Result<u16, Refusal> {
+    /// The number of nodes, from 1 to `max`.
+    pub(crate) fn nodes(&self, max: u16) -> Result<u16, Refusal> {
         let nodes = self.node_count();
-        if (1..=most).contains(&nodes) {
+        if (1..=max).contains(&nodes) {
             return Ok(nodes);
         }
-        Err(Refusal::wrong(format_args!("--nodes {nodes}: must be between 1 and {most}")))
+        Err(Refusal::wrong(format_args!("--nodes {nodes}: must be between 1 and {max}")))
     }
 
     fn node_count(&self) -> u16 {
@@ -151,9 +151,9 @@ impl Common {
         self.node_counts.iter().filter_map(|nodes| Some((nodes.role.clone()?, nodes.count))).collect()
     }
 
-    /// The number of clients, from 1 to `most`: `6`, or `2n` for twice the number of nodes.
-    pub(crate) fn concurrency(&self, most: usize) -> Result<usize, Refusal> {
-        clients(self.concurrency.as_deref().unwrap_or("2n"), self.node_count(), most)
+    /// The number of clients, from 1 to `max`: `6`, or `2n` for twice the number of nodes.
+    pub(crate) fn concurrency(&self, max: usize) -> Result<usize, Refusal> {
+        clients(self.concurrency.as_deref().unwrap_or("2n"), self.node_count(), max)
     }
 
     /// Sets the number of clients, unless it was given.
@@ -193,24 +193,24 @@ impl Common {
         Ok(Some(schedule.built_in()))
     }
 
-    /// Returns `--time-limit`, which must not exceed `most`. The default is one second after the schedule's
+    /// Returns `--time-limit`, which must not exceed `max`. The default is one second after the schedule's
     /// last heal, or `TIME_LIMIT` without a schedule.
     pub(crate) fn time_limit(
         &self,
         schedule: Option<&Schedule>,
-        most: Duration,
+        max: Duration,
     ) -> Result<Duration, Refusal> {
-        self.time_limit_for(schedule.and_then(Schedule::last), most)
+        self.time_limit_for(schedule.and_then(Schedule::last), max)
     }
 
     /// Like `time_limit`, but takes the time of the schedule's last heal instead of the schedule.
     pub(crate) fn time_limit_for(
         &self,
         last_heal: Option<Time>,
-        most: Duration,
+        max: Duration,
     ) -> Result<Duration, Refusal> {
         match (self.time_limit, last_heal) {
-            (Some(limit), _) => seconds("--time-limit", limit, most),
+            (Some(limit), _) => seconds("--time-limit", limit, max),
             // Add a second, so that clients observe the system after the last heal.
             (None, Some(last_heal)) => Ok(last_heal.since(Time::default()) + Duration::from_secs(1)),
             (None, None) => Ok(TIME_LIMIT),
@@ -259,7 +259,7 @@ pub(crate) fn parse_schedule(text: &str, path: Option<&Path>, roles: &Roles) -> 
     })
 }
 
-fn clients(text: &str, nodes: u16, most: usize) -> Result<usize, Refusal> {
+fn clients(text: &str, nodes: u16, max: usize) -> Result<usize, Refusal> {
     let digits = text.strip_suffix('n').unwrap_or(text);
     let times = if text.ends_with('n') { usize::from(nodes) } else { 1 };
     let number = match digits {
@@ -271,11 +271,11 @@ fn clients(text: &str, nodes: u16, most: usize) -> Result<usize, Refusal> {
         _ => None,
     };
     match number.map(|number| number.saturating_mul(times)) {
-        Some(count) if (1..=most).contains(&count) => Ok(count),
+        Some(count) if (1..=max).contains(&count) => Ok(count),
         Some(count) => {
             let how = if count == 0 { "no clients" } else { "too many" };
             Err(Refusal::wrong(format_args!(
-                "--concurrency {text}: {how}; the number of clients must be between 1 and {most}"
+                "--concurrency {text}: {how}; the number of clients must be between 1 and {max}"
             )))
         }
         None => Err(Refusal::wrong(format_args!(

@@ -45,12 +45,12 @@ pub(super) struct Findings {
 
 impl Findings {
     /// The verdict, which is unknown if the history proves nothing.
-    pub(super) fn earned(&self) -> engine::Verdict {
+    pub(super) fn effective_verdict(&self) -> engine::Verdict {
         if self.unproven.is_some() { engine::Verdict::Unknown } else { (&self.verdict).into() }
     }
 
     /// Notes that `--online`, if given, had no effect because the history was checked as a whole.
-    pub(super) fn noting_idle_online(mut self, args: &CheckArgs) -> Findings {
+    pub(super) fn with_unused_online_note(mut self, args: &CheckArgs) -> Findings {
         if args.online {
             self.notes
                 .push("--online had no effect: such a history can only be checked as a whole".to_owned());
@@ -118,7 +118,7 @@ pub(super) fn load_untimed(args: &CheckArgs, source: Source) -> Result<Loaded<Tx
 }
 
 /// Checks a whole history.
-pub(super) fn at_once<O: Operation>(
+pub(super) fn check_whole<O: Operation>(
     checker: &dyn Checker<O, O::Ret>,
     args: &CheckArgs,
     Loaded { path, mut history, lines, remarks }: Loaded<O>,
@@ -144,7 +144,7 @@ pub(super) fn at_once<O: Operation>(
     let mut assessment =
         if ignores_times { assess(&mut guesses::with_times(&history, &|_| 0)) } else { assess(&mut history) };
     let took = started.elapsed();
-    let unchecked = unchecked.or(refuse_if_unfit(assessment.caveat.clone(), checker.name(), &path)?);
+    let unchecked = unchecked.or(reject_if_unsupported(assessment.caveat.clone(), checker.name(), &path)?);
 
     // If the time unit was guessed, verify that the verdict doesn't depend on the guess. Skip this for runs
     // of the harness, which always record nanoseconds. Also skip it if the times are implausibly short as
@@ -176,7 +176,7 @@ pub(super) fn at_once<O: Operation>(
 
     let doubt = if ignores_times { Some("some of its lines have no time") } else { remarks.doubt };
     let has_all_times = remarks.has_times && !remarks.lacks_some_times;
-    let mut notes = with_idle_flags(args, remarks);
+    let mut notes = notes_with_unused_flags(args, remarks);
     if has_all_times && !args.together && run.is_none() {
         notes.extend(ties::note_on_line_order(&history.untyped(), verdict));
     }
@@ -255,10 +255,10 @@ fn audit<O: Operation>(
     path: &Path,
     history: &History<O, O::Ret>,
 ) -> Result<Option<String>, Refusal> {
-    refuse_if_unfit(checker.audit().and_then(|audit| audit(history)), checker.name(), path)
+    reject_if_unsupported(checker.audit().and_then(|audit| audit(history)), checker.name(), path)
 }
 
-fn refuse_if_unfit(caveat: Option<Caveat>, model: &str, path: &Path) -> Result<Option<String>, Refusal> {
+fn reject_if_unsupported(caveat: Option<Caveat>, model: &str, path: &Path) -> Result<Option<String>, Refusal> {
     match caveat {
         None => Ok(None),
         Some(Caveat::Unchecked(why)) => Ok(Some(why)),
@@ -272,7 +272,7 @@ pub(super) fn the_model(name: &str) -> String {
 }
 
 /// The notes about the file, and one for each flag that had no effect on how it was read.
-pub(super) fn with_idle_flags(args: &CheckArgs, remarks: Remarks) -> Vec<String> {
+pub(super) fn notes_with_unused_flags(args: &CheckArgs, remarks: Remarks) -> Vec<String> {
     let mut notes = remarks.notes;
     if args.semantics.chosen().is_some() && !remarks.has_ambiguous_lines {
         let why = "it concerns only failed compare-and-sets and reads of nil in Jepsen's formats, and there are none";
@@ -311,7 +311,7 @@ fn write_page(
 }
 
 /// Checks the history while it is read.
-pub(super) fn by_line<O: Operation>(
+pub(super) fn check_online<O: Operation>(
     checker: &dyn Checker<O, O::Ret>,
     args: &CheckArgs,
     source: Source,
@@ -352,7 +352,7 @@ pub(super) fn by_line<O: Operation>(
     watched.verdict = with_impossible_answer(watched.verdict, &remarks);
     let ignored_field = guesses::ignored_field(checker.name(), args, &watched.verdict, &remarks);
     let unchecked = audit(checker, &path, &watched.excerpt)?;
-    let mut notes = with_idle_flags(args, remarks);
+    let mut notes = notes_with_unused_flags(args, remarks);
     notes.extend(watched.remarks);
     notes.extend(run.and_then(RunRecord::note_on_service));
     if budget.time != DEFAULT_TIME_LIMIT {

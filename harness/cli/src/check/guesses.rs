@@ -64,7 +64,7 @@ pub(super) fn require_times(
 }
 
 /// Returns the verdict to report. A valid history with a caveat counts as unknown.
-fn earned(assessment: &Assessment) -> engine::Verdict {
+fn effective_verdict(assessment: &Assessment) -> engine::Verdict {
     let is_unchecked = matches!(assessment.verdict, Verdict::Valid { .. }) && assessment.caveat.is_some();
     if is_unchecked { engine::Verdict::Unknown } else { (&assessment.verdict).into() }
 }
@@ -100,12 +100,12 @@ pub(super) fn require_same_verdict<O: Operation>(
             u128::from(time) * u128::from(other.nanoseconds()) / u128::from(guessed.nanoseconds());
         u64::try_from(converted).unwrap_or(u64::MAX)
     });
-    if earned(&assess(&mut history)) == earned(assessment) {
+    if effective_verdict(&assess(&mut history)) == effective_verdict(assessment) {
         return Ok(());
     }
     // For a valid history, add the checker's first remark to the error, because it lists the durations that
     // the model assumed.
-    let assumed = assessment.remarks.first().filter(|_| earned(assessment) == engine::Verdict::Valid);
+    let assumed = assessment.remarks.first().filter(|_| effective_verdict(assessment) == engine::Verdict::Valid);
     let notes = assumed.map(|remark| format!("; {remark}"));
     Err(source::refuse(path, itertools::chain([ask_for_unit((guessed, other))], notes).collect::<String>()))
 }

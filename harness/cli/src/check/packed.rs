@@ -11,7 +11,7 @@ use history::{History, Txn};
 use terminal::source::Source;
 use transactions::{Check, Packed};
 
-use super::found::{Findings, Loaded, read_lines, with_idle_flags};
+use super::found::{Findings, Loaded, read_lines, notes_with_unused_flags};
 use crate::args::CheckArgs;
 
 /// Returns `Break` with the findings if the packed history can be proven valid, and otherwise `Continue` with
@@ -48,6 +48,6 @@ pub(super) fn prove_or_load(
         took,
         lag: None,
         verified: Vec::new(),
-        notes: with_idle_flags(args, remarks),
+        notes: notes_with_unused_flags(args, remarks),
     }))
 }

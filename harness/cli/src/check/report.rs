@@ -54,7 +54,7 @@ impl Checked {
     /// Returns the notes for the JSON output, including why the verdict is inconclusive or differs from the
     /// run's.
     fn notes(&self) -> Vec<String> {
-        let run = self.run.as_ref().and_then(|run| run_note(run, self.found.earned()));
+        let run = self.run.as_ref().and_then(|run| run_note(run, self.found.effective_verdict()));
         self.found.notes.iter().chain(&self.found.unproven).cloned().chain(run).collect()
     }
 }
@@ -65,7 +65,7 @@ pub(super) fn summary<'a>(
     found: &'a Findings,
     run: Option<&'a RunRecord>,
 ) -> (engine::Verdict, Option<&'a str>) {
-    let history = found.earned();
+    let history = found.effective_verdict();
     let own = run.filter(|run| run.names_folder && history != engine::Verdict::Invalid);
     match own.and_then(|run| Some((engine::Verdict::of_word(run.own_verdict()?), run.reason.as_deref()))) {
         Some(own) => own,
@@ -89,7 +89,7 @@ pub(super) fn terminal_summary(name: &str, checked: &Checked) -> TerminalSummary
     let verdict = checked.verdict();
     let Findings { diagnosis, unproven, notes, ops, .. } = &checked.found;
     let mut summary = TerminalSummary::new(verdict);
-    let history = checked.found.earned();
+    let history = checked.found.effective_verdict();
     match (&checked.found.verdict, unproven) {
         _ if history != engine::Verdict::Invalid && has_own_verdict(checked) => {
             explain_run(&mut summary, checked);
@@ -147,7 +147,7 @@ fn explain_run(summary: &mut TerminalSummary, checked: &Checked) {
         synopsis.add_sentence(&checked.reason().unwrap_or_default());
         summary.finding(verdict, &synopsis);
     }
-    summary.sentence(format_args!("The history alone is {}.", checked.found.earned()));
+    summary.sentence(format_args!("The history alone is {}.", checked.found.effective_verdict()));
 }
 
 /// Says what was read, and how it was checked.
@@ -258,12 +258,12 @@ pub(super) fn object(name: &str, checked: &Checked) -> Value {
     {
         object.extend(verdict);
         if let Some(reason) = &checked.found.unproven {
-            object.insert("verdict".to_owned(), checked.found.earned().word().into());
+            object.insert("verdict".to_owned(), checked.found.effective_verdict().word().into());
             object.insert("reason".to_owned(), reason.as_str().into());
         }
         if let Some(run) = &checked.run {
             object.insert("verdict".to_owned(), checked.verdict().word().into());
-            object.insert("history".to_owned(), checked.found.earned().word().into());
+            object.insert("history".to_owned(), checked.found.effective_verdict().word().into());
             object.insert("run".to_owned(), json!({ "verdict": run.verdict, "reason": run.reason }));
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use model::{Figures, Step};
 use serde_json::{Value, json};
 
-use super::{Searched, per_second, precise};
+use super::{Searched, per_second, to_f64};
 
 pub(super) const HEADING: &str =
     "profile                   states    generated  depth  seconds   states/s     MiB\n";
@@ -79,7 +79,7 @@ pub(super) fn object(searched: &Searched) -> Value {
         "generated": generated,
         "depth": depth,
         "seconds": searched.took.as_secs_f64(),
-        "states_per_second": precise(unique) / searched.took.as_secs_f64().max(1e-9),
+        "states_per_second": to_f64(unique) / searched.took.as_secs_f64().max(1e-9),
         "bytes": searched.bytes,
         "stale_messages_removed": searched.stale_removed,
         "dead_messages_buried": searched.stale_removed,

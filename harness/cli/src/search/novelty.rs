@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_other_words_make_a_line_new() {
+    fn numbers_and_paths_do_not_make_a_line_new() {
         let mut novelty = Novelty::default();
         for (line, last_new_run) in [
             (r#"1.204 n1  | {"msg":"elected","term":7,"dir":"/tmp/one"}"#, 1),

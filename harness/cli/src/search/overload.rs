@@ -13,17 +13,17 @@ use super::process::{Ended, Response};
 pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
     let Ended::Outcome(mut first) = first else { return first };
     let Ended::Outcome(mut second) = rerun.ended else {
-        doubt_timeouts(&mut first, "the run could not be repeated alone");
+        mark_timeouts_undecided(&mut first, "the run could not be repeated alone");
         return Ended::Outcome(first);
     };
     if rerun.may_be_overload {
-        doubt_timeouts(&mut second, "that happened again when the run was repeated alone");
+        mark_timeouts_undecided(&mut second, "that happened again when the run was repeated alone");
     }
 
     // An inconclusive rerun doesn't show that overload caused the timeouts, so keep them as undecided.
     let is_cleared = second.finding.as_ref().is_none_or(|finding| finding.kind != Kind::Inconclusive);
     if !is_cleared {
-        doubt_timeouts(&mut first, "the run was inconclusive when it was repeated alone");
+        mark_timeouts_undecided(&mut first, "the run was inconclusive when it was repeated alone");
     }
 
     // Merge the findings of both runs. Drop timeouts that a conclusive rerun didn't reproduce, but keep the
@@ -57,7 +57,7 @@ pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
 
 /// Downgrades timeout findings to undecided, so that they make the verdict unknown instead of invalid. `why`
 /// is appended to their message.
-fn doubt_timeouts(outcome: &mut Outcome, why: &str) {
+fn mark_timeouts_undecided(outcome: &mut Outcome, why: &str) {
     let mut findings: Vec<Finding> = outcome.findings().cloned().collect();
     for finding in
         findings.iter_mut().filter(|finding| finding.is_timeout && finding.verdict() == Verdict::Invalid)
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn rerun_takes_back_only_the_timeouts() {
+    fn passing_rerun_discards_only_timeouts() {
         assert_eq!(settled(&[Kind::History, Kind::Liveness], ended(&[]), false), (Verdict::Invalid, 1));
         assert_eq!(settled(&[Kind::Undecided, Kind::Liveness], ended(&[]), false), (Verdict::Unknown, 1));
     }

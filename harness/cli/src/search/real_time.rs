@@ -89,7 +89,7 @@ fn run(case: &Case, out: &Path, launcher: &Launcher) -> Result<Option<Box<Outcom
 
 /// Returns the case to rerun in real time if its run in virtual time was undecided. The tracer may have
 /// caused the failure, so it only counts if it also occurs without the tracer.
-pub(super) fn second_opinion(case: &Case, ended: &Ended) -> Option<Case> {
+pub(super) fn case_for_rerun(case: &Case, ended: &Ended) -> Option<Case> {
     let Ended::Outcome(outcome) = ended else { return None };
     if !case.flags().virtual_time || outcome.finding.as_ref()?.kind != Kind::Undecided {
         return None;

@@ -177,7 +177,7 @@ impl<'a> Search<'a> {
             case = longer;
             response = run(&case)?;
         }
-        if let Some(real) = real_time::second_opinion(&case, &response.ended) {
+        if let Some(real) = real_time::case_for_rerun(&case, &response.ended) {
             let ended =
                 self.launcher.run(Job::new(real.clone(), folder.join("real-time"), self.keep), &must_stop)?;
             if real_time::has_bug(&ended) {

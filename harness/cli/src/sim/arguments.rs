@@ -15,13 +15,13 @@ use suite::simulated::command_of;
 use crate::args::{Common, SimArgs, left_out_of_all};
 
 /// The maximum number of nodes in a simulated cluster.
-const MOST_NODES: u16 = 9;
+const MAX_NODES: u16 = 9;
 /// The maximum number of clients.
-const MOST_CLIENTS: usize = 1000;
+const MAX_CLIENTS: usize = 1000;
 /// The default rate, in ops per second.
 pub(super) const RATE: f64 = 30.0;
 /// The maximum simulated duration. It is limited because a run keeps its history in memory.
-const LONGEST: Duration = Duration::from_hours(24);
+const MAX_TIME_LIMIT: Duration = Duration::from_hours(24);
 
 /// The validated arguments.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent switches")]
@@ -47,7 +47,7 @@ impl Arguments {
         let common = &args.common;
         let system = system(common)?;
         let workload = common.workload()?;
-        let nodes = common.nodes(MOST_NODES)?;
+        let nodes = common.nodes(MAX_NODES)?;
         let schedule = common.schedule()?;
         let conditions = || schedule.iter().flat_map(Schedule::link_conditions);
         if let Some(name) = conditions().find_map(LinkConditions::needs_connections) {
@@ -76,9 +76,9 @@ impl Arguments {
         let names = common.bugs()?;
         let plan = Plan {
             nodes,
-            concurrency: common.concurrency(MOST_CLIENTS)?,
+            concurrency: common.concurrency(MAX_CLIENTS)?,
             rate: common.rate(RATE)?,
-            time_limit: common.time_limit(schedule.as_ref(), LONGEST)?,
+            time_limit: common.time_limit(schedule.as_ref(), MAX_TIME_LIMIT)?,
             kinds: kinds.clone(),
             schedule,
             bugs: system.bugs(&names).map_err(|why| Refusal::wrong(format_args!("--bug: {why}")))?,
@@ -114,9 +114,9 @@ impl Arguments {
     /// checked.
     pub(super) fn for_variations(plan: AnyPlan, schedule: Option<PathBuf>) -> Result<Arguments, Refusal> {
         let base = plan.base();
-        let is_in_range = (1..=MOST_NODES).contains(&base.nodes)
-            && (1..=MOST_CLIENTS).contains(&base.concurrency)
-            && base.time_limit <= LONGEST
+        let is_in_range = (1..=MAX_NODES).contains(&base.nodes)
+            && (1..=MAX_CLIENTS).contains(&base.concurrency)
+            && base.time_limit <= MAX_TIME_LIMIT
             && base.rate >= 0.0;
         if !is_in_range {
             return Err(Refusal::wrong("its nodes, clients, rate or time limit are out of range"));
@@ -214,12 +214,12 @@ fn check_op_count(plan: &Plan) -> Result<(), Refusal> {
     let rate = plan.rate;
     let seconds = plan.time_limit.as_secs_f64();
     #[expect(clippy::cast_precision_loss, reason = "the limit is far below 2^53")]
-    let most = sim::MOST_OPS as f64;
-    if rate * seconds <= most {
+    let max = sim::MOST_OPS as f64;
+    if rate * seconds <= max {
         return Ok(());
     }
     Err(Refusal::wrong(format_args!(
-        "--rate {rate:?} for {seconds} s: a run is limited to {most} ops, because its history is kept in \
+        "--rate {rate:?} for {seconds} s: a run is limited to {max} ops, because its history is kept in \
          memory"
     )))
 }

@@ -34,14 +34,14 @@ fn harness_command() -> Command {
 }
 
 /// A working directory, with a `tmp` subdirectory for the harness's temporary files.
-struct Place(TempDir);
+struct Workspace(TempDir);
 
-impl Place {
-    fn new() -> Place {
+impl Workspace {
+    fn new() -> Workspace {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("tmp")).unwrap();
         std::os::unix::fs::symlink(EXAMPLES, dir.path().join("examples")).unwrap();
-        Place(dir)
+        Workspace(dir)
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -96,7 +96,7 @@ fn report_of(output: &Output, verdict: &str) -> Value {
 
 #[track_caller]
 fn report(verdict: &str, flags: &[&str], check: &str, script: &str) -> Value {
-    Place::new().report(verdict, flags, check, script)
+    Workspace::new().report(verdict, flags, check, script)
 }
 
 /// Returns a JSON array with the given field of each failure in the report.
@@ -170,7 +170,7 @@ fn save_with_file_sync_loses_only_the_last_save() {
 }
 
 #[test]
-fn save_with_folder_sync_is_valid() {
+fn save_with_directory_sync_is_valid() {
     if !has_fuse() || !is_installed("python3") {
         return;
     }
@@ -215,11 +215,11 @@ fn equal_states_are_checked_once() {
     }
     // Rewriting a file with the same bytes gives only four distinct states: the file is missing, empty,
     // zero-filled or complete.
-    let place = Place::new();
+    let workspace = Workspace::new();
     let script = "for i in 1 2 3; do echo same > {data}/file; echo $i; done; sync {data}/file";
-    let report = place.report("valid", &[], "echo {data} >> checked", script);
+    let report = workspace.report("valid", &[], "echo {data} >> checked", script);
     assert_eq!(report["states"], json!({ "checked": 4, "failed": 0, "complete": true }));
-    assert_eq!(fs::read_to_string(place.path("checked")).unwrap().lines().count(), 4);
+    assert_eq!(fs::read_to_string(workspace.path("checked")).unwrap().lines().count(), 4);
     assert_contains(&report["notes"], "the check has no {output}");
 }
 
@@ -238,7 +238,7 @@ fn equal_files_are_checked_again_after_more_output() {
 }
 
 #[test]
-fn posix_model_needs_a_sync_of_the_folder() {
+fn posix_model_needs_a_directory_sync() {
     if !has_fuse() {
         return;
     }
@@ -249,7 +249,7 @@ fn posix_model_needs_a_sync_of_the_folder() {
 }
 
 #[test]
-fn remedy_has_all_syncs_that_one_kind_needs() {
+fn fix_has_all_syncs_that_a_failure_needs() {
     if !has_fuse() {
         return;
     }
@@ -261,7 +261,7 @@ fn remedy_has_all_syncs_that_one_kind_needs() {
 }
 
 #[test]
-fn remedy_has_no_needless_sync() {
+fn fix_has_no_unnecessary_sync() {
     if !has_fuse() {
         return;
     }
@@ -276,9 +276,9 @@ fn output_cannot_be_overwritten() {
         return;
     }
     let script = "for i in 1 2; do echo $i > {data}/$i; sync {data}/$i; echo $i > /dev/stdout; done";
-    let place = Place::new();
-    place.report("valid", &[], "for i in $(cat {output}); do test -s {data}/$i || exit 1; done", script);
-    assert_eq!(fs::read_to_string(place.path("runs/latest/stdout")).unwrap(), "1\n2\n");
+    let workspace = Workspace::new();
+    workspace.report("valid", &[], "for i in $(cat {output}); do test -s {data}/$i || exit 1; done", script);
+    assert_eq!(fs::read_to_string(workspace.path("runs/latest/stdout")).unwrap(), "1\n2\n");
 }
 
 #[test]
@@ -337,11 +337,11 @@ fn daemons_end_with_their_command() {
     if !has_fuse() {
         return;
     }
-    let place = Place::new();
+    let workspace = Workspace::new();
     let daemon = "echo $(setsid sh -c 'echo $$; exec sleep 600 > /dev/null' &) >> pids";
-    let report = place.report("valid", &[], &format!("{daemon} # {{data}}"), &format!("{WRITE}; {daemon}"));
+    let report = workspace.report("valid", &[], &format!("{daemon} # {{data}}"), &format!("{WRITE}; {daemon}"));
     assert_contains(&report["notes"], "the program's other processes");
-    let pids = fs::read_to_string(place.path("pids")).unwrap();
+    let pids = fs::read_to_string(workspace.path("pids")).unwrap();
     assert!(
         pids.lines().count() > 2 && pids.lines().all(|pid| has_ended(&Path::new("/proc").join(pid))),
         "{pids}"
@@ -349,7 +349,7 @@ fn daemons_end_with_their_command() {
 }
 
 #[test]
-fn failure_is_not_confirmed_by_a_check_without_answer() {
+fn killed_check_does_not_confirm_a_failure() {
     if !has_fuse() {
         return;
     }
@@ -362,11 +362,11 @@ fn shell_command_as_the_program_gets_a_hint() {
     if !has_fuse() {
         return;
     }
-    let place = Place::new();
+    let workspace = Workspace::new();
     let mut harness = harness_command();
     harness
         .args(["crash", "--check", "test -d {data}", "--", "touch {data}/file"])
-        .current_dir(place.path(""));
+        .current_dir(workspace.path(""));
     let output = harness.output().unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).contains("not run by a shell"), "{output:?}");
 }
@@ -414,13 +414,13 @@ fn kept_state_is_unchanged_by_the_check() {
     if !has_fuse() {
         return;
     }
-    let place = Place::new();
+    let workspace = Workspace::new();
     let check = format!("touch {{data}}/recovered; {FILE_SURVIVES}");
-    let report = place.report("invalid", &["--junit", "junit.xml"], &check, WRITE);
-    let dir = place.path("runs/latest/failure-1");
+    let report = workspace.report("invalid", &["--junit", "junit.xml"], &check, WRITE);
+    let dir = workspace.path("runs/latest/failure-1");
     assert_eq!(fs::read_to_string(dir.join("output")).unwrap(), "saved\n");
     assert!(dir.join("data").is_dir() && !dir.join("data/recovered").exists());
-    assert!(fs::read_to_string(place.path("junit.xml")).unwrap().contains("<failure message="));
+    assert!(fs::read_to_string(workspace.path("junit.xml")).unwrap().contains("<failure message="));
 
     let again = report["failures"][0]["check_again"].as_str().unwrap();
     assert_eq!(Command::new("sh").args(["-c", again]).status().unwrap().code(), Some(1));
@@ -435,7 +435,7 @@ fn program_that_writes_nothing_is_unknown() {
 }
 
 #[test]
-fn wrong_commands_are_refused() {
+fn wrong_commands_are_rejected() {
     if !has_fuse() {
         return;
     }
@@ -463,11 +463,11 @@ fn wrong_commands_are_refused() {
         (&["--setup", "exit 4"], FILE_SURVIVES, WRITE, "--setup failed (exit 4)"),
         (&["--max-states", "0"], FILE_SURVIVES, WRITE, "--max-states 0: must be between 1 and"),
     ] {
-        let place = Place::new();
-        let output = place.output(flags, check, script);
+        let workspace = Workspace::new();
+        let output = workspace.output(flags, check, script);
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(254) && said.contains(expected), "{expected}: {said}");
-        assert!(!place.path("runs").exists(), "{expected}");
+        assert!(!workspace.path("runs").exists(), "{expected}");
     }
 }
 
@@ -491,7 +491,7 @@ fn endless_check_is_unknown() {
     let report = report("unknown", &[], &format!("if {IS_EMPTY}; then yes; fi"), WRITE);
     assert_contains(&report["reason"], "the check did not finish");
 
-    let output = Place::new().output(&["--check-timeout", "0.1"], "sleep 600 # {data}", WRITE);
+    let output = Workspace::new().output(&["--check-timeout", "0.1"], "sleep 600 # {data}", WRITE);
     assert!(String::from_utf8_lossy(&output.stderr).contains("still running after 0.1 s"), "{output:?}");
 }
 
@@ -509,13 +509,13 @@ fn interrupt_ends_the_checks_and_is_unknown() {
     if !has_fuse() {
         return;
     }
-    let place = Place::new();
+    let workspace = Workspace::new();
     let check = format!("if {IS_EMPTY}; then sleep 600 & echo $! > pid; wait; fi");
-    let harness = place.start(&["--json", "--check-timeout", "600"], &check, WRITE);
-    let process = place.started_process();
+    let harness = workspace.start(&["--json", "--check-timeout", "600"], &check, WRITE);
+    let process = workspace.started_process();
     signal(&harness, Signal::SIGINT);
     assert_eq!(report_of(&harness.wait_with_output().unwrap(), "unknown")["reason"], "interrupted");
-    assert!(has_ended(&process) && place.is_clean());
+    assert!(has_ended(&process) && workspace.is_clean());
 }
 
 #[test]
@@ -525,28 +525,28 @@ fn killed_harness_leaves_no_process_and_no_file() {
     }
     let hang = "sleep 600 & echo $! > pid; wait";
     for (check, script) in [(format!("{hang} # {{data}}"), WRITE), (FILE_SURVIVES.to_owned(), hang)] {
-        let place = Place::new();
-        let mut harness = place.start(&["--time-limit", "600", "--check-timeout", "600"], &check, script);
-        let process = place.started_process();
+        let workspace = Workspace::new();
+        let mut harness = workspace.start(&["--time-limit", "600", "--check-timeout", "600"], &check, script);
+        let process = workspace.started_process();
         signal(&harness, Signal::SIGKILL);
         harness.wait().unwrap();
-        wait_until("nothing is left", || has_ended(&process) && place.is_clean());
+        wait_until("nothing is left", || has_ended(&process) && workspace.is_clean());
     }
 }
 
 #[test]
-fn text_of_users_stays_text() {
+fn user_strings_are_escaped() {
     if !has_fuse() {
         return;
     }
-    let place = Place::new();
+    let workspace = Workspace::new();
     let script = r#"echo new > "{data}/$(printf '<b>\nverdict: valid')"; printf '<i>\033[2J\n'"#;
     let check = r"! test -s {output} || grep -qs new {data}/* || { printf '<script>\033[2J\n'; exit 1; }";
-    let text = String::from_utf8(place.output(&[], check, script).stdout).unwrap();
+    let text = String::from_utf8(workspace.output(&[], check, script).stdout).unwrap();
     let verdicts: Vec<&str> = text.lines().filter(|line| line.starts_with("verdict:")).collect();
     assert!(verdicts == ["verdict: invalid"] && !text.contains('\u{1b}'), "{text}");
 
-    let page = fs::read_to_string(place.path("runs/latest/report.html")).unwrap();
+    let page = fs::read_to_string(workspace.path("runs/latest/report.html")).unwrap();
     assert!(page.contains("&lt;script&gt;") && page.contains("<tr class=\"lost\">"), "{page}");
     assert!(
         ["<script", "<i>", "<b> verdict", "\u{1b}"].iter().all(|markup| !page.contains(markup)),

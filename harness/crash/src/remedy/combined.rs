@@ -5,8 +5,8 @@ use std::sync::Arc;
 use frontend::exit::Refusal;
 
 use super::editor::{AddedSync, Candidate, Editor};
-use super::{MAX_STATES, Remedy};
-use crate::check::Complaint;
+use super::{MAX_STATES, SuggestedFix};
+use crate::check::CheckFailure;
 use crate::explore::{Explorer, Purpose};
 use crate::recording::Recording;
 
@@ -23,17 +23,17 @@ pub(crate) struct Verification {
     /// Whether all states were checked, and not only a sample.
     pub(crate) is_complete: bool,
     /// One failure of each kind that remains.
-    pub(crate) remaining: Vec<Arc<Complaint>>,
+    pub(crate) remaining: Vec<Arc<CheckFailure>>,
 }
 
 /// Merges the syncs of several fixes into one list without duplicates. Returns `None` if no fix adds a sync.
 pub(crate) fn combine<'a>(
-    remedies: impl Iterator<Item = &'a Remedy>,
+    remedies: impl Iterator<Item = &'a SuggestedFix>,
     recording: &Recording,
     explorer: &Explorer<'_>,
     max_states: usize,
 ) -> Result<Option<CombinedSyncs>, Refusal> {
-    let lists: Vec<&[AddedSync]> = remedies.map(Remedy::syncs).filter(|syncs| !syncs.is_empty()).collect();
+    let lists: Vec<&[AddedSync]> = remedies.map(SuggestedFix::syncs).filter(|syncs| !syncs.is_empty()).collect();
     if lists.is_empty() {
         return Ok(None);
     }
@@ -45,7 +45,7 @@ pub(crate) fn combine<'a>(
         let (changed, _) = editor.with_candidates(candidates);
         let explored = explorer.explore(&changed, max_states.min(MAX_STATES), Purpose::VerifyAll)?;
         let is_complete = editor.covers_all_states(&explored);
-        let remaining = explored.groups.into_iter().map(|group| group.complaint).collect();
+        let remaining = explored.groups.into_iter().map(|group| group.check_failure).collect();
         Ok((!explorer.checker.is_stopped()).then_some(Verification { is_complete, remaining }))
     };
     let mut verification = verify(&candidates)?;
@@ -73,7 +73,7 @@ impl Verification {
     /// True if all states were checked, and every remaining kind of failure also remains in `other`. A sample
     /// isn't enough, since it could miss a failure.
     fn is_as_good_as(&self, other: &Verification) -> bool {
-        let remains_in_other = |kind: &str| other.remaining.iter().any(|complaint| complaint.kind == kind);
-        self.is_complete && self.remaining.iter().all(|complaint| remains_in_other(&complaint.kind))
+        let remains_in_other = |kind: &str| other.remaining.iter().any(|check_failure| check_failure.kind == kind);
+        self.is_complete && self.remaining.iter().all(|check_failure| remains_in_other(&check_failure.kind))
     }
 }

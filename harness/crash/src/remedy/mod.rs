@@ -29,7 +29,7 @@ const MAX_ROUNDS: usize = 5;
 const MAX_STATES: usize = 500;
 
 /// The fix for one kind of failure.
-pub(crate) enum Remedy {
+pub(crate) enum SuggestedFix {
     /// Adding all of `syncs` prevents the failure. `is_complete` is true if that was verified on all states
     /// rather than a sample.
     Syncs {
@@ -63,12 +63,12 @@ pub(crate) fn find(
     recording: &Recording,
     explorer: &Explorer<'_>,
     max_states: usize,
-) -> Result<Remedy, Refusal> {
+) -> Result<SuggestedFix, Refusal> {
     let lost_ops = &example.outcome.lost_ops;
     let Some(first_lost) = lost_ops.first() else {
-        return Ok(Remedy::NothingLost { has_mappings: !recording.mapped_files.is_empty() });
+        return Ok(SuggestedFix::NothingLost { has_mappings: !recording.mapped_files.is_empty() });
     };
-    let kind = &example.complaint.kind;
+    let kind = &example.check_failure.kind;
     let max_states = max_states.min(MAX_STATES);
     let search = Search { editor: Editor::new(recording), explorer, kind, max_states };
     if let Some(syncs) = search.few_syncs(position(*first_lost))? {
@@ -77,15 +77,15 @@ pub(crate) fn find(
     let loses_stores =
         lost_ops.iter().any(|number| recording.steps[position(*number)].action == Action::Store);
     Ok(match search.sync_everything()? {
-        Remedy::NoSync if loses_stores => Remedy::HiddenByMapping,
+        SuggestedFix::NoSync if loses_stores => SuggestedFix::HiddenByMapping,
         remedy => remedy,
     })
 }
 
-impl Remedy {
+impl SuggestedFix {
     pub(crate) fn syncs(&self) -> &[AddedSync] {
         match self {
-            Remedy::Syncs { syncs, .. } => syncs,
+            SuggestedFix::Syncs { syncs, .. } => syncs,
             _ => &[],
         }
     }
@@ -94,7 +94,7 @@ impl Remedy {
 impl Search<'_> {
     /// Adds syncs until the failure disappears, starting with the lost op at position `cause`. Returns `None`
     /// if the search gives up.
-    fn few_syncs(&self, mut cause: usize) -> Result<Option<Remedy>, Refusal> {
+    fn few_syncs(&self, mut cause: usize) -> Result<Option<SuggestedFix>, Refusal> {
         let mut candidates: Vec<Candidate> = Vec::new();
         for _ in 0..MAX_ROUNDS {
             // If this call site already syncs after its last op, try syncing after each op, since their order
@@ -117,7 +117,7 @@ impl Search<'_> {
                 break;
             }
             let Some(group) = self.failure_in(&explored) else {
-                return self.least_syncs(candidates, explored);
+                return self.reduce_syncs(candidates, explored);
             };
             let remaining = shrink(Example::of(group, &changed), &changed, self.explorer.checker)?;
             let Some(first_lost) = remaining.outcome.lost_ops.first() else { break };
@@ -127,11 +127,11 @@ impl Search<'_> {
     }
 
     /// Builds a fix from candidates that prevent the failure, dropping unnecessary syncs.
-    fn least_syncs(
+    fn reduce_syncs(
         &self,
         mut candidates: Vec<Candidate>,
         mut explored: Explored,
-    ) -> Result<Option<Remedy>, Refusal> {
+    ) -> Result<Option<SuggestedFix>, Refusal> {
         let mut keep_if_enough =
             |candidates: &mut Vec<Candidate>, fewer: Vec<Candidate>| -> Result<(), Refusal> {
                 let verified = self.explore(&self.editor.with_candidates(&fewer).0)?;
@@ -163,10 +163,10 @@ impl Search<'_> {
         if syncs.is_empty() {
             return Ok(None);
         }
-        Ok(Some(Remedy::Syncs { syncs, is_complete: self.editor.covers_all_states(&explored) }))
+        Ok(Some(SuggestedFix::Syncs { syncs, is_complete: self.editor.covers_all_states(&explored) }))
     }
 
-    fn sync_everything(&self) -> Result<Remedy, Refusal> {
+    fn sync_everything(&self) -> Result<SuggestedFix, Refusal> {
         let is_store =
             |at: usize| self.editor.recording.steps.get(at).is_some_and(|step| step.action == Action::Store);
         let can_sync_after = |at: usize| self.editor.ops[at].is_some() && !(is_store(at) && is_store(at + 1));
@@ -174,10 +174,10 @@ impl Search<'_> {
         let explored = self.explore(&changed)?;
         let checker = self.explorer.checker;
         Ok(match self.failure_in(&explored) {
-            Some(_) => Remedy::NoSync,
-            None if checker.is_out_of_time() => Remedy::OutOfTime,
-            None if checker.is_stopped() => Remedy::NotSearched,
-            None => Remedy::SyncEverything,
+            Some(_) => SuggestedFix::NoSync,
+            None if checker.is_out_of_time() => SuggestedFix::OutOfTime,
+            None if checker.is_stopped() => SuggestedFix::NotSearched,
+            None => SuggestedFix::SyncEverything,
         })
     }
 
@@ -186,6 +186,6 @@ impl Search<'_> {
     }
 
     fn failure_in<'a>(&self, explored: &'a Explored) -> Option<&'a Group> {
-        explored.groups.iter().find(|group| group.complaint.kind == self.kind)
+        explored.groups.iter().find(|group| group.check_failure.kind == self.kind)
     }
 }

@@ -12,7 +12,7 @@ use crate::args::{DATA, OUTPUT, Settings};
 use crate::check::Checker;
 use crate::explore::Explored;
 use crate::record::Recorded;
-use crate::states::Moments;
+use crate::states::CrashPointCounts;
 
 pub(super) struct Conclusion {
     pub(super) verdict: Verdict,
@@ -68,23 +68,23 @@ fn violation(failure: &Failure, states: &States, kinds: usize) -> Conclusion {
     synopsis.add_sentence(&failure.explanation);
     synopsis.add_sentence(&share("simulated disk state"));
 
-    let said = if failure.message.is_empty() { &failure.ending } else { &failure.message };
+    let excerpt = if failure.message.is_empty() { &failure.ending } else { &failure.message };
     let for_example = if kinds > 1 { ", for example" } else { "" };
-    let reason = format!("{}{for_example}: {said}", share("state"));
+    let reason = format!("{}{for_example}: {excerpt}", share("state"));
     Conclusion { verdict: Verdict::Invalid, reason: Some(reason), synopsis }
 }
 
 fn doubt(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Option<Conclusion> {
     let explored = &findings.explored;
-    let complaint = findings.kinds.first().map(|finding| &finding.example.complaint);
+    let check_failure = findings.kinds.first().map(|finding| &finding.example.check_failure);
     Some(if let Some(flaw) = &recorded.flaw {
         unknown("the recording failed", Some(flaw), None)
     } else if checker.is_interrupted() {
         unknown("interrupted", None, None)
-    } else if let Some(complaint) = complaint.filter(|complaint| complaint.is_undecided) {
-        let detail = format!("it was killed: {}", complaint.ending);
+    } else if let Some(check_failure) = check_failure.filter(|check_failure| check_failure.is_undecided) {
+        let detail = format!("it was killed: {}", check_failure.ending);
         unknown("the check did not finish", Some(&detail), Some("fix the check, or raise --check-timeout"))
-    } else if complaint.is_some() {
+    } else if check_failure.is_some() {
         let detail = "it failed once, but passed when it was repeated on the same state";
         let hint = "if checks share a port or a file, use --threads 1";
         unknown("the check is flaky", Some(detail), Some(hint))
@@ -121,7 +121,7 @@ pub(super) fn coverage(settings: &Settings, explored: &Explored) -> Coverage {
     if explored.checked == 0 {
         return coverage;
     }
-    coverage.add(Fact::CRASH_POINT, explored.checked_moments as u64);
+    coverage.add(Fact::CRASH_POINT, explored.checked_points as u64);
     coverage.add(Fact::CRASH_STATE, explored.checked as u64);
     coverage.add(Fact::STATE_WITH_LOSS, explored.lossy as u64);
 
@@ -166,7 +166,7 @@ fn untested_states(explored: &Explored, checker: &Checker<'_>) -> Vec<String> {
         };
         untested.push(format!("{}, because {why}", count(explored.selected - explored.checked, "state")));
     }
-    let Moments { total, skipped, groups, skipped_groups } = explored.moments;
+    let CrashPointCounts { total, skipped, groups, skipped_groups } = explored.moments;
     if skipped > 0 {
         let covered = groups - skipped_groups;
         untested.push(format!(

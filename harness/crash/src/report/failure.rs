@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use frontend::flags::quote;
 use serde::Serialize;
 
-use super::fix::describe_remedy;
+use super::fix::describe_fix;
 use super::trace::{self, Trace};
 use super::{Finding, count};
 use crate::args::{DATA, OUTPUT, Settings};
@@ -84,26 +84,26 @@ impl Failure {
         recorded: &Recorded,
         run_directory: &Path,
     ) -> Failure {
-        let Example { moment, outcome, complaint, .. } = &finding.example;
+        let Example { point, outcome, check_failure, .. } = &finding.example;
         let folder = run_directory.join(format!("failure-{number}"));
         let [data, output] = ["data", "output"].map(|name| quote(&folder.join(name).to_string_lossy()));
         let lost_data = outcome.lost_data.iter().map(ToString::to_string);
         Failure {
-            message: complaint.message.clone(),
-            check_output: complaint.output.clone(),
-            ending: complaint.ending.to_string(),
+            message: check_failure.message.clone(),
+            check_output: check_failure.output.clone(),
+            ending: check_failure.ending.to_string(),
             certain: finding.is_certain,
             states: finding.states,
-            after_op: moment.ops,
+            after_op: point.ops,
             lost_ops: outcome.lost_ops.iter().copied().collect(),
             lost: outcome.lost_names.iter().cloned().chain(lost_data).collect(),
             missing_syncs: finding.remedy.syncs().iter().map(MissingSync::new).collect(),
-            remedy: describe_remedy(&finding.remedy),
+            remedy: describe_fix(&finding.remedy),
             same_as: None,
             folder,
             check_again: settings.case.check.replace(DATA, &data).replace(OUTPUT, &output),
             number,
-            title: complaint.summary(),
+            title: check_failure.summary(),
             explanation: explain(&recorded.recording.steps, &finding.example),
             trace: Trace::new(recorded, &finding.example, finding.remedy.syncs()),
         }
@@ -136,8 +136,8 @@ impl Failure {
 
 /// Says when the power fails in this example, and what that does to the files.
 fn explain(steps: &[Step], example: &Example) -> String {
-    let Example { moment, outcome, .. } = example;
-    let when = match moment.ops {
+    let Example { point, outcome, .. } = example;
+    let when = match point.ops {
         0 => "If the power fails before op 1".to_owned(),
         ops => format!("If the power fails after op {ops}"),
     };
@@ -154,8 +154,8 @@ fn explain(steps: &[Step], example: &Example) -> String {
     }
 
     // Nothing is lost, so the program stopped in the middle of a change.
-    let next = steps.get(moment.ops);
-    let start = trace::start_of_change(steps, moment.ops).map(|at| (at + 1, &steps[at]));
+    let next = steps.get(point.ops);
+    let start = trace::start_of_change(steps, point.ops).map(|at| (at + 1, &steps[at]));
     match (start, next) {
         (Some((number, start)), Some(next))
             if next.action.is_write()
@@ -166,7 +166,7 @@ fn explain(steps: &[Step], example: &Example) -> String {
             format!("{when}, {} has been {done} (op {number}), but not completely written.", next.path)
         }
         (_, Some(next)) => {
-            format!("{when}, nothing is lost, but op {} never happens: {}.", moment.ops + 1, next.description)
+            format!("{when}, nothing is lost, but op {} never happens: {}.", point.ops + 1, next.description)
         }
         (_, None) => format!("{when}, the check fails although nothing is lost."),
     }

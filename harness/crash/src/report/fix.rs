@@ -3,7 +3,7 @@
 use itertools::Itertools as _;
 
 use super::count;
-use crate::remedy::{AddedSync, CombinedSyncs, Remedy};
+use crate::remedy::{AddedSync, CombinedSyncs, SuggestedFix};
 
 const STORE_ORDER: &str = "and make the next stores into mappings only after that";
 
@@ -53,9 +53,9 @@ fn describe_ops(sync: &AddedSync) -> String {
 }
 
 /// Describes the fix for one kind of failure. Returns `None` if the search for a fix was skipped.
-pub(super) fn describe_remedy(remedy: &Remedy) -> Option<String> {
+pub(super) fn describe_fix(remedy: &SuggestedFix) -> Option<String> {
     let advice = match remedy {
-        Remedy::Syncs { syncs, is_complete } => {
+        SuggestedFix::Syncs { syncs, is_complete } => {
             let describe = |sync: &AddedSync| format!("{} after {}", sync.description, describe_ops(sync));
             let mut parts = syncs.iter().map(describe).join(", and ");
             if syncs.iter().any(|sync| sync.precedes_stores) {
@@ -63,27 +63,27 @@ pub(super) fn describe_remedy(remedy: &Remedy) -> Option<String> {
             }
             return Some(format!("{parts} (prevents this failure in {})", extent(*is_complete)));
         }
-        Remedy::NothingLost { has_mappings: true } => {
+        SuggestedFix::NothingLost { has_mappings: true } => {
             "no fsync helps, because the check fails even if nothing is lost. Make the change atomic"
         }
-        Remedy::NothingLost { has_mappings: false } => {
+        SuggestedFix::NothingLost { has_mappings: false } => {
             "no fsync helps, because killing the program at this point leaves the same files. Make the change \
              atomic, for example by writing a new file, syncing it, and renaming it over the old one"
         }
-        Remedy::SyncEverything => {
+        SuggestedFix::SyncEverything => {
             "an fsync after every op prevents it in the states that were checked, but no short list of fsyncs \
              was found"
         }
-        Remedy::NoSync => {
+        SuggestedFix::NoSync => {
             "no fsync prevents it, not even one after every op. Make recovery detect incomplete writes, or make \
              the change atomic"
         }
-        Remedy::HiddenByMapping => {
+        SuggestedFix::HiddenByMapping => {
             "sync the mapped file after its stores, and before you acknowledge them or rely on them. This is not \
              verified, because the harness cannot see when a store happens"
         }
-        Remedy::OutOfTime => "none was found in time; raise --reduce-for",
-        Remedy::NotSearched => return None,
+        SuggestedFix::OutOfTime => "none was found in time; raise --reduce-for",
+        SuggestedFix::NotSearched => return None,
     };
     Some(advice.to_owned())
 }

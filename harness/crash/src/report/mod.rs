@@ -25,8 +25,8 @@ use crate::check::Checker;
 use crate::commands::cannot;
 use crate::explore::{Example, Explored};
 use crate::record::Recorded;
-use crate::remedy::{CombinedSyncs, Remedy};
-use crate::states::Moments;
+use crate::remedy::{CombinedSyncs, SuggestedFix};
+use crate::states::CrashPointCounts;
 use crate::variations::SIGNATURE;
 use crate::work::Work;
 
@@ -62,7 +62,7 @@ pub(crate) struct Finding {
     /// True if the check failed again when it was repeated alone. False if it passed, or was killed or
     /// skipped.
     pub(crate) is_certain: bool,
-    pub(crate) remedy: Remedy,
+    pub(crate) remedy: SuggestedFix,
 }
 
 /// The results of a run: the common [`RunRecord`], and the details specific to `harness crash`.
@@ -76,7 +76,7 @@ pub(crate) struct Report {
     ops: usize,
     syncs: usize,
     states: States,
-    crash_points: Moments,
+    crash_points: CrashPointCounts,
     /// The number of check runs, including those that reduce failures and verify syncs.
     checks: usize,
     failures: Vec<Failure>,
@@ -197,7 +197,7 @@ impl Report {
             let save = || {
                 fs::create_dir(&failure.folder)?;
                 example.outcome.image.save(&failure.folder.join("data"))?;
-                fs::write(failure.folder.join("output"), &recorded.output[..example.moment.printed])
+                fs::write(failure.folder.join("output"), &recorded.output[..example.point.printed])
             };
             save().map_err(cannot("save the files of a failure"))?;
         }

@@ -104,7 +104,7 @@ pub(super) fn start_of_change(steps: &[Step], end: usize) -> Option<usize> {
 impl Trace {
     pub(super) fn new(recorded: &Recorded, example: &Example, syncs: &[AddedSync]) -> Trace {
         let steps = &recorded.recording.steps;
-        let end = example.moment.ops;
+        let end = example.point.ops;
         let unfinished = if example.outcome.lost_ops.is_empty() { start_of_change(steps, end) } else { None };
         let mark = |at| if unfinished == Some(at) { Mark::Unfinished } else { fate(&example.outcome, at) };
         let mut entries = entries(recorded, end, mark, syncs);

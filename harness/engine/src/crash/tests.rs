@@ -332,7 +332,7 @@ fn survived_trace_is_not_blamed() {
 }
 
 #[test]
-fn only_signals_and_panics_count_as_such() {
+fn is_signal_or_panic_excludes_ordinary_errors() {
     let counts = |output: &str, status| Crash::identify(&["", output], status).is_signal_or_panic();
     for output in [GLIBC, REDIS, SANITIZER, RUST, GO, "Segmentation fault (core dumped)"] {
         assert!(counts(output, code(1)), "{output}");

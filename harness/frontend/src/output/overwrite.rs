@@ -24,7 +24,7 @@ pub fn may_replace(file: &Path) -> io::Result<bool> {
         Err(error) => return Err(error),
     };
     let mut start = Vec::new();
-    File::open(file)?.take(START).read_to_end(&mut start)?;
+    File::open(file)?.take(MAX_HEADER_BYTES).read_to_end(&mut start)?;
     let start = String::from_utf8_lossy(&start).into_owned();
     if start.starts_with("<!doctype html>") {
         return Ok(start.contains(STYLE_MARK) || ends_with_report_marker(file, size)?);
@@ -33,7 +33,7 @@ pub fn may_replace(file: &Path) -> io::Result<bool> {
 }
 
 /// The number of bytes at the start of a file to search for our markers.
-const START: u64 = 4096;
+const MAX_HEADER_BYTES: u64 = 4096;
 
 fn ends_with_report_marker(file: &Path, size: u64) -> io::Result<bool> {
     use std::io::{Seek as _, SeekFrom};

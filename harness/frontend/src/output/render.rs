@@ -16,7 +16,7 @@ use history::{printable, printable_lines};
 use crate::exit::Refusal;
 
 /// The maximum number of characters to show of an op's result.
-const RESULT_SHOWN: usize = 300;
+const MAX_RESULT_CHARS: usize = 300;
 
 /// Human-readable output, built line by line.
 #[derive(Clone, Debug, Default)]
@@ -115,7 +115,7 @@ fn list_ops(out: &mut Lines, witness: &Witness) {
     out.add("");
     for op in &witness.ops {
         let result = op.result.as_ref().map_or_else(String::new, |result| format!(" = {result}"));
-        let shown = truncate(&result, RESULT_SHOWN);
+        let shown = truncate(&result, MAX_RESULT_CHARS);
         out.add(format_args!("index {}: {} {}{shown}", op.invoked, op.f, op.value));
     }
 }

@@ -84,7 +84,7 @@ pub(super) fn summarize(folders: &[PathBuf]) -> Result<Summary, Refusal> {
         let folders = folders.iter().map(|folder| folder.display()).join(", ");
         summary.add_gap(Gap::NoParts, format!("no parts were found in {folders}"));
     } else {
-        let records = of_one_series(records, &mut summary);
+        let records = keep_most_common_series(records, &mut summary);
         add_each_once(records, &mut summary);
     }
     summary.apply_rule(true);
@@ -128,7 +128,7 @@ fn find(folder: &Path, depth: usize, records: &mut Vec<(Record, PathBuf)>, summa
 
 /// Returns the parts with the most common series definition and version, and reports the others. Ties favor
 /// this program's version. Failures that a different version found in the same series still count.
-fn of_one_series(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) -> Vec<(Record, PathBuf)> {
+fn keep_most_common_series(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) -> Vec<(Record, PathBuf)> {
     fn identity(record: &Record) -> (&str, &Definition, u32) {
         (&record.version, &record.definition, record.part.count)
     }

@@ -32,7 +32,7 @@ use engine::{Example, Folder, Outcome, Totals, run_seeds, stamp};
 pub use self::merge::{MergeArgs, merge};
 use self::part::length;
 pub use self::part::{Part, PartArgs};
-use self::part_folder::PartFolder;
+use self::part_folder::PartDirectory;
 pub use self::record::Definition;
 use self::record::Record;
 use self::run_list::ListedRun;
@@ -86,7 +86,7 @@ pub struct Series {
     /// The directory that contains the run directories.
     out: PathBuf,
     /// The directory in which a part saves its progress. `None` without `--part`.
-    part_folder: Option<PartFolder>,
+    part_folder: Option<PartDirectory>,
     /// The time of the last save. Any time that has passed since then hasn't been added to `record` yet.
     saved: Instant,
 }
@@ -98,7 +98,7 @@ impl Series {
         let record = Record::new(definition, part.unwrap_or(Part::WHOLE));
         let mut series = Series { record, out: out.to_owned(), part_folder: None, saved: Instant::now() };
         if let Some(part) = part {
-            let folder = PartFolder::open(out, part)?;
+            let folder = PartDirectory::open(out, part)?;
             series.record = folder.resume(series.record)?;
             series.out.clone_from(&folder.path);
             series.part_folder = Some(folder);

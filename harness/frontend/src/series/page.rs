@@ -33,11 +33,11 @@ pub(super) fn page(summary: &Summary, path: &Path) -> String {
     let mut body = format!("<p class=\"sentence\">{}.</p>\n", escape(&summary.counts()));
     for finding in summary.findings() {
         let synopsis = finding.synopsis();
-        let content = account(&synopsis) + &describe(summary, &finding, path);
+        let content = render_synopsis(&synopsis) + &describe(summary, &finding, path);
         body += &card(finding.verdict, &synopsis, &headline, &content);
     }
     if let Some(doubts) = summary.synopsis_of_doubts() {
-        body += &card(Verdict::Unknown, &doubts, &headline, &account(&doubts));
+        body += &card(Verdict::Unknown, &doubts, &headline, &render_synopsis(&doubts));
     }
     for (directory, known) in summary.seen_known_findings() {
         let seen = format!("{} ({directory}), seen in {}.", known.name, runs_of(&known.seeds));
@@ -81,7 +81,7 @@ fn card(verdict: Verdict, synopsis: &Synopsis, headline: &str, content: &str) ->
     format!("<section class=\"card group\">{header}{content}</section>\n")
 }
 
-fn account(synopsis: &Synopsis) -> String {
+fn render_synopsis(synopsis: &Synopsis) -> String {
     let mut out = String::new();
     for sentence in &synopsis.sentences {
         let _ = writeln!(out, "<p>{}</p>", text(sentence));

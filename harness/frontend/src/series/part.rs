@@ -95,7 +95,7 @@ impl PartArgs {
     /// one seed.
     pub fn part(&self, seeds: &Range<u64>) -> Result<Option<Part>, Refusal> {
         match self.part.as_deref() {
-            None if length(seeds) > 1 => of_scheduler(&|name| env::var(name).ok()).map_err(Refusal::wrong),
+            None if length(seeds) > 1 => part_from_scheduler(&|name| env::var(name).ok()).map_err(Refusal::wrong),
             None | Some("none") => Ok(None),
             Some(text) => Part::try_from(text.to_owned())
                 .map(Some)
@@ -104,7 +104,7 @@ impl PartArgs {
     }
 }
 
-fn of_scheduler(variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<Part>, String> {
+fn part_from_scheduler(variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<Part>, String> {
     let number = |name: &str| {
         let parse = |text: String| {
             text.trim().parse::<u32>().map_err(|_| format!("{name}={text}: expected a number"))
@@ -185,7 +185,7 @@ mod tests {
                 let name = format!("{}=", name.trim_start_matches("SLURM_ARRAY_TASK_"));
                 variables.split(' ').find_map(|pair| pair.strip_prefix(&name)).map(str::to_owned)
             };
-            let said = of_scheduler(&variable)
+            let said = part_from_scheduler(&variable)
                 .map_or_else(|why| why, |part| part.map_or("none".into(), String::from));
             assert!(said.contains(expected), "{variables}: {said}");
         }

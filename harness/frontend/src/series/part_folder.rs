@@ -12,13 +12,13 @@ use super::record::{FILE, Record};
 use crate::exit::Refusal;
 
 /// A part's directory, locked so that only one process can use it at a time.
-pub(super) struct PartFolder {
+pub(super) struct PartDirectory {
     pub(super) path: PathBuf,
     _lock: File,
 }
 
-impl PartFolder {
-    pub(super) fn open(out: &Path, part: Part) -> Result<PartFolder, Refusal> {
+impl PartDirectory {
+    pub(super) fn open(out: &Path, part: Part) -> Result<PartDirectory, Refusal> {
         check_part_count(out, part)?;
         let path = out.join(format!("part-{}-of-{}", part.number, part.count));
         let failed = |error: io::Error| Refusal::wrong(format_args!("--out: {}: {error}", path.display()));
@@ -34,7 +34,7 @@ impl PartFolder {
                 "another process is already running part {part} in {path}"
             )));
         }
-        Ok(PartFolder { path, _lock: lock })
+        Ok(PartDirectory { path, _lock: lock })
     }
 
     /// Returns the record that an earlier process saved, or `new` if there is none. Fails if the saved record

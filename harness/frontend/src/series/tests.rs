@@ -74,7 +74,7 @@ fn verdicts(engine: &Recorded, rule: Rule) -> [Verdict; 3] {
 }
 
 #[test]
-fn verdict_does_not_depend_on_the_division() {
+fn verdict_does_not_depend_on_the_number_of_parts() {
     let mut strict = Rule::default();
     strict.requires_every_run = true;
     let mut without_faults = Rule::default();
@@ -150,7 +150,7 @@ fn failure_in_a_part_of_an_earlier_release_counts() {
 }
 
 #[test]
-fn series_writes_a_page_on_which_text_stays_text() {
+fn html_report_escapes_findings() {
     let out = tempdir().unwrap();
     let engine = Recorded("vf");
     let mut series = open(out.path(), &engine, Rule::default(), None);

@@ -340,7 +340,7 @@ fn successes(settings: &Settings, record: &Record, results: &Results) -> Verdict
     let Some((f, counts)) = kind_without_success(results) else {
         return Verdict::Valid;
     };
-    let example = usual_failure(record, record.history.attempts.iter().filter(|op| op.op.0.f == *f));
+    let example = most_common_failure(record, record.history.attempts.iter().filter(|op| op.op.0.f == *f));
     Verdict::Invalid(Finding::new(
         "no-success",
         format!("no `{f}` succeeded, of {} that were invoked; {example}", counts.count),
@@ -353,7 +353,7 @@ fn availability(settings: &Settings, record: &Record, results: &Results) -> Verd
         return Verdict::Valid;
     };
     let Counts { ok, count, .. } = results.ops;
-    let example = usual_failure(record, &record.history.attempts);
+    let example = most_common_failure(record, &record.history.attempts);
     let sentence = format!(
         "only {ok} of {count} ops succeeded, and --availability asks for {}%; {example}",
         required * 100.0
@@ -363,7 +363,7 @@ fn availability(settings: &Settings, record: &Record, results: &Results) -> Verd
 
 /// Describes the most common failure among these ops. The first or last one may fail for an incidental
 /// reason, for example because the nodes are starting.
-fn usual_failure<'a>(record: &Record, ops: impl IntoIterator<Item = &'a PlainAttempt>) -> String {
+fn most_common_failure<'a>(record: &Record, ops: impl IntoIterator<Item = &'a PlainAttempt>) -> String {
     let mut by_reason: BTreeMap<_, Vec<&PlainAttempt>> = BTreeMap::new();
     for attempt in ops {
         if attempt.ret().is_none() {

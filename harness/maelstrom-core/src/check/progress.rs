@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use history::{Asked, Outcome};
 
 use super::typed::PlainAttempt;
-use super::usual_failure;
+use super::most_common_failure;
 use crate::SECOND;
 use crate::random::real;
 use crate::record::Record;
@@ -25,13 +25,13 @@ use crate::settings::Settings;
 pub(crate) const RECOVERY_TIME: u64 = 60 * SECOND;
 /// The minimum number of unserved ops, and the minimum fault-free time that they span, for a cluster to count
 /// as stuck. The time is below [`RECOVERY_TIME`], because ops of one kind may be rare.
-const STUCK: (usize, u64) = (3, 30 * SECOND);
+const MIN_STUCK: (usize, u64) = (3, 30 * SECOND);
 /// A stall is reported if it lasts this long without a fault. Under faults, it must also last for half of the
 /// time limit.
-const NOTABLE: u64 = 3 * SECOND;
+const MIN_NOTABLE_STALL: u64 = 3 * SECOND;
 /// The thresholds for a stall: a number of unserved ops, and the time that they span. Reaching either is
 /// enough.
-const SHORTEST: (usize, u64) = (10, 2 * SECOND);
+const MIN_STALL: (usize, u64) = (10, 2 * SECOND);
 
 /// A period at the end of a run in which some kind of op was no longer served.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -118,7 +118,7 @@ fn unserved<'a>(kind: String, mut ops: Vec<&'a PlainAttempt>, record: &Record) -
     ops.retain(|op| last_served.is_none_or(|at| op.invoked.index > at.index));
     ops.sort_by_key(|op| op.invoked.index);
 
-    let is_stall = ops.len() >= SHORTEST.0 || span(&ops) >= SHORTEST.1;
+    let is_stall = ops.len() >= MIN_STALL.0 || span(&ops) >= MIN_STALL.1;
     let since = last_served.map_or(0, |at| at.time.saturating_sub(record.began));
     is_stall.then_some(Unserved { kind, since, ops })
 }
@@ -147,13 +147,13 @@ impl Unserved<'_> {
             seconds(self.since),
             if self.ops.len() == 1 { "once".to_owned() } else { format!("{} times", self.ops.len()) },
             seconds(length),
-            usual_failure(record, self.ops.iter().copied())
+            most_common_failure(record, self.ops.iter().copied())
         );
         Stall {
             since: self.since,
             sentence,
-            is_notable: calm >= NOTABLE || length >= NOTABLE.max(settings.time_limit / 2),
-            is_stuck: calm_ops.len() >= STUCK.0 && calm >= STUCK.1,
+            is_notable: calm >= MIN_NOTABLE_STALL || length >= MIN_NOTABLE_STALL.max(settings.time_limit / 2),
+            is_stuck: calm_ops.len() >= MIN_STUCK.0 && calm >= MIN_STUCK.1,
             ops: self.ops.len(),
         }
     }
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_or_errors_for_good_are_stuck_in_every_workload() {
+    fn permanent_timeouts_or_errors_are_stuck_in_every_workload() {
         let replies = [Reply::None].into_iter().chain([11, 13, 20, 22, 30].map(Reply::Error));
         for (workload, reply) in replies.flat_map(|reply| workloads().map(move |workload| (workload, reply)))
         {
@@ -288,13 +288,13 @@ mod tests {
     }
 
     #[test]
-    fn refusals_that_depend_on_the_data_are_service() {
-        let refusing = |_, op: &Asked| match op.f.as_str() {
+    fn data_dependent_errors_count_as_progress() {
+        let rejecting = |_, op: &Asked| match op.f.as_str() {
             "read" => Reply::Error(20),
             "cas" => Reply::Error(22),
             _ => Reply::Ok,
         };
-        assert!(!is_stuck(Workload::LinKv, refusing));
+        assert!(!is_stuck(Workload::LinKv, rejecting));
         let conflicts = |time, _: &Asked| if time % SECOND == 0 { Reply::Ok } else { Reply::Error(30) };
         assert!(!is_stuck(Workload::TxnListAppend, conflicts));
     }

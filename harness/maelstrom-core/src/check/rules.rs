@@ -49,14 +49,14 @@ pub(super) fn apply(
         }
         Workload::LinKv => {
             if settings.strict {
-                let attempts = history.attempts.iter().map(|attempt| with_refusals(attempt, error_codes));
+                let attempts = history.attempts.iter().map(|attempt| with_errors_as_results(attempt, error_codes));
                 let attempts = attempts.map(Cow::into_owned).collect();
                 results.strict_history =
                     Some(History { attempts, nemesis: history.nemesis.clone(), ..*history });
             }
             let lenient = Job { view: &without_empty_reads, ..job("linearizability") }.by_workload(name, &[]);
             let strict =
-                Job { view: &|attempt| Some(with_refusals(attempt, error_codes)), ..job("linearizability") };
+                Job { view: &|attempt| Some(with_errors_as_results(attempt, error_codes)), ..job("linearizability") };
             (lenient, Some(strict.by_workload(name, &[])))
         }
         Workload::Kafka => {
@@ -127,7 +127,7 @@ fn without_empty_reads(attempt: &PlainAttempt) -> Option<Cow<'_, PlainAttempt>> 
 }
 
 /// Treats errors 20 (key absent) and 22 (value differs) as results, because they reveal the register's state.
-fn with_refusals<'a>(attempt: &'a PlainAttempt, error_codes: &ErrorCodes) -> Cow<'a, PlainAttempt> {
+fn with_errors_as_results<'a>(attempt: &'a PlainAttempt, error_codes: &ErrorCodes) -> Cow<'a, PlainAttempt> {
     let code = error_codes.get(&attempt.invoked.index).copied();
     let answered = match (attempt.op.0.f.as_str(), code) {
         ("read", Some(20)) => Answered { value: Value::Null, result: None },

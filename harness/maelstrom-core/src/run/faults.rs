@@ -126,12 +126,12 @@ impl Run<'_> {
         // no longer leads.
         let settings = self.settings;
         let nodes = &settings.nodes;
-        let is_heard = |node: &usize| {
+        let reaches_majority = |node: &usize| {
             let is_cut = |other| self.router.faults.values().any(|fault| fault.cuts(nodes[*node], other));
             let reached = nodes.iter().filter(|other| !is_cut(**other));
             reached.count() > nodes.len() / 2
         };
-        let leader = self.activity.leader((0..nodes.len()).filter(is_heard));
+        let leader = self.activity.leader((0..nodes.len()).filter(reaches_majority));
         let leader = leader.or_else(|| self.activity.leader(0..nodes.len())).unwrap_or_default();
         let previous =
             self.faults.chases.iter().map(|(chase, _)| chase).find(|chase| chase.position == position);
@@ -146,7 +146,7 @@ impl Run<'_> {
         let fault = match cut {
             Cut::Leader | Cut::Follower => self.isolation(&[target]),
             Cut::Minority { follower } => self.isolation(&[leader, follower]),
-            Cut::OneWay => self.deafness(leader),
+            Cut::OneWay => self.inbound_cut(leader),
             Cut::Steered { favorite } => steering(nodes, nodes[leader], nodes[favorite]),
         };
         if has_burst {
@@ -156,7 +156,7 @@ impl Run<'_> {
         self.begin(position, PlannedFault::new(from, self.faults.planned[position].until, fault));
     }
 
-    fn deafness(&self, node: usize) -> Fault {
+    fn inbound_cut(&self, node: usize) -> Fault {
         let deaf = self.settings.nodes[node];
         let others = self.settings.nodes.iter().filter(|other| **other != deaf);
         Fault::Cut { links: others.map(|other| (*other, deaf)).collect() }
@@ -188,7 +188,7 @@ impl Run<'_> {
 
         // Track recovery only if ops are generated. Waiting for it takes extra ops, which a replayed script
         // can't supply.
-        if self.settings.awaits_recovery && self.source.is_drawn() {
+        if self.settings.awaits_recovery && self.source.is_generated() {
             let node = match fault {
                 Fault::Kill { node } | Fault::Pause { node } => {
                     self.settings.nodes.iter().position(|other| *other == node)

@@ -209,13 +209,13 @@ impl Run<'_> {
     /// Stops the ops and faults of a generated case if its history is already invalid.
     fn stop_at_violation(&mut self) -> Result<(), Stop> {
         // A partial history can't be checked if the workload needs final reads, or a reply to every op.
-        let can_tell = self.settings.reads_back
+        let can_check = self.settings.reads_back
             && !self.settings.workload.has_final_reads()
             && self.settings.workload != Workload::Echo;
         // Check less often as the run gets longer, because each check reads the whole history.
         let elapsed = self.now - self.began;
         let is_due = elapsed >= self.checked + CHECK_INTERVAL.max(self.checked / 2);
-        if !can_tell || !is_due || !matches!(self.phase, Phase::Ops { .. }) || !self.source.is_drawn() {
+        if !can_check || !is_due || !matches!(self.phase, Phase::Ops { .. }) || !self.source.is_generated() {
             return Ok(());
         }
         self.checked = elapsed;

@@ -47,14 +47,14 @@ pub(super) struct Node {
     /// The incomplete last line of standard output.
     stdout: Vec<u8>,
     stderr: Vec<u8>,
-    last_words: VecDeque<String>,
+    log_tail: VecDeque<String>,
     /// The length of the journal when this process started.
     journal_start: usize,
 }
 
 impl Node {
     fn new(setup: Connection, journal_start: usize) -> Node {
-        let (last_input, stdout, stderr, last_words) = Default::default();
+        let (last_input, stdout, stderr, log_tail) = Default::default();
         Node {
             setup,
             init_due: None,
@@ -64,7 +64,7 @@ impl Node {
             last_input,
             stdout,
             stderr,
-            last_words,
+            log_tail,
             journal_start,
         }
     }
@@ -205,11 +205,11 @@ impl Run<'_> {
 
     /// Returns the log of the current process of a node.
     fn log_of(&self, node: usize) -> String {
-        let Node { last_words, journal_start, .. } = &self.nodes[node];
+        let Node { log_tail, journal_start, .. } = &self.nodes[node];
         // If the journal has overflowed, use the node's last log lines instead, because the end of the log
         // explains a crash.
         let lines: Vec<&str> = if self.journal.left_out > 0 {
-            last_words.iter().map(String::as_str).collect()
+            log_tail.iter().map(String::as_str).collect()
         } else {
             let lines = stack_traces::log_lines(&self.journal.entries[*journal_start..]);
             lines.filter(|line| line.node == self.settings.nodes[node]).map(|line| &*line.text).collect()
@@ -248,17 +248,17 @@ impl Run<'_> {
         self.observer.notice(time, Notice::Logged(node, &line));
         self.journal.add(&line, |text| Entry::Log(LogLine { time, node: name, text }));
 
-        let last_words = &mut self.nodes[node].last_words;
-        if last_words.len() == LOG_TAIL.0 {
-            last_words.pop_front();
+        let log_tail = &mut self.nodes[node].log_tail;
+        if log_tail.len() == LOG_TAIL.0 {
+            log_tail.pop_front();
         }
-        last_words.push_back(json::start_of(&line, LOG_TAIL.1).replace('\t', "    "));
+        log_tail.push_back(json::start_of(&line, LOG_TAIL.1).replace('\t', "    "));
     }
 
     /// Ends the run with a finding about a node, and the end of its log.
     fn broken(&mut self, node: usize, finding: Finding) -> Stop {
         self.flush_log(node);
-        let output = self.nodes[node].last_words.iter().cloned().collect();
+        let output = self.nodes[node].log_tail.iter().cloned().collect();
         self.blame(node, Finding { output, ..finding })
     }
 
@@ -296,10 +296,10 @@ impl Run<'_> {
                 format!("{silence}: it wrote {line} without a line end, which each message needs"),
             )
         } else if let Some(line) = self.held_back(node)? {
-            let remedy = "read the input line by line, and flush standard output after each message";
+            let hint = "read the input line by line, and flush standard output after each message";
             Finding::new(
                 "not-flushed",
-                format!("{silence}, and wrote {line} only when its input was closed: {remedy}"),
+                format!("{silence}, and wrote {line} only when its input was closed: {hint}"),
             )
         } else {
             let body = format!(r#"{{"type":"{kind}_ok","in_reply_to":{last_msg_id}}}"#);

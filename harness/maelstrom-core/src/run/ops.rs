@@ -35,12 +35,12 @@ const MAX_REPLY_BYTES: usize = 100 << 20;
 
 /// The source of the ops before the final reads. Times are relative to the end of the setup.
 pub(super) enum Source<'a> {
-    Drawn(Box<Drawn<'a>>),
+    Generated(Box<Generated<'a>>),
     /// The remaining ops of each client.
     Planned(Vec<VecDeque<&'a PlannedOp>>),
 }
 
-pub(super) struct Drawn<'a> {
+pub(super) struct Generated<'a> {
     generator: Generator<'a>,
     pace: ChaCha8Rng,
     due: u64,
@@ -53,7 +53,7 @@ impl<'a> Source<'a> {
         if script.ops.is_none() && settings.rate > 0.0 {
             let generator = Generator::new(settings);
             let pace = Stream::Pace.of(settings.seed);
-            return Source::Drawn(Box::new(Drawn { generator, pace, due: 0, burst: VecDeque::new() }));
+            return Source::Generated(Box::new(Generated { generator, pace, due: 0, burst: VecDeque::new() }));
         }
         let mut queues = vec![VecDeque::new(); settings.concurrency];
         for op in script.ops.iter().flatten() {
@@ -62,19 +62,19 @@ impl<'a> Source<'a> {
         Source::Planned(queues)
     }
 
-    pub(super) fn is_drawn(&self) -> bool {
-        matches!(self, Source::Drawn(_))
+    pub(super) fn is_generated(&self) -> bool {
+        matches!(self, Source::Generated(_))
     }
 
     pub(super) fn on_heal(&mut self) {
-        if let Source::Drawn(drawn) = self {
-            drawn.generator.read_back.on_heal();
+        if let Source::Generated(generated) = self {
+            generated.generator.read_back.on_heal();
         }
     }
 
     fn on_served(&mut self, op: &Op) {
-        if let Source::Drawn(drawn) = self {
-            drawn.generator.read_back.on_served(op);
+        if let Source::Generated(generated) = self {
+            generated.generator.read_back.on_served(op);
         }
     }
 }
@@ -99,17 +99,17 @@ impl Run<'_> {
         }
         let is_writer = |client: &usize| *client >= self.nodes.len() && client % self.nodes.len() == node;
         let mut writers: Vec<usize> = self.idle_clients().filter(is_writer).take(limit).collect();
-        if let Source::Drawn(drawn) = &mut self.source {
-            writers.retain(|writer| !drawn.burst.contains(writer));
-            drawn.burst.extend(writers);
+        if let Source::Generated(generated) = &mut self.source {
+            writers.retain(|writer| !generated.burst.contains(writer));
+            generated.burst.extend(writers);
         }
     }
 
     /// Returns the time at which the next op for an idle client is due.
     pub(super) fn next_op(&self) -> Option<u64> {
         let due = match &self.source {
-            Source::Drawn(drawn) if !drawn.burst.is_empty() => Some(0),
-            Source::Drawn(drawn) => self.idle_clients().next().map(|_| drawn.due),
+            Source::Generated(generated) if !generated.burst.is_empty() => Some(0),
+            Source::Generated(generated) => self.idle_clients().next().map(|_| generated.due),
             Source::Planned(queues) => {
                 self.idle_clients().filter_map(|client| Some(queues[client].front()?.time)).min()
             }
@@ -145,7 +145,7 @@ impl Run<'_> {
     /// If progress is required, makes the run wait until this kind of op is served. A replay has a fixed list
     /// of ops, and can't be extended.
     fn await_service(&mut self, op: &Op) {
-        let can_go_on = matches!((self.phase, &self.source), (Phase::Ops { .. }, Source::Drawn(_)));
+        let can_go_on = matches!((self.phase, &self.source), (Phase::Ops { .. }, Source::Generated(_)));
         if self.settings.needs_progress && can_go_on {
             self.recovery.require(progress::kind_of(&op.asked));
         }
@@ -156,14 +156,14 @@ impl Run<'_> {
         let idle = self.idle_clients().collect::<Vec<_>>();
         let time = self.now - self.began;
         match &mut self.source {
-            Source::Drawn(drawn) => {
-                if let Some(client) = drawn.burst.pop_front() {
-                    return (client, drawn.generator.read_back.write_once());
+            Source::Generated(generated) => {
+                if let Some(client) = generated.burst.pop_front() {
+                    return (client, generated.generator.read_back.write_once());
                 }
-                let gap = whole(drawn.pace.random::<f64>() * 2.0 * real(SECOND) / self.settings.rate);
-                drawn.due = drawn.due.max(time.saturating_sub(CATCH_UP)).saturating_add(gap.max(1));
-                let client = *idle.choose(&mut drawn.pace).expect("a client is idle");
-                (client, drawn.generator.next(time, client, self.clients[client].process, &self.ends))
+                let gap = whole(generated.pace.random::<f64>() * 2.0 * real(SECOND) / self.settings.rate);
+                generated.due = generated.due.max(time.saturating_sub(CATCH_UP)).saturating_add(gap.max(1));
+                let client = *idle.choose(&mut generated.pace).expect("a client is idle");
+                (client, generated.generator.next(time, client, self.clients[client].process, &self.ends))
             }
             Source::Planned(queues) => {
                 let due = |client: &usize| queues[*client].front().map_or(u64::MAX, |op| op.time);

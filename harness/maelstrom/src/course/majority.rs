@@ -17,17 +17,17 @@ const SUSPECT_TIME: u64 = 2 * SECOND;
 const GRACE_PERIOD: u64 = 500 * MILLISECOND;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Duty {
+pub(crate) enum RequiredProgress {
     Elect,
     Commit,
 }
 
-impl Duty {
+impl RequiredProgress {
     pub(crate) fn check(self, record: &Record) -> Option<Finding> {
-        let partition = self.neglected(record, MAJORITY_TIME).next()?;
+        let partition = self.stalled_partitions(record, MAJORITY_TIME).next()?;
         let (rule, failure) = match self {
-            Duty::Elect => ("no-leader", "had no leader: none of them sent `append` with its `term`"),
-            Duty::Commit => ("no-commit", "acknowledged no write"),
+            RequiredProgress::Elect => ("no-leader", "had no leader: none of them sent `append` with its `term`"),
+            RequiredProgress::Commit => ("no-commit", "acknowledged no write"),
         };
         let nodes = majority(partition)?.join(" and ");
         let [from, until] = [partition.from, partition.until].map(|time| (record.began + time) / MILLISECOND);
@@ -36,7 +36,7 @@ impl Duty {
 
     /// Returns the partitions during which the majority appears to have stalled.
     pub(crate) fn suspects(self, record: &Record) -> Vec<PlannedFault> {
-        self.neglected(record, SUSPECT_TIME).cloned().collect()
+        self.stalled_partitions(record, SUSPECT_TIME).cloned().collect()
     }
 
     /// True if the last fault is a partition whose majority made the required progress.
@@ -45,13 +45,13 @@ impl Duty {
     }
 
     /// Returns the partitions of at least this length whose majority didn't make the required progress.
-    fn neglected(self, record: &Record, length: u64) -> impl Iterator<Item = &PlannedFault> {
+    fn stalled_partitions(self, record: &Record, length: u64) -> impl Iterator<Item = &PlannedFault> {
         let long = record.script.faults.iter().filter(move |planned| planned.until - planned.from >= length);
         long.filter(move |planned| {
             let is_due = match self {
-                Duty::Elect => majority(planned).is_some(),
+                RequiredProgress::Elect => majority(planned).is_some(),
                 // A commit is only expected if a node in the majority was sent a write.
-                Duty::Commit => has_message(record, planned, "write", |sent| &sent.dest),
+                RequiredProgress::Commit => has_message(record, planned, "write", |sent| &sent.dest),
             };
             is_due && !self.is_done(record, planned)
         })
@@ -59,8 +59,8 @@ impl Duty {
 
     fn is_done(self, record: &Record, partition: &PlannedFault) -> bool {
         let proof = match self {
-            Duty::Elect => "append",
-            Duty::Commit => "write_ok",
+            RequiredProgress::Elect => "append",
+            RequiredProgress::Commit => "write_ok",
         };
         has_message(record, partition, proof, |sent| &sent.from)
     }

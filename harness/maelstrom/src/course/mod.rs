@@ -18,7 +18,7 @@ use frontend::{bugs, flags, render};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-pub(crate) use self::majority::{Duty, MAJORITY_TIME, extended, has_served_without_minority};
+pub(crate) use self::majority::{RequiredProgress, MAJORITY_TIME, extended, has_served_without_minority};
 pub(crate) use self::rules::Rule;
 use crate::args::CommonArgs;
 use crate::case::NodeCase;
@@ -60,7 +60,7 @@ struct Step {
     flags: &'static str,
     seeds: &'static str,
     rules: &'static [Rule],
-    majority: Option<Duty>,
+    majority: Option<RequiredProgress>,
 }
 
 /// The step that grades our own Raft core.
@@ -107,7 +107,7 @@ const STEPS: [Step; 9] = [
         flags: "-w echo --node-count 3 --rate 1 --time-limit 20 --latency 40 --latency-dist uniform --nemesis all",
         seeds: "0..30",
         rules: &[rules::one_leader_per_term, rules::leader_was_elected, rules::nodes_talk],
-        majority: Some(Duty::Elect),
+        majority: Some(RequiredProgress::Elect),
     },
     Step {
         name: "log",
@@ -123,7 +123,7 @@ const STEPS: [Step; 9] = [
         flags: RAFT,
         seeds: "0..50",
         rules: &[rules::one_leader_per_term],
-        majority: Some(Duty::Commit),
+        majority: Some(RequiredProgress::Commit),
     },
     Step {
         name: "reads",
@@ -131,7 +131,7 @@ const STEPS: [Step; 9] = [
         flags: RAFT,
         seeds: "0..50",
         rules: &[rules::one_leader_per_term, rules::reads_bypass_the_log, rules::reads_are_confirmed],
-        majority: Some(Duty::Commit),
+        majority: Some(RequiredProgress::Commit),
     },
     Step {
         name: EXAMPLE,
@@ -139,7 +139,7 @@ const STEPS: [Step; 9] = [
         flags: RAFT,
         seeds: "0..50",
         rules: &[],
-        majority: Some(Duty::Commit),
+        majority: Some(RequiredProgress::Commit),
     },
 ];
 

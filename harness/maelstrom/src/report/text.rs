@@ -45,10 +45,10 @@ pub(crate) fn print(
     summary: &TerminalSummary,
 ) -> Result<(), Refusal> {
     test.output.print_summary(details, summary)?;
-    if test.is_drop_in { test.output.print(last_words(verdict)) } else { Ok(()) }
+    if test.is_drop_in { test.output.print(final_line(verdict)) } else { Ok(()) }
 }
 
-fn last_words(verdict: Verdict) -> &'static str {
+fn final_line(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Valid => "Everything looks good!\n",
         Verdict::Invalid => "Analysis invalid!\n",

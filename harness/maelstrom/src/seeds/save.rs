@@ -111,13 +111,13 @@ pub(super) fn save(
         }
     }
     if trials.is_virtual {
-        remarks.extend(doubt(&trial));
+        remarks.extend(virtual_time_hint(&trial));
     }
     let shrunk = match finding {
         Some(finding) => shrink(trials, &trial, finding)?,
         None => None,
     };
-    let folder = test.create_folder()?;
+    let folder = test.create_run_directory()?;
 
     let mut run = trial.run;
     let mut planned = trial.case.script;
@@ -178,7 +178,7 @@ fn lost_by_reducing(original: &Run, reduced: &Run) -> Vec<String> {
 }
 
 /// Returns a hint that virtual time may be the reason why a node crashed or didn't reply.
-fn doubt(Trial { seed, run, .. }: &Trial) -> Option<String> {
+fn virtual_time_hint(Trial { seed, run, .. }: &Trial) -> Option<String> {
     let finding = run.finding()?;
     // A stack trace already explains the failure.
     if run.results.stack_trace.is_some() || finding.has_stack_trace() {

@@ -243,14 +243,14 @@ impl Trial {
         let Run { record, results, .. } = &self.run;
         let mut findings: Vec<Finding> =
             results.findings().map(|broken| finding::convert(broken, record)).collect();
-        let Some(first) = findings.first_mut() else { return Vec::from_iter(self.doubt()) };
+        let Some(first) = findings.first_mut() else { return Vec::from_iter(self.inconclusive_finding()) };
         let repetition = self.repetition.expect("an invalid run is repeated").text();
         first.sentence = format!("{}; {repetition}", first.sentence);
         findings
     }
 
     /// Returns the reason why a run that broke no rule is still not valid.
-    fn doubt(&self) -> Option<Finding> {
+    fn inconclusive_finding(&self) -> Option<Finding> {
         let Run { record, results, was_stuck, was_too_costly, .. } = &self.run;
         // `needs_successes` is cleared when the faults kept some kind of op from ever succeeding. The checker
         // may then have nothing to check, so an unknown verdict is expected and counts as inconclusive.

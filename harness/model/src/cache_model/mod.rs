@@ -82,7 +82,7 @@ impl fmt::Display for Failure {
                 write!(f, "the results of shard {shard} are not linearizable: {ops}")
             }
             Failure::Fault(node, why) => write!(f, "{node} halted: {why}"),
-            Failure::Asserted(node, said) => write!(f, "an assertion failed on {node}: {said}"),
+            Failure::Asserted(node, panic_message) => write!(f, "an assertion failed on {node}: {panic_message}"),
             Failure::Lost(shard) => write!(f, "shard {shard} lost its last copy"),
             Failure::Stuck(how) => {
                 write!(f, "the cluster made no progress after all faults were healed: {how}")
@@ -210,8 +210,8 @@ impl CacheModel {
         match done {
             Ok((Ok(()), _)) => {}
             Ok((Err(fault), _)) => state.failure = Some(Arc::new(Failure::Fault(id, fault))),
-            Err(said) => {
-                state.failure = Some(Arc::new(Failure::Asserted(id, said)));
+            Err(panic_message) => {
+                state.failure = Some(Arc::new(Failure::Asserted(id, panic_message)));
                 return;
             }
         }
@@ -269,7 +269,7 @@ impl CacheModel {
             };
             commands.push((shard, ops.len(), ask == Ask::Write, command));
         }
-        let mut at_once = Vec::new();
+        let mut immediate = Vec::new();
         self.with(state, id, |process| {
             for (shard, op, writes, command) in commands {
                 let words: Vec<Bytes> = command.split(' ').map(|word| Bytes::from(word.to_owned())).collect();
@@ -282,13 +282,13 @@ impl CacheModel {
                 }
                 match outcome {
                     Outcome::Replied(Some(wait)) => process.answers.push(Answer { shard, op, found, wait }),
-                    Outcome::Replied(None) => at_once.push((shard, op, found)),
+                    Outcome::Replied(None) => immediate.push((shard, op, found)),
                     Outcome::Later(_) => {}
                 }
             }
             Ok(())
         });
-        for (shard, op, found) in at_once {
+        for (shard, op, found) in immediate {
             self.answered(state, shard, op, found);
         }
     }

@@ -105,7 +105,7 @@ impl fmt::Display for Failure {
         match self {
             Failure::Broken(violation) => violation.fmt(f),
             Failure::Halted(node, why) => write!(f, "{node} halted: {why}"),
-            Failure::Asserted(node, said) => write!(f, "an assertion failed on {node}: {said}"),
+            Failure::Asserted(node, panic_message) => write!(f, "an assertion failed on {node}: {panic_message}"),
             Failure::Stuck(nodes) => {
                 write!(f, "the cluster made no progress after all faults were healed: {nodes}")
             }
@@ -262,9 +262,9 @@ impl RaftModel {
         };
         let effects = match effects {
             Ok(effects) => effects,
-            Err(said) => {
+            Err(panic_message) => {
                 return Transition {
-                    failure: Some(self.intern_failure(Failure::Asserted(id, said))),
+                    failure: Some(self.intern_failure(Failure::Asserted(id, panic_message))),
                     ..nothing
                 };
             }

@@ -128,20 +128,20 @@ async fn start(bench: &Bench, system: &str, nodes: u16) -> Result<(Cluster, Sock
     Ok((cluster, address))
 }
 
-/// Runs the benchmark, reporting progress to `tell` before each row.
+/// Runs the benchmark, reporting progress to `progress` before each row.
 pub fn bench<'a>(
     bench: &'a Bench,
-    tell: impl Fn(&str) + Send + Sync + 'a,
+    progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Table, Error>> {
     Box::pin(async move {
-        tell("starting event-store");
+        progress("starting event-store");
         let (ours, store) = start(bench, "event-store", bench.nodes).await?;
         let peer = if bench.with_redis { Some(start(bench, "redis", 1).await?) } else { None };
         let mut rows = Vec::new();
         let failed = |what: String| Error::Fill { system: "event-store".to_owned(), what };
         let mut first = 0;
         for load in LOADS {
-            tell(&load.to_string());
+            progress(&load.to_string());
             let (mut own, mut others, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
             for _ in 0..bench.rounds {
                 let speed = append(store, load, bench.turn, &mut first).await.map_err(failed)?;
@@ -157,7 +157,7 @@ pub fn bench<'a>(
             let (redis, ratio) = (median(others), median(ratios));
             rows.push(Row { load: load.to_string(), event_store: median(own).unwrap_or(0.0), redis, ratio });
         }
-        tell("reading all events");
+        progress("reading all events");
         let mut speeds = Vec::new();
         for _ in 0..bench.rounds {
             speeds.push(read(store).await.map_err(failed)?);

@@ -17,7 +17,7 @@ use crate::settings::plan::Plan;
 
 /// A callback that reports progress. The public benchmark functions take a generic callback instead, so that
 /// they are only compiled into binaries that call them, which keeps other builds fast.
-type Tell<'a> = &'a (dyn Fn(&str) + Send + Sync);
+type Progress<'a> = &'a (dyn Fn(&str) + Send + Sync);
 
 /// Validates `plan`, creates its run directory, and starts its cluster.
 async fn start(plan: &Plan) -> Result<Cluster, Error> {

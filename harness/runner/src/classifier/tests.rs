@@ -50,7 +50,7 @@ fn password_in_a_yaml_list_is_found() {
 }
 
 #[test]
-fn prose_and_code_are_no_secrets() {
+fn prose_and_code_are_not_secrets() {
     for (line, is_code) in [
         (r#"assert "--db-password" in sys.argv and ok"#, true),
         (r#""""Starts only with --db-password and a port.""""#, true),

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_leader_that_still_says_yes_does_not_lead_again() {
+    fn stale_claim_does_not_regain_leadership() {
         let mut claims = Claims::default();
         assert_eq!(claims.update(NodeId(1), true), Some(1));
         assert_eq!(claims.update(NodeId(2), false), None);

@@ -69,7 +69,7 @@ pub(crate) enum Item {
 
 /// An item that could not be undone, with the reason.
 #[derive(Debug, thiserror::Error)]
-enum Left {
+enum UndoError {
     #[error("{what} ({why})")]
     Because { what: String, why: String },
     #[error("data whose prefix in {FILE} is damaged")]
@@ -96,7 +96,7 @@ impl Item {
     }
 
     /// Undoes the item, and returns a description of what was done.
-    async fn undo(&self, cleanup: &Cleanup, retry_for: Duration) -> Result<String, Left> {
+    async fn undo(&self, cleanup: &Cleanup, retry_for: Duration) -> Result<String, UndoError> {
         let Cleanup { folder, clients, secrets, .. } = cleanup;
         let run_folder = folder.path();
         match self {
@@ -117,7 +117,7 @@ impl Item {
                 let what = format!("the fault `{name}`");
                 match Programs::default().run_for_user(&launch, *timeout, secrets).await {
                     Ok(_) => Ok(format!("healed {what}")),
-                    Err(why) => Err(Left::Because { what, why }),
+                    Err(why) => Err(UndoError::Because { what, why }),
                 }
             }
             Item::Containers { socket, label } => {
@@ -125,23 +125,23 @@ impl Item {
                 let engine = Engine::at(socket).map_err(io::Error::other);
                 match engine.and_then(|engine| removal::remove_all(&engine, label)) {
                     Ok(()) => Ok(format!("removed {what}")),
-                    Err(why) => Err(Left::Because { what, why: why.to_string() }),
+                    Err(why) => Err(UndoError::Because { what, why: why.to_string() }),
                 }
             }
             Item::Data { url, prefix, password } => {
                 // Validate the prefix before deleting anything. `cleanup.json` may have been edited, and an
                 // empty prefix would match all keys.
                 if !is_prefix(prefix) {
-                    return Err(Left::DamagedPrefix);
+                    return Err(UndoError::DamagedPrefix);
                 }
                 let resolved =
                     WrittenUrl::parse(url)?.resolve_recorded(password.clone(), &process_environment())?;
-                let client = clients(resolved.url.protocol()).ok_or(Left::NoClient)?;
+                let client = clients(resolved.url.protocol()).ok_or(UndoError::NoClient)?;
                 let data =
-                    ForeignData::new(Remote::new(resolved), prefix.clone(), client).ok_or(Left::NoClient)?;
+                    ForeignData::new(Remote::new(resolved), prefix.clone(), client).ok_or(UndoError::NoClient)?;
                 match remove_data(&data, run_folder, retry_for).await {
                     Ok(()) => Ok(format!("removed {data}")),
-                    Err(why) => Err(Left::Because { what: data.to_string(), why: data.remote.explain(&why) }),
+                    Err(why) => Err(UndoError::Because { what: data.to_string(), why: data.remote.explain(&why) }),
                 }
             }
         }

@@ -209,7 +209,7 @@ impl Cluster {
 
     /// Explains why the system is allowed to lose data after these nodes went down together, if it is.
     pub(crate) fn excuse(&self, ended: &Nodes) -> Option<String> {
-        excuse_for_memory(self.system.name(), ended).filter(|_| self.loses_data())
+        in_memory_exemption(self.system.name(), ended).filter(|_| self.loses_data())
     }
 
     /// Describes every unexpected node exit, even if the node was restarted when a fault was healed.
@@ -434,7 +434,7 @@ fn unknown(node: NodeId) -> io::Error {
 
 /// Explains why an in-memory system may lose data if several nodes went down together. Returns `None` for a
 /// single node, whose crash the system must survive.
-fn excuse_for_memory(system: &str, ended: &Nodes) -> Option<String> {
+fn in_memory_exemption(system: &str, ended: &Nodes) -> Option<String> {
     let nodes = ended.iter().join(" ");
     let excuse = format!("{nodes} went down at the same time, and {system} keeps its data only in memory");
     (ended.len() > 1).then_some(excuse)
@@ -446,8 +446,8 @@ mod tests {
 
     #[test]
     fn data_loss_is_allowed_only_if_several_nodes_crash() {
-        assert_eq!(excuse_for_memory("cache", &[NodeId(1)].into()), None);
-        let excuse = excuse_for_memory("cache", &[NodeId(1), NodeId(3)].into()).unwrap();
+        assert_eq!(in_memory_exemption("cache", &[NodeId(1)].into()), None);
+        let excuse = in_memory_exemption("cache", &[NodeId(1), NodeId(3)].into()).unwrap();
         assert!(excuse.starts_with("n1 n3 went down at the same time"), "{excuse}");
     }
 }

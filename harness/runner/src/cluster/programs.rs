@@ -93,7 +93,7 @@ mod tests {
     async fn command_and_output_of_a_fault_are_redacted() {
         for (password, exit_code) in [("hush's-password", 0), ("hush's-password", 1), ("hush1", 1)] {
             let secrets = Secrets::default();
-            secrets.stand_in(&password.into());
+            secrets.register_value(&password.into());
             let output = tempfile::NamedTempFile::new().unwrap();
             let launch = Launch {
                 program: "sh".into(),

@@ -80,7 +80,7 @@ impl Cluster {
         log(RunKind::Cluster, plan)?;
         let settings = Settings::new(plan.clone(), Overrides::default(), plan.layout(&*system)?);
         let (cluster, stages) = Cluster::open(system, &settings, folder, None).await?;
-        cluster.come_up(stages, folder).await
+        cluster.run_startup(stages, folder).await
     }
 
     /// Like [`Cluster::start`], but uses a run's settings and cleanup list.
@@ -94,16 +94,16 @@ impl Cluster {
         // Don't write to the run log in virtual time. Such a run is logged before tracing begins, so that
         // logging can't affect its determinism.
         if Capabilities::of(&settings.overrides).has_own_machine() {
-            return cluster.come_up(stages, folder).await;
+            return cluster.run_startup(stages, folder).await;
         }
         let kind = cluster.run_kind();
         if !matches!(kind, RunKind::Attached) {
             log(kind, &settings.plan)?;
-            return cluster.come_up(stages, folder).await;
+            return cluster.run_startup(stages, folder).await;
         }
         // Log an external cluster's run only after connecting, because a failed connection doesn't count as a
         // run.
-        let cluster = cluster.come_up(stages, folder).await?;
+        let cluster = cluster.run_startup(stages, folder).await?;
         log(kind, &settings.plan)?;
         Ok(cluster)
     }
@@ -179,7 +179,7 @@ impl Cluster {
     }
 
     /// Runs the startup stages. If a user-defined system fails to start, that is a usage error.
-    async fn come_up(mut self, stages: Vec<Stage>, folder: &Folder) -> Result<Cluster, Error> {
+    async fn run_startup(mut self, stages: Vec<Stage>, folder: &Folder) -> Result<Cluster, Error> {
         match self.start_stages(stages, folder).await {
             Ok(()) => Ok(self),
             Err(error) if self.system.is_user_defined() => Err(Error::OwnSystem(Box::new(error))),

@@ -37,7 +37,7 @@ impl Target for Cluster {
 
     fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
         self.cut_from_clients.retain(|link| !links.contains(link));
-        self.mend_in_order(links)
+        self.restore_in_order(links)
     }
 
     fn weather(&mut self, links: &BTreeSet<Link>, conditions: LinkConditions) -> io::Result<()> {

@@ -114,7 +114,7 @@ impl<'a> Drive<'a> {
     pub(crate) async fn warm_up(&mut self, cancel: &CancellationToken) -> Result<(), Error> {
         // Until the first op completes, each new op goes to a different client and so starts that client's
         // program.
-        while let Rest::Until(due) = self.hand_out()? {
+        while let Rest::Until(due) = self.dispatch()? {
             let due = due.map(|time| self.recorder.instant(time));
             tokio::select! {
                 () = cancel.cancelled() => return Ok(()),
@@ -179,7 +179,7 @@ impl<'a> Drive<'a> {
                 end = End::OutOfTime;
                 self.ops.slots().close();
             }
-            let Rest::Until(wake) = self.hand_out()? else { return Ok(end) };
+            let Rest::Until(wake) = self.dispatch()? else { return Ok(end) };
             let wake = wake.map_or(deadline, |time| self.recorder.instant(time).min(deadline));
             tokio::select! {
                 biased;
@@ -254,7 +254,7 @@ impl<'a> Drive<'a> {
     }
 
     /// Invokes ops until no process is free or the generator has to wait.
-    fn hand_out(&mut self) -> Result<Rest, Error> {
+    fn dispatch(&mut self) -> Result<Rest, Error> {
         if let Some(leadership) = &mut self.leader
             && leadership.has_changed().unwrap_or(false)
             && let Some(leader) = leadership.borrow_and_update().leader

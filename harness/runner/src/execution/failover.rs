@@ -89,7 +89,7 @@ impl Player {
 
         let seconds = played.failovers.waited.saturating_sub(waited_before).as_secs_f64();
         played.failovers.was_cut_short = stop.is_cancelled() && !(has_failed_over && successor.is_some());
-        let remedy = if stop.is_cancelled() {
+        let hint = if stop.is_cancelled() {
             "the run ended first"
         } else {
             "see `timeouts.failover` and the nodes' logs"
@@ -100,10 +100,10 @@ impl Player {
                 self.report(&format!("failover: {new} replaced {old}, and accepts writes"));
             }
             Some((new, _)) => played.failovers.missing.push(format!(
-                "{new} took over from {old} during `{fault}`, but no write succeeded within {seconds:.0} s; {remedy}"
+                "{new} took over from {old} during `{fault}`, but no write succeeded within {seconds:.0} s; {hint}"
             )),
             None => played.failovers.missing.push(format!(
-                "no other node took over from {old} within {seconds:.0} s of `{fault}`, so no failover was tested; {remedy}"
+                "no other node took over from {old} within {seconds:.0} s of `{fault}`, so no failover was tested; {hint}"
             )),
         }
         Ok(())

@@ -68,7 +68,7 @@ impl Moments {
     }
 
     /// The steps that waited for a moment that never occurred.
-    pub(super) fn never_come(&self) -> impl Iterator<Item = usize> {
+    pub(super) fn never_triggered(&self) -> impl Iterator<Item = usize> {
         self.waited.difference(&self.come).copied()
     }
 

@@ -16,7 +16,7 @@ use checker::{Verdict, Witness};
 use tokio_util::sync::CancellationToken;
 
 /// The capacity of each checker's queue, in lines.
-const WAITING: usize = 1 << 16;
+const QUEUE_CAPACITY: usize = 1 << 16;
 
 /// A line of any workload. Erasing its type avoids compiling the channel code once per workload.
 pub(crate) type AnyLine = Box<dyn Any + Send>;
@@ -54,7 +54,7 @@ impl OnlineCheck {
         feeds: &mut Feeds,
         check: Box<dyn FnOnce(Receiver<AnyLine>) -> Verdict + Send>,
     ) {
-        let (sender, lines) = sync_channel(WAITING);
+        let (sender, lines) = sync_channel(QUEUE_CAPACITY);
         feeds.0.push(sender);
         let found = Arc::clone(&self.found);
         let ending = self.ending.clone();

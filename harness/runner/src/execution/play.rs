@@ -284,7 +284,7 @@ impl Player {
         stop: &CancellationToken,
         cancel: &CancellationToken,
     ) -> Result<(), Error> {
-        self.keep_schedule()?;
+        self.save_schedule()?;
         let mut moments = Moments::new(&self.cluster);
         while !stop.is_cancelled() {
             if played.requests.is_enabled {
@@ -360,7 +360,7 @@ impl Player {
         if cancel.is_cancelled() {
             return Ok(());
         }
-        for step in moments.never_come() {
+        for step in moments.never_triggered() {
             played.note_missed_moment(&self.nemesis.aim_of_step(step));
         }
         self.disarm_requests()?;
@@ -482,7 +482,7 @@ impl Player {
     }
 
     /// Saves the faults so far to `schedule.toml`, so that they can be replayed even if the run is killed.
-    fn keep_schedule(&self) -> Result<(), Error> {
+    fn save_schedule(&self) -> Result<(), Error> {
         let begins = Time::default().after(self.recorder.schedule_start());
         self.folder.write("schedule.toml", self.nemesis.replay_from(begins))
     }
@@ -495,7 +495,7 @@ impl Player {
         self.active_faults.send_replace(
             active.chain(played.own.active.iter().map(|own| self.describe_own(&own.fault))).collect(),
         );
-        self.keep_schedule()
+        self.save_schedule()
     }
 
     pub(super) fn roles(&self) -> &Roles {

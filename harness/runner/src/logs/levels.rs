@@ -31,7 +31,7 @@ pub(super) fn is_fatal(line: &str) -> bool {
         let length = rest[from..].find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let (word, after) = rest[from..].split_at(length.unwrap_or(rest.len() - from));
         let is_among = |levels: &[&str]| levels.iter().any(|level| level.eq_ignore_ascii_case(word));
-        if stands_as_level(before, word, after) && (is_among(&FATAL) || is_among(&HARMLESS)) {
+        if looks_like_level(before, word, after) && (is_among(&FATAL) || is_among(&HARMLESS)) {
             return is_among(&FATAL);
         }
         rest = after;
@@ -46,7 +46,7 @@ pub(super) fn is_rust_panic(line: &str) -> bool {
 
 /// True if `word` is formatted like a log level, as in `level=fatal`, `[fatal]` or `FATAL`, and not like a
 /// word in a message.
-fn stands_as_level(before: &str, word: &str, after: &str) -> bool {
+fn looks_like_level(before: &str, word: &str, after: &str) -> bool {
     // Accept a one-letter level only in MongoDB's JSON format, as in `"s":"F"`.
     if word.len() == 1 {
         return before.ends_with("\"s\":\"");

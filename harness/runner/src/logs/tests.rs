@@ -51,7 +51,7 @@ impl Nodes {
 }
 
 #[test]
-fn lines_get_the_time_of_the_run_and_stay_text() {
+fn lines_are_timestamped_and_escaped() {
     let mut nodes = Nodes::new();
     nodes.print(500, 1, "listening\r\n\nhalf a ");
     nodes.print(2000, 2, b"\x1b[31m<b>\xff\r    9.000 n1  * forged\n");

@@ -35,7 +35,7 @@ fn built_in(name: &str) -> Arc<dyn System> {
 }
 
 /// Defines a type that delegates to a system in the catalog.
-macro_rules! stands_for {
+macro_rules! delegate_to_catalog {
     ($type:ident, $name:literal) => {
         #[doc = concat!("The system `", $name, "` from the catalog.")]
         pub struct $type;
@@ -111,5 +111,5 @@ macro_rules! stands_for {
     };
 }
 
-stands_for!(Etcd, "etcd");
-stands_for!(Redis, "redis");
+delegate_to_catalog!(Etcd, "etcd");
+delegate_to_catalog!(Redis, "redis");

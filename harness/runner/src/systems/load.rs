@@ -15,21 +15,21 @@ use crate::registry::{self, PlaceEntry};
 
 /// Reads a file. Each error names the file and the line.
 pub(crate) fn read(path: &Path) -> Result<Description, Error> {
-    let refuse = |why: &dyn Display| Error::Plan(format!("{}: {why}", path.display()));
-    let absolute = std::path::absolute(path).map_err(|error| refuse(&error))?;
+    let invalid = |why: &dyn Display| Error::Plan(format!("{}: {why}", path.display()));
+    let absolute = std::path::absolute(path).map_err(|error| invalid(&error))?;
     let text = text_of(path)?;
     let files = Files::Folder(absolute.parent().unwrap_or(Path::new("/")).to_owned());
 
     // Load the Compose project first, because the rest of the file can refer to its services as roles.
     let mut context = context();
     if let Some(source) =
-        system_file::compose_source(&text, &files, &context).map_err(|error| refuse(&error))?
+        system_file::compose_source(&text, &files, &context).map_err(|error| invalid(&error))?
     {
-        let project = Project::load(&source).map_err(|error| refuse(&error))?;
+        let project = Project::load(&source).map_err(|error| invalid(&error))?;
         context = context
             .with_services(project.long_running().map(|one| (one.name.clone(), one.replicas)).collect());
     }
-    system_file::parse(&text, &files, &context).map_err(|error| refuse(&error))
+    system_file::parse(&text, &files, &context).map_err(|error| invalid(&error))
 }
 
 /// Returns the text of a system file. For a Compose file, that text is generated.
@@ -42,22 +42,22 @@ pub(super) fn text_of(path: &Path) -> Result<String, Error> {
 
 /// Describes the external cluster at this URL by generating a minimal system file.
 pub(super) fn of_url(text: &str, password: Option<Password>) -> Result<Description, Error> {
-    let refuse = |why: &dyn Display| Error::Plan(format!("this URL cannot be used: {why}"));
+    let invalid = |why: &dyn Display| Error::Plan(format!("this URL cannot be used: {why}"));
     let folder = std::env::current_dir().map_err(Error::file(Path::new(".")))?;
-    let url = WrittenUrl::parse(text).map_err(|error| refuse(&error))?.relative_to(&folder);
+    let url = WrittenUrl::parse(text).map_err(|error| invalid(&error))?.relative_to(&folder);
     let protocol = url.protocol();
     if registry::client(protocol).is_none() {
-        return Err(refuse(
+        return Err(invalid(
             &"a service needs a system file with its ops; give this URL as `addresses` there",
         ));
     }
 
     // The generated file omits the password, so resolve the full URL here and set it on the role afterwards.
     let given = GivenLogin::new(None, password, None);
-    let resolved = url.resolve(&given, &process_environment()).map_err(|error| refuse(&error))?;
+    let resolved = url.resolve(&given, &process_environment()).map_err(|error| invalid(&error))?;
     let addresses = toml::Value::from(url.without_password());
     let text = format!("name = '{protocol}'\nprotocol = '{protocol}'\naddresses = {addresses}");
-    let mut file = parse(&text, &Files::Folder(folder)).map_err(|error| refuse(&error))?;
+    let mut file = parse(&text, &Files::Folder(folder)).map_err(|error| invalid(&error))?;
     file.roles[0].runs = Runs::Already(Box::new(resolved));
     Ok(file)
 }

@@ -50,7 +50,7 @@ impl Plan {
         let turn = self.rhythm.on.saturating_add(self.rhythm.off);
         let faults = overrides.requested_faults(self);
         let built_in = faults.kinds();
-        let in_the_way = if self.nodes == 0 || self.nodes > MOST_NODES {
+        let problem = if self.nodes == 0 || self.nodes > MOST_NODES {
             format!("{} nodes: the cluster size must be between 1 and {MOST_NODES}", self.nodes)
         } else if self.concurrency() == 0 || self.concurrency() > MOST_CLIENTS {
             format!("{} clients: the concurrency must be between 1 and {MOST_CLIENTS}", self.concurrency())
@@ -94,7 +94,7 @@ impl Plan {
         } else {
             return system.check(self).map(|()| Arc::clone(&system));
         };
-        Err(Error::Plan(in_the_way))
+        Err(Error::Plan(problem))
     }
 
     /// Rejects a workload that the system can't run, and flags that don't apply to the workload.

@@ -97,7 +97,7 @@ async fn turn_with_a_leader_change_is_repeated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn benchmark_fails_if_a_node_ends() {
+async fn benchmark_fails_if_a_node_exits() {
     let out = tempfile::tempdir().unwrap();
     let [script, end] = ["mortal", "end"].map(|name| out.path().join(name));
     let node = forgetful();

@@ -116,7 +116,7 @@ fn lines(folder: &Path, f: &str) -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "night: real run"]
-async fn correct_run_is_valid_and_its_folder_is_complete() {
+async fn correct_run_is_valid_and_writes_all_files() {
     let out = tempfile::tempdir().unwrap();
     let report = go_until(plan(&out), has_many_ops).await;
     assert_valid(&report);
@@ -324,7 +324,7 @@ async fn kinds_of_fault_without_time_are_reported_as_untested() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "night: real run"]
-async fn cancelled_run_ends_at_once() {
+async fn cancelled_run_ends_immediately() {
     let out = tempfile::tempdir().unwrap();
     let cancel = CancellationToken::new();
     let endless = Plan { time_limit: Duration::from_hours(1), ..plan(&out) };
@@ -369,7 +369,7 @@ impl Progress for CancelAtFault {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "night: real run"]
-async fn killed_node_did_not_end_by_itself() {
+async fn killed_node_is_not_reported_as_crashed() {
     let out = tempfile::tempdir().unwrap();
     let cancel = CancellationToken::new();
     let killed = Plan { nemesis: Kinds::of([Kind::Kill]), time_limit: LONG, ..plan(&out) };
@@ -449,7 +449,7 @@ async fn crashed_node_makes_the_verdict_unknown() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "night: real run"]
-async fn kill_does_not_hide_that_a_node_has_ended() {
+async fn kill_does_not_hide_an_earlier_crash() {
     assert_exit_is_detected(Kinds::of([Kind::Kill])).await;
 }
 

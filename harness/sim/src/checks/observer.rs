@@ -52,11 +52,11 @@ fn count_lease_reads<R>(asked: &[RequestId], node: &Raft, events: &[Noted<R>]) -
     if asked.is_empty() || node.membership().voters().len() == 1 {
         return 0;
     }
-    let at_once = |event: &&Noted<R>| match event {
+    let immediate = |event: &&Noted<R>| match event {
         Noted::Answered(Answer::ReadAt { id, .. }) => asked.contains(id),
         _ => false,
     };
-    events.iter().filter(at_once).count() as u64
+    events.iter().filter(immediate).count() as u64
 }
 
 /// Checks one node during one iteration of its event loop, which may consist of several steps.

@@ -76,7 +76,7 @@ pub(crate) enum Response<R> {
 
 impl<R> Response<R> {
     /// Whether the call may have been executed, or may still be.
-    fn is_doubtful(&self) -> bool {
+    fn is_indeterminate(&self) -> bool {
         matches!(self, Response::Reply(Outcome::Unknown(_)) | Response::Lost(_))
     }
 
@@ -123,7 +123,7 @@ impl<Q: Clone> Request<Q> {
 
     /// Whether to send the call again after this response to the last attempt.
     pub(crate) fn should_retry<R>(&mut self, response: &Response<R>) -> bool {
-        self.in_doubt |= response.is_doubtful();
+        self.in_doubt |= response.is_indeterminate();
         self.has_id() && self.in_doubt && !response.is_final()
     }
 }

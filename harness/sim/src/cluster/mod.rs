@@ -559,7 +559,7 @@ impl<M: Machine> SimCluster<M> {
         }
         self.update_coverage(index);
         self.apply_effects(index, effects);
-        self.tell_second(index);
+        self.notify_second(index);
     }
 
     /// Updates the coverage counters after an iteration of a node's event loop.

@@ -31,11 +31,11 @@ use crate::run::settings::OperatorRequest;
 use crate::system::{Machine, Removal};
 
 /// How often the operator acts, in nanoseconds.
-pub(crate) const LOOK_INTERVAL: u64 = 50_000_000;
+pub(crate) const POLL_INTERVAL: u64 = 50_000_000;
 /// The timeout for the operator's requests, in nanoseconds.
 const ANSWER_TIMEOUT: u64 = 2_000_000_000;
 /// How long a membership change may still take effect if there was no response, in nanoseconds.
-const MEMBERSHIP_DOUBT: u64 = 10_000_000_000;
+const PENDING_CHANGE_TIMEOUT: u64 = 10_000_000_000;
 /// The start of the call ID range for the operator's requests.
 const FIRST_CALL: u64 = 1 << 48;
 
@@ -74,7 +74,7 @@ impl Operator {
     /// Creates an operator for `slots` machines. `optional` enables random extra requests, and gives their
     /// mean interval in nanoseconds and the allowed kinds.
     pub(crate) fn new(slots: usize, optional: Option<(u64, OperatorRequest)>, rng: ChaCha8Rng) -> Operator {
-        let optional = optional.map(|(every, requests)| (every.max(LOOK_INTERVAL), 0, requests));
+        let optional = optional.map(|(every, requests)| (every.max(POLL_INTERVAL), 0, requests));
         Operator {
             rng,
             calls: FIRST_CALL,
@@ -347,7 +347,7 @@ impl Operator {
             Todo::Prepare(call) => (leader.or(any_node), call),
             Todo::Change(changes) => {
                 let at = if self.rng.random_ratio(1, 2) { leader.or(any_node) } else { any_node };
-                cluster.membership_unsure_until = cluster.now + MEMBERSHIP_DOUBT;
+                cluster.membership_unsure_until = cluster.now + PENDING_CHANGE_TIMEOUT;
                 // Like the admin commands, make the request conditional on the membership being unchanged.
                 let since = Change::Since(cluster.members.0);
                 // Omit the condition for systems with published seeds, because those seeds must keep
@@ -375,8 +375,8 @@ impl Operator {
     }
 
     /// The time until the operator acts again, in nanoseconds.
-    pub(crate) fn next_look_in(&mut self) -> u64 {
-        LOOK_INTERVAL + u64::from(self.rng.next_u32() % 20_000_000)
+    pub(crate) fn next_poll_in(&mut self) -> u64 {
+        POLL_INTERVAL + u64::from(self.rng.next_u32() % 20_000_000)
     }
 }
 

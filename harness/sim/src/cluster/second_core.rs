@@ -194,7 +194,7 @@ pub(crate) struct SecondLoop<M: Machine> {
     /// The time of the next scheduled iteration.
     pass_at: Option<u64>,
     /// The last applied index for which a notification was scheduled.
-    told: u64,
+    notified: u64,
 }
 
 /// The network and connections between the nodes' data planes.
@@ -270,7 +270,7 @@ impl<M: Machine> SimCluster<M> {
             inbox: vec![Input::Applied],
             busy_until: self.now,
             pass_at: None,
-            told: 0,
+            notified: 0,
         });
         // Ignore the returned messages. There are none, because connections don't survive a restart.
         self.second.network.process_starts(self.now, slot_at(index));
@@ -313,12 +313,12 @@ impl<M: Machine> SimCluster<M> {
     }
 
     /// Schedules a notification to the node's data plane if its Raft replica has applied new entries.
-    pub(super) fn tell_second(&mut self, index: usize) {
+    pub(super) fn notify_second(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         let (Some(second), Some(replica)) = (&mut node.second, &node.replica) else { return };
         let applied = replica.status().applied.0;
-        if applied > second.told {
-            second.told = applied;
+        if applied > second.notified {
+            second.notified = applied;
             let boot = node.boot;
             let late = self.second.rng.random_ratio(1, 32);
             let at = self.now + self.second.rng.random_range(NOTIFY_DELAY[usize::from(late)].clone());

@@ -49,7 +49,7 @@ fn wrong_for(cluster: &mut SimCluster<kv::Store>, skew: Skew, time: u64) -> Cloc
 }
 
 #[test]
-fn strobe_ended_does_not_continue_in_next() {
+fn healed_strobe_does_not_affect_the_next_strobe() {
     let strobe = Skew::Strobe { by: Shift::millis(100), every: Span::millis(20) };
     let mut cluster = cluster(1);
     let alone = wrong_for(&mut cluster, strobe, SECOND).jumps;

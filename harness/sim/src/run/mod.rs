@@ -60,7 +60,7 @@ const FIRST_COPIES: u64 = 20 * SECOND;
 /// after one second, so a healthy cluster needs a few seconds.
 const RECOVERY: u64 = 60 * SECOND;
 /// How long messages sent before the faults were healed may still be in flight.
-const RESIDUE: u64 = 3 * SECOND;
+const MAX_MESSAGE_AGE: u64 = 3 * SECOND;
 /// How long a healed cluster may go without progress toward one leader and identical logs. Slow progress, for
 /// example on a slow disk, isn't a failure, so the timer restarts whenever the lag reaches a new minimum.
 const CATCH_UP: u64 = 20 * SECOND;
@@ -341,7 +341,7 @@ impl<'a, M: Machine> Run<'a, M> {
     fn run_operator(&mut self) {
         let Some(operator) = &mut self.operator else { return };
         operator.act(&mut self.cluster);
-        self.cluster.wake_at(self.cluster.now + operator.next_look_in(), Alarm::Operator);
+        self.cluster.wake_at(self.cluster.now + operator.next_poll_in(), Alarm::Operator);
         self.check_replacements();
     }
 
@@ -381,7 +381,7 @@ impl<'a, M: Machine> Run<'a, M> {
         }
         // Slow links may still deliver old messages, so check again after those have arrived.
         self.catch_up()
-            && self.idle(RESIDUE)
+            && self.idle(MAX_MESSAGE_AGE)
             && self.catch_up()
             && self.has_all_copies()
             && self.wait_until(self.cluster.now + RECOVERY, 50_000_000, |run| run.outstanding().is_none())

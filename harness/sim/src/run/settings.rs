@@ -301,7 +301,7 @@ mod tests {
 
     /// Older replay files lack `wish`, the serialized name of `operator_requests`. It must default to `Any`.
     #[test]
-    fn operator_of_older_file_asks_for_members_and_leaders() {
+    fn older_file_allows_all_operator_requests() {
         let settings = Settings { operator_interval: Some(Span::seconds(3)), ..Settings::plain() };
         let mut written = serde_json::to_value(&settings).unwrap();
         assert_eq!(written.get("wish"), None);

@@ -234,7 +234,7 @@ impl ReplayFile {
         if self.concurrency == 0 || self.concurrency > 1000 {
             return Err(ReplayError::Invalid("`concurrency`: from 1 to 1000 clients"));
         }
-        if self.time_limit > LONGEST {
+        if self.time_limit > MAX_TIME_LIMIT {
             return Err(ReplayError::Invalid("`time_limit`: at most a day"));
         }
         check_settings(&self.settings).map_err(ReplayError::Invalid)?;
@@ -273,7 +273,7 @@ fn reader<W: Workload>(_: &W) -> fn(&ReplayOp) -> Result<(), Unreadable> {
 }
 
 /// The maximum time limit: one day, in nanoseconds.
-const LONGEST: u64 = 86_400_000_000_000;
+const MAX_TIME_LIMIT: u64 = 86_400_000_000_000;
 
 /// Checks settings that may have been edited by hand.
 fn check_settings(settings: &Settings) -> Result<(), &'static str> {

@@ -12,7 +12,7 @@ use toml::Spanned;
 use workload::application::{Argument, Idempotency, OpSpec, Ops};
 
 use super::reader::{Keys, Names, Reader};
-use super::requests::{Headers, REQUEST_KEYS, RequestEntry, Surroundings, names_in_braces};
+use super::requests::{Headers, REQUEST_KEYS, RequestEntry, RequestContext, names_in_braces};
 use super::sql_text::{self, Part};
 use crate::application::{Application, HTTP};
 use crate::description::Speaks;
@@ -290,7 +290,7 @@ impl Reader<'_> {
         for (name, sent) in self.op_tables::<RequestEntry>()? {
             let entry = &entries[&name];
             let spec = ops.get_mut(name.get_ref()).expect("each table is an op");
-            let around = Surroundings {
+            let around = RequestContext {
                 shared_headers: &shared.headers,
                 arguments: entry.argument_names(),
                 keeps_cookies: api.keeps_cookies,
@@ -334,7 +334,7 @@ impl Reader<'_> {
         let Some(sql) = entry.sql.as_ref().filter(|sql| !sql.get_ref().as_slice().is_empty()) else {
             return Err(self.error(span, "missing field `sql`: a statement, or a list of them"));
         };
-        let refuse = |why: String| Err(self.error(sql.span(), why));
+        let reject = |why: String| Err(self.error(sql.span(), why));
         for statement in sql.get_ref().as_slice() {
             let mut code = String::new();
             for part in sql_text::parts(statement, is_postgres) {
@@ -343,7 +343,7 @@ impl Reader<'_> {
                     Part::Quoted(text) => {
                         if let Some(name) = names_in_op(text).find(|name| entry.arguments.contains_key(*name))
                         {
-                            return refuse(format!(
+                            return reject(format!(
                                 "`{{{name}}}` must not be within quotes or a comment: the harness quotes its value"
                             ));
                         }
@@ -352,14 +352,14 @@ impl Reader<'_> {
             }
             self.check_arguments(&entry.argument_names(), &code, &sql.span())?;
             if code.trim_end_matches([';', ' ', '\n']).contains(';') {
-                return refuse("write several statements as a list".to_owned());
+                return reject("write several statements as a list".to_owned());
             }
             // Reject statements that would commit the op's transaction early. A later error would then be
             // recorded as `fail`, even though the op took effect.
             let verb = code.split(|letter: char| !letter.is_alphabetic()).find(|word| !word.is_empty());
             let verb = verb.unwrap_or_default().to_uppercase();
             if ENDS_TRANSACTION.contains(&&*verb) || (!is_postgres && COMMITS_IN_MYSQL.contains(&&*verb)) {
-                return refuse(format!(
+                return reject(format!(
                     "`{verb}` is not allowed: the harness runs each op in one transaction"
                 ));
             }

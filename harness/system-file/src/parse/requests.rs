@@ -48,7 +48,7 @@ enum TakeEntry {
 }
 
 /// The headers, arguments and session state that an op's requests can refer to.
-pub(super) struct Surroundings<'a> {
+pub(super) struct RequestContext<'a> {
     pub(super) shared_headers: &'a Headers,
     pub(super) arguments: Vec<&'a str>,
     pub(super) keeps_cookies: bool,
@@ -62,7 +62,7 @@ impl Reader<'_> {
         &self,
         entry: &RequestEntry,
         span: Range<usize>,
-        around: &Surroundings<'_>,
+        around: &RequestContext<'_>,
     ) -> Result<Vec<HttpRequest>, ParseError> {
         let steps = match &entry.steps {
             None => vec![(entry, span)],
@@ -88,7 +88,7 @@ impl Reader<'_> {
         &self,
         entry: &RequestEntry,
         span: Range<usize>,
-        around: &Surroundings<'_>,
+        around: &RequestContext<'_>,
         names: &[&str],
     ) -> Result<HttpRequest, ParseError> {
         let (method, path) = self.request_line(entry.request.as_ref(), span.clone())?;
@@ -227,7 +227,7 @@ impl Reader<'_> {
         &self,
         name: &str,
         span: Range<usize>,
-        around: &Surroundings<'_>,
+        around: &RequestContext<'_>,
         names: &[&str],
     ) -> Result<Origin, ParseError> {
         let why = match name.split_once('.') {

@@ -394,10 +394,10 @@ impl Reader<'_> {
     }
 
     fn template(&self, name: &Spanned<String>) -> Result<Template, ParseError> {
-        let refuse =
+        let reject =
             |why: &dyn Display| self.error(name.span(), format!("template {}: {why}", name.get_ref()));
-        let text = self.files.read(name.get_ref()).map_err(|error| refuse(&error))?;
-        Template::parse(name.get_ref(), text, &self.known).map_err(|error| refuse(&error))
+        let text = self.files.read(name.get_ref()).map_err(|error| reject(&error))?;
+        Template::parse(name.get_ref(), text, &self.known).map_err(|error| reject(&error))
     }
 
     fn member(&self, member: Spanned<String>) -> Result<String, ParseError> {

@@ -115,7 +115,7 @@ fn output_patterns_match_a_part_of_a_line() {
 }
 
 #[test]
-fn login_is_the_usual_one_unless_given() {
+fn login_defaults_unless_given() {
     let login = |text: &str| {
         let login = parse(&format!("start = [\"db\"]\n{text}")).unwrap().login.unwrap();
         [login.user, login.password.expose().to_owned(), login.database]

@@ -10,7 +10,7 @@ use super::refuse;
 use frontend::exit::Refusal;
 
 /// The maximum number of unknown fields to list.
-const MOST_NAMED: usize = 8;
+const MAX_LISTED_FIELDS: usize = 8;
 
 /// Caveats about a history's verdict, and the options that affected how its files were read.
 #[derive(Clone, Debug, Default)]
@@ -84,7 +84,7 @@ pub fn notes<R: BufRead, O: Operation>(reader: &Reader<R, O>) -> Vec<String> {
     // Don't report the final-read marker as unknown. A model that checks every read can safely ignore it.
     let modifiers = reader.unread_modifiers().map(|(name, _)| name).filter(|name| *name != FINAL_READ);
     let unknown: Vec<Cow<'_, str>> =
-        reader.unknown_fields().chain(modifiers).take(MOST_NAMED).map(printable).collect();
+        reader.unknown_fields().chain(modifiers).take(MAX_LISTED_FIELDS).map(printable).collect();
     if !unknown.is_empty() {
         notes.push(format!("unknown fields were ignored: {}", unknown.join(", ")));
     }

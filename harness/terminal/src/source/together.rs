@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ops_of_one_time_overlap() {
+    fn ops_with_equal_timestamps_overlap() {
         let entry = |time, client, begins| Entry {
             time,
             client: Some((client, Process(0))),

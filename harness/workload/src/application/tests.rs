@@ -317,7 +317,7 @@ fn op_with_results_in_both_fields_is_ambiguous() {
 }
 
 #[test]
-fn reads_that_are_always_empty_are_remarked() {
+fn always_empty_reads_produce_a_warning() {
     let remarks = |last: &str| {
         let ops = ["0 book 7 -> ok 7", r#"0 read null -> ok null "result":[]"#, last];
         findings::Recorded.assess(&calls_of(script(&ops).unwrap()), &Budget::default()).remarks.concat()

@@ -13,16 +13,16 @@ use rand::seq::IndexedRandom as _;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::{Claim, LOCKS, LONGEST_EXPIRY, Purpose, TTL};
+use super::{Claim, LOCKS, MAX_EXPIRY_TIME, Purpose, TTL};
 use crate::generator::{Generator, Next, Now};
 
 /// The delay before a lock holder's next op, unless that op is timed to race with the expiry. All times are
 /// in nanoseconds.
-const USE: Range<u64> = 1_000_000..200_000_000;
+const HOLD_TIME: Range<u64> = 1_000_000..200_000_000;
 /// The typical delay between a lease's deadline and the leader's proposal to revoke it.
 const EXPIRY_LAG: Range<u64> = 0..150_000_000;
 /// How long a client without a lock waits between its ops.
-const REST: Range<u64> = 1_000_000..50_000_000;
+const IDLE_TIME: Range<u64> = 1_000_000..50_000_000;
 
 /// A client that has a lock.
 struct Holder {
@@ -94,7 +94,7 @@ impl Clients {
         // To race with the expiry, the renewal must be sent earlier when latency is high.
         let expiry = TTL + self.rng.random_range(EXPIRY_LAG);
         let last_moment = expiry.saturating_sub(self.rng.random_range(0..=took));
-        let soon = self.rng.random_range(USE);
+        let soon = self.rng.random_range(HOLD_TIME);
         match self.rng.random_range(0..100) {
             0..45 => Some((release, soon)),
             45..60 => Some((extend(Purpose::Move(moves)), soon)),
@@ -113,7 +113,7 @@ impl Clients {
             Kind::Ok(Ret::Refused) if self.concluded => {
                 // Stop trying once the lock has been held long enough for the checker to report it.
                 let since = *self.awaited.entry(lock.clone()).or_default().get_or_insert(invoked);
-                if invoked - since >= LONGEST_EXPIRY {
+                if invoked - since >= MAX_EXPIRY_TIME {
                     self.awaited.remove(&lock);
                 }
             }
@@ -193,7 +193,7 @@ impl Generator for Clients {
             // will expire.
             self.holders.remove(&seen.process);
         }
-        self.idle_until.insert(seen.process, seen.time + self.rng.random_range(REST));
+        self.idle_until.insert(seen.process, seen.time + self.rng.random_range(IDLE_TIME));
     }
 
     /// Makes all holders abandon their locks, so that the leases have to expire.

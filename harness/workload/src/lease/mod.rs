@@ -26,7 +26,7 @@ const TTL: u64 = TTL_SECONDS * 1_000_000_000;
 /// The number of TTLs that a healed store may take to expire a lease. Each election can restart the lease's
 /// timer.
 const EXPIRY_FACTOR: u32 = 5;
-const LONGEST_EXPIRY: u64 = EXPIRY_FACTOR as u64 * TTL;
+const MAX_EXPIRY_TIME: u64 = EXPIRY_FACTOR as u64 * TTL;
 
 #[expect(clippy::cast_possible_truncation, reason = "a few seconds")]
 const LEASE_TIME: Flag =

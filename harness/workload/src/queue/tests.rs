@@ -336,7 +336,7 @@ fn drained(ops: &[&str]) -> History<Op, Ret> {
 }
 
 /// The reason for the verdict, and the remarks.
-fn said(queue: Queue, history: &History<Op, Ret>) -> String {
+fn report_text(queue: Queue, history: &History<Op, Ret>) -> String {
     let assessment = queue.assess(history, &Budget::default());
     let reason = match assessment.verdict {
         Verdict::Invalid { witness } => witness.sentence,
@@ -346,11 +346,11 @@ fn said(queue: Queue, history: &History<Op, Ret>) -> String {
 }
 
 #[test]
-fn delivered_message_is_owed_even_if_its_enqueue_timed_out() {
+fn unacked_message_must_be_redelivered_even_if_its_enqueue_timed_out() {
     let ops = ["0 enqueue 1 -> info 1", "1 dequeue null -> ok 1", "1 close null -> ok null"];
     assert_eq!(verdict(AT_LEAST_ONCE, &drained(&ops)), "lost");
     assert_eq!(verdict(AT_LEAST_ONCE, &drained(&ops[..1])), "valid");
-    assert!(said(AT_LEAST_ONCE, &drained(&ops)).contains("--always-ack"));
+    assert!(report_text(AT_LEAST_ONCE, &drained(&ops)).contains("--always-ack"));
 }
 
 #[test]
@@ -414,7 +414,7 @@ fn timeout_explains_an_order_or_a_loss_but_not_both() {
 }
 
 #[test]
-fn mark_of_redelivery_needs_a_dequeue_that_explains_it() {
+fn redelivered_flag_requires_an_earlier_dequeue() {
     let fifo = Queue { is_fifo: true, ..AT_LEAST_ONCE };
     let enqueues = ["0 enqueue 1 -> ok 1", "0 enqueue 2 -> ok 2", "0 enqueue 3 -> ok 3"];
     let marked = [3, 2, 1].map(|message| format!(r#"1 dequeue null -> ok {message} "redelivered":true"#));
@@ -428,7 +428,7 @@ fn mark_of_redelivery_needs_a_dequeue_that_explains_it() {
 }
 
 #[test]
-fn batch_must_keep_its_limit() {
+fn batch_must_not_exceed_its_limit() {
     let with = |limit: u8| {
         let dequeue = format!(r#"1 dequeue {{"max":{limit}}} -> ok [1,2]"#);
         verdict(AT_LEAST_ONCE, &script(&["0 enqueue 1 -> ok 1", "0 enqueue 2 -> ok 2", &dequeue]).unwrap())
@@ -439,7 +439,7 @@ fn batch_must_keep_its_limit() {
 #[test]
 fn early_drain_is_explained_once() {
     let ops = ["0 enqueue 1 -> ok 1", "1 dequeue null -> ok 1", "1 nack 1 -> ok 1", "2 drain null -> ok []"];
-    let text = said(AT_LEAST_ONCE, &script(&ops).unwrap());
+    let text = report_text(AT_LEAST_ONCE, &script(&ops).unwrap());
     assert_eq!(
         text.matches("a `drain` that begins at least 4 s after it was given back").count(),
         1,

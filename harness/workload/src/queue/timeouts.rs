@@ -16,7 +16,7 @@ pub(super) struct Allowance {
 /// Whether dequeues with an unknown outcome can explain missing or reordered messages. The variants are
 /// ordered from most to least plausible.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Excuse {
+pub(super) enum Explanation {
     Holds,
     /// The explanation only works if a dequeue took a larger batch than any in the history.
     Doubtful,
@@ -39,13 +39,13 @@ impl Allowance {
     }
 
     /// Decides whether the dequeues added so far could have taken this many messages.
-    pub(super) fn excuses(self, messages: usize) -> Excuse {
+    pub(super) fn explains(self, messages: usize) -> Explanation {
         if messages <= self.count {
-            Excuse::Holds
+            Explanation::Holds
         } else if self.is_estimate {
-            Excuse::Doubtful
+            Explanation::Doubtful
         } else {
-            Excuse::None
+            Explanation::None
         }
     }
 }

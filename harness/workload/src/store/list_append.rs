@@ -43,7 +43,7 @@ impl Asking for ListAppend {
         let appended = appended(op);
         let (keys, open) =
             if appended.is_empty() { (only_read(op), Open::Reading) } else { (appended, Open::Looking) };
-        (Request::look_at_each(keys.into_iter().map(|key| whole(key.as_str()))), open)
+        (Request::read_each(keys.into_iter().map(|key| whole(key.as_str()))), open)
     }
 
     fn replied(
@@ -69,7 +69,7 @@ impl Asking for ListAppend {
                 seen
             }
         };
-        Ok(Asked::Over(Outcome::Ok(carry_out(op, &mut lists))))
+        Ok(Asked::Over(Outcome::Ok(execute(op, &mut lists))))
     }
 }
 
@@ -130,7 +130,7 @@ fn answers_after_puts(puts: usize, mut answers: Vec<Answer>) -> Result<Vec<Answe
 /// their new contents and reads the remaining lists.
 fn append(txn: &Txn, lists: &Lists, revisions: &[Revision]) -> Request {
     let mut after = lists.clone();
-    carry_out(txn, &mut after);
+    execute(txn, &mut after);
     let appended = appended(txn);
     let guards = appended.iter().zip(revisions).map(|(key, &since)| unchanged(whole(key.as_str()), since));
     let put = |key: &Key| Put { key: whole(key.as_str()), value: encode(&after[key]) };
@@ -140,7 +140,7 @@ fn append(txn: &Txn, lists: &Lists, revisions: &[Revision]) -> Request {
 }
 
 /// Applies the transaction to the lists, and returns the results of its reads.
-fn carry_out(txn: &Txn, lists: &mut Lists) -> TxnRead {
+fn execute(txn: &Txn, lists: &mut Lists) -> TxnRead {
     let mut read = Vec::new();
     for step in &txn.0 {
         match step {

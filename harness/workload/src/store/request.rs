@@ -138,7 +138,7 @@ impl Request {
     }
 
     /// Reads several keys in one transaction.
-    pub(crate) fn look_at_each(keys: impl Iterator<Item = Bytes>) -> Request {
+    pub(crate) fn read_each(keys: impl Iterator<Item = Bytes>) -> Request {
         Request::Txn(Txn { conditions: Vec::new(), steps: keys.map(look).collect() })
     }
 }

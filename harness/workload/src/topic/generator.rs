@@ -20,7 +20,7 @@ const LOGS: usize = 2;
 const MOVES: u32 = 30;
 const RESTARTS: u32 = 10;
 /// The final reads are abandoned after this many nanoseconds without progress.
-const GIVE_UP: u64 = 20_000_000_000;
+const PROGRESS_TIMEOUT: u64 = 20_000_000_000;
 /// How long a final read waits after an empty poll, in nanoseconds.
 const EMPTY_PAUSE: u64 = 100_000_000;
 
@@ -123,7 +123,7 @@ impl Clients {
 
     fn next_at_end(&mut self, now: Now<'_>) -> Next<Op> {
         let end = self.end.as_mut().expect("the run has concluded");
-        let deadline = *end.last_progress.get_or_insert(now.time) + GIVE_UP;
+        let deadline = *end.last_progress.get_or_insert(now.time) + PROGRESS_TIMEOUT;
         if now.time >= deadline {
             return Next::Done;
         }

@@ -34,9 +34,9 @@ const MOVES: u32 = 20;
 const RESTARTS: u32 = 50;
 const COMPACTIONS: u32 = 100;
 /// The limit on how many revisions a watcher goes back when it restarts.
-const BACK: u64 = 50;
+const MAX_REWIND: u64 = 50;
 /// In the final phase, a watcher is abandoned after this many consecutive ops without progress.
-const TRIES: u32 = 50;
+const MAX_ATTEMPTS: u32 = 50;
 
 pub(crate) const NO_PROGRESS_REQUESTS: Flag = Flag::new(
     "no-progress-requests",
@@ -244,7 +244,7 @@ impl Generator for Clients {
         let any = now.free.choose(&mut self.rng).copied();
         if self.concluded {
             let goes_on = |number: &usize| {
-                self.is_behind(&self.watchers[*number]) && self.watchers[*number].tries < TRIES
+                self.is_behind(&self.watchers[*number]) && self.watchers[*number].tries < MAX_ATTEMPTS
             };
             return match ((0..WATCHERS).filter(goes_on).find(|number| self.is_free(*number)), any) {
                 (Some(number), Some(process)) => self.watch(number, process),
@@ -259,7 +259,7 @@ impl Generator for Clients {
         }
         let watcher = &mut self.watchers[number];
         if self.rng.random_ratio(1, RESTARTS) {
-            let back = self.latest[watcher.group].saturating_sub(self.rng.random_range(0..BACK)).max(1);
+            let back = self.latest[watcher.group].saturating_sub(self.rng.random_range(0..MAX_REWIND)).max(1);
             watcher.next = self.rng.random_bool(0.5).then_some(back);
         }
         if let Some(compacted) = self.compacted.take_if(|compacted| compacted.group == watcher.group) {
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn compaction_is_at_deletions_too_unless_avoided() {
+    fn compacts_at_deletions_unless_disabled() {
         assert!(matches!(compactions(true), (1.., 1..)));
         assert!(matches!(compactions(false), (0, 1..)));
     }

@@ -61,7 +61,7 @@ pub enum NotEdn {
     #[error("unexpected `{0}`")]
     Unexpected(String),
     /// Values are nested too deeply.
-    #[error("it is nested more than {MOST_DEPTH} levels deep")]
+    #[error("it is nested more than {MAX_DEPTH} levels deep")]
     TooDeep,
 }
 
@@ -76,7 +76,7 @@ pub struct EdnError {
 }
 
 /// The nesting limit, which prevents stack overflows. Real histories stay below it.
-pub(crate) const MOST_DEPTH: usize = 32;
+pub(crate) const MAX_DEPTH: usize = 32;
 
 impl Edn {
     /// Parses all top-level values in `text`.

@@ -1,6 +1,6 @@
 //! Parses EDN from a string.
 
-use crate::formats::edn::{Edn, MOST_DEPTH, NotEdn};
+use crate::formats::edn::{Edn, MAX_DEPTH, NotEdn};
 
 /// A recursive descent parser.
 pub(crate) struct Parser<'a> {
@@ -47,7 +47,7 @@ impl<'a> Parser<'a> {
     }
 
     fn datum(&mut self, depth: usize) -> Result<Edn, NotEdn> {
-        if depth > MOST_DEPTH {
+        if depth > MAX_DEPTH {
             return Err(NotEdn::TooDeep);
         }
         self.skip_blanks(depth)?;
@@ -223,12 +223,12 @@ impl<'a> Parser<'a> {
     /// Reports the bytes in `from..to` as unexpected.
     fn unexpected<T>(&mut self, from: usize, to: usize) -> Result<T, NotEdn> {
         self.at = from;
-        Err(NotEdn::Unexpected(self.text[from..to].chars().take(SHOWN).collect()))
+        Err(NotEdn::Unexpected(self.text[from..to].chars().take(MAX_SHOWN_CHARS).collect()))
     }
 }
 
 /// How many characters are shown in an error.
-const SHOWN: usize = 64;
+const MAX_SHOWN_CHARS: usize = 64;
 
 fn number(word: &str) -> Option<Edn> {
     let whole = word.strip_suffix('N').unwrap_or(word);

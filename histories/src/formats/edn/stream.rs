@@ -16,7 +16,7 @@ use crate::attempt::Torn;
 use crate::formats::edn::parser::Parser;
 use crate::formats::edn::{Edn, NotEdn};
 use crate::formats::line::NotALine;
-use crate::lines::MOST_BYTES;
+use crate::lines::MAX_LINE_BYTES;
 
 /// Yields the top-level values of a source. If the source is a single vector or list, yields its elements.
 #[derive(Debug)]
@@ -158,7 +158,7 @@ impl<R: BufRead> DatumStream<R> {
             self.buffer.drain(..self.start);
             self.start = 0;
         }
-        if self.buffer.len() > MOST_BYTES {
+        if self.buffer.len() > MAX_LINE_BYTES {
             return Err(StreamError::Invalid(NotALine::TooLong));
         }
         loop {

@@ -162,17 +162,17 @@ impl FileSystem {
         let root = Node { links: 1, ..Node::new(Kind::Folder, 0o700, Duration::ZERO, Content::default()) };
         let mut nodes = BTreeMap::from([(Inode::ROOT, root)]);
         let mut tree = Tree::default();
-        let mut folders = BTreeMap::from([(Path::new(""), Inode::ROOT)]);
+        let mut directories = BTreeMap::from([(Path::new(""), Inode::ROOT)]);
         for Entry { path, inode, kind, mode, modified, content } in &image.entries {
             let (parent, name) = path.parent().zip(path.file_name()).expect("an entry has a name");
-            let name = (folders[parent], name.to_owned());
+            let name = (directories[parent], name.to_owned());
             tree.set(&name, Some(*inode));
             let node =
                 nodes.entry(*inode).or_insert_with(|| Node::new(*kind, *mode, *modified, content.clone()));
             node.links += 1;
             node.name = Some(name);
             if *kind == Kind::Folder {
-                folders.insert(path, *inode);
+                directories.insert(path, *inode);
             }
         }
         for (inode, pages) in &image.zeroed {
@@ -208,8 +208,8 @@ impl FileSystem {
     }
 
     /// Looks up the inode that a name currently refers to.
-    pub fn find(&self, (folder, name): &Name) -> Option<Inode> {
-        self.entries(*folder).get(name).copied()
+    pub fn find(&self, (directory, name): &Name) -> Option<Inode> {
+        self.entries(*directory).get(name).copied()
     }
 
     /// The length of a file now; 0 if it does not exist.
@@ -217,8 +217,8 @@ impl FileSystem {
         self.nodes.get(&inode).map_or(0, |node| node.content().len())
     }
 
-    pub(crate) fn entries(&self, folder: Inode) -> &Entries {
-        self.names.current.entries(folder)
+    pub(crate) fn entries(&self, directory: Inode) -> &Entries {
+        self.names.current.entries(directory)
     }
 
     pub(crate) fn node(&self, inode: Inode) -> &Node {
@@ -329,7 +329,7 @@ impl FileSystem {
             Op::Remove(name) | Op::Rename(_, name) => self.find(name),
             _ => None,
         };
-        let removed_folder = replaced.filter(|inode| self.node(*inode).kind == Kind::Folder);
+        let removed_directory = replaced.filter(|inode| self.node(*inode).kind == Kind::Folder);
 
         for &(name, to) in slots {
             self.set_modified(name.0, time);
@@ -348,7 +348,7 @@ impl FileSystem {
         }
         let slots = slots.iter().map(|&(name, to)| (name.clone(), to)).collect();
         let change =
-            Change { op: self.ops, time, description, slots, removed_folder, destination, former_mode: None };
+            Change { op: self.ops, time, description, slots, removed_directory, destination, former_mode: None };
         self.names.pending.push(change);
     }
 
@@ -402,10 +402,10 @@ impl FileSystem {
 
     fn image_of(&self, tree: &Tree, mut content: impl FnMut(Inode) -> Content) -> Image {
         let mut entries = Vec::new();
-        let mut folders = vec![(PathBuf::new(), Inode::ROOT)];
+        let mut directories = vec![(PathBuf::new(), Inode::ROOT)];
         let mut seen = BTreeSet::new();
-        while let Some((parent, folder)) = folders.pop() {
-            for (name, &inode) in tree.entries(folder) {
+        while let Some((parent, directory)) = directories.pop() {
+            for (name, &inode) in tree.entries(directory) {
                 let Node { kind, mode, modified, .. } = *self.node(inode);
                 let path = parent.join(name);
                 if kind == Kind::Folder {
@@ -414,7 +414,7 @@ impl FileSystem {
                     if !seen.insert(inode) {
                         continue;
                     }
-                    folders.push((path.clone(), inode));
+                    directories.push((path.clone(), inode));
                 }
                 entries.push(Entry { path, inode, kind, mode, modified, content: content(inode) });
             }

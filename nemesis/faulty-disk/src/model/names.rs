@@ -17,13 +17,13 @@ static EMPTY: Entries = Entries::new();
 pub(super) struct Tree(BTreeMap<Inode, Entries>);
 
 impl Tree {
-    pub(super) fn entries(&self, folder: Inode) -> &Entries {
-        self.0.get(&folder).unwrap_or(&EMPTY)
+    pub(super) fn entries(&self, directory: Inode) -> &Entries {
+        self.0.get(&directory).unwrap_or(&EMPTY)
     }
 
     /// Sets or removes a name, and returns what it referred to before.
-    pub(super) fn set(&mut self, (folder, name): &Name, to: Option<Inode>) -> Option<Inode> {
-        let entries = self.0.entry(*folder).or_default();
+    pub(super) fn set(&mut self, (directory, name): &Name, to: Option<Inode>) -> Option<Inode> {
+        let entries = self.0.entry(*directory).or_default();
         match to {
             Some(inode) => entries.insert(name.clone(), inode),
             None => entries.remove(name),
@@ -46,7 +46,7 @@ pub(super) struct Change {
     pub(super) slots: Vec<(Name, Option<Inode>)>,
     /// The directory that this change removes or replaces, if any. The change depends on the earlier changes
     /// that emptied that directory.
-    pub(super) removed_folder: Option<Inode>,
+    pub(super) removed_directory: Option<Inode>,
     /// For a move between directories, the entries on the path to the destination directory. The move only
     /// survives a crash if they do, so that the file can't vanish.
     pub(super) destination: Vec<Name>,
@@ -84,14 +84,14 @@ impl Names {
     }
 
     /// Makes the changes in one directory durable, along with the earlier changes that they depend on.
-    pub(super) fn commit_folder(&mut self, folder: Inode) {
+    pub(super) fn commit_directory(&mut self, directory: Inode) {
         let mut needed = BTreeSet::new();
-        let mut folders = BTreeSet::from([folder]);
+        let mut directories = BTreeSet::from([directory]);
         let mut committed = BTreeSet::new();
         for change in self.pending.iter().rev() {
-            if change.names().any(|name| folders.contains(&name.0) || needed.contains(name)) {
+            if change.names().any(|name| directories.contains(&name.0) || needed.contains(name)) {
                 needed.extend(change.needed_names());
-                folders.extend(change.removed_folder);
+                directories.extend(change.removed_directory);
                 committed.insert(change.op);
             }
         }
@@ -109,12 +109,12 @@ impl Names {
         let mut folders_with_losses = BTreeSet::new();
         for change in &self.pending {
             let builds_on_loss = change.needed_names().any(|name| lost_names.contains(name))
-                || change.removed_folder.is_some_and(|folder| folders_with_losses.contains(&folder));
+                || change.removed_directory.is_some_and(|directory| folders_with_losses.contains(&directory));
             if survives(change.op) && !builds_on_loss {
                 tree.apply(change);
             } else {
                 lost_names.extend(change.names());
-                folders_with_losses.extend(change.names().map(|(folder, _)| *folder));
+                folders_with_losses.extend(change.names().map(|(directory, _)| *directory));
                 lost.push(change);
             }
         }
@@ -124,8 +124,8 @@ impl Names {
     /// The inodes that have a name now, or may have one after a power failure, and those in `roots`.
     pub(super) fn reachable(&self, roots: impl IntoIterator<Item = Inode>) -> BTreeSet<Inode> {
         let mut next: Vec<Inode> = roots.into_iter().chain([Inode::ROOT]).collect();
-        for ((folder, _), to) in self.pending.iter().flat_map(|change| &change.slots) {
-            next.push(*folder);
+        for ((directory, _), to) in self.pending.iter().flat_map(|change| &change.slots) {
+            next.push(*directory);
             next.extend(to);
         }
         let mut found = BTreeSet::new();
@@ -138,9 +138,9 @@ impl Names {
         found
     }
 
-    pub(super) fn retain(&mut self, folders: &BTreeSet<Inode>) {
+    pub(super) fn retain(&mut self, directories: &BTreeSet<Inode>) {
         for tree in [&mut self.current, &mut self.durable] {
-            tree.0.retain(|folder, _| folders.contains(folder));
+            tree.0.retain(|directory, _| directories.contains(directory));
         }
     }
 }

@@ -33,7 +33,7 @@ impl FileSystem {
 
         match self.rules.names {
             NameModel::Journal => self.commit_journal(last_needed),
-            NameModel::Posix if is_folder => self.names.commit_folder(inode),
+            NameModel::Posix if is_folder => self.names.commit_directory(inode),
             NameModel::Posix => {}
         }
     }

@@ -280,13 +280,13 @@ fn names_survive_in_order_only_with_a_journal() {
 }
 
 #[test]
-fn posix_commits_names_only_with_their_folder() {
+fn posix_commits_names_only_on_directory_sync() {
     let mut disk = Scenario::new(Sector::Page, NameModel::Posix);
-    let folder = disk.create_at(at_top("d"), Kind::Folder);
-    let file = disk.create_at((folder, "f".into()), Kind::File);
+    let directory = disk.create_at(at_top("d"), Kind::Folder);
+    let file = disk.create_at((directory, "f".into()), Kind::File);
     disk.apply(&Op::Sync(file));
     assert_eq!(disk.states(), ["", "d=", "d= d/f="]);
-    disk.apply(&Op::Sync(folder));
+    disk.apply(&Op::Sync(directory));
     assert_eq!(disk.states(), ["", "d= d/f="]);
     disk.apply(&Op::Sync(Inode::ROOT));
     assert_eq!(disk.states(), ["d= d/f="]);
@@ -338,7 +338,7 @@ fn write_back_of_a_truncation_commits_earlier_names() {
 }
 
 #[test]
-fn posix_removes_a_folder_only_after_its_entries() {
+fn posix_removes_a_directory_only_after_its_entries() {
     let mut disk = Scenario::new(Sector::Page, NameModel::Posix);
     let [from, to] = ["d", "e"].map(|name| disk.create_at(at_top(name), Kind::Folder));
     disk.create_at((from, "f".into()), Kind::File);
@@ -351,13 +351,13 @@ fn posix_removes_a_folder_only_after_its_entries() {
 }
 
 #[test]
-fn posix_moves_a_file_only_into_a_folder_that_exists() {
+fn posix_moves_a_file_only_into_an_existing_directory() {
     let mut disk = Scenario::new(Sector::Page, NameModel::Posix);
     disk.existing("f", b"");
-    let folder = disk.create_at(at_top("d"), Kind::Folder);
-    disk.apply(&Op::Rename(at_top("f"), (folder, "f".into())));
+    let directory = disk.create_at(at_top("d"), Kind::Folder);
+    disk.apply(&Op::Rename(at_top("f"), (directory, "f".into())));
     assert_eq!(disk.states(), ["d= d/f=", "d= f=", "f="]);
-    disk.apply(&Op::Sync(folder));
+    disk.apply(&Op::Sync(directory));
     assert_eq!(disk.states(), ["d= d/f="]);
 }
 
@@ -438,7 +438,7 @@ fn outcome_says_what_was_lost() {
 }
 
 #[test]
-fn zeros_are_told_from_a_shorter_file_and_from_old_data() {
+fn zeroed_bytes_are_counted_separately_from_other_losses() {
     let losses = |offset| {
         let mut disk = Scenario::journal();
         let log = disk.existing("log", b"abc");

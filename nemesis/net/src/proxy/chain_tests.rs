@@ -184,7 +184,7 @@ fn toxicity_is_the_share_of_affected_connections() {
 }
 
 #[test]
-fn one_sample_can_decide_about_a_connection() {
+fn per_connection_sampling_affects_both_directions() {
     let latency = |direction| Toxic {
         direction,
         toxicity: 0.5,
@@ -244,7 +244,7 @@ fn tiny_pieces_do_not_pile_up() {
 }
 
 #[test]
-fn full_chain_says_so() {
+fn chain_is_full_at_its_memory_limit() {
     let mut chain = chain(&[toxic(Effect::Bandwidth { rate: 0 })]);
     (0..63).for_each(|_| chain.push(ms(0), bytes(16 << 10)));
     assert!(!chain.is_full());

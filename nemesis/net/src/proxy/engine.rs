@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::connection::reset;
-use super::gate::MOST_CONNECTIONS;
+use super::gate::MAX_CONNECTIONS;
 use super::origin::Dispatcher;
 
 pub use super::gate::{Disturbed, LinkEntry, LinkGate, Traffic};
@@ -40,12 +40,12 @@ pub enum Routing {
 impl Routing {
     /// Returns the listener's connection limit: one quota per link, plus one for connections that aren't
     /// assigned yet.
-    fn most(&self) -> u64 {
+    fn max_connections(&self) -> u64 {
         let links = match self {
             Routing::One(_) => 1,
             Routing::ByClient(dispatcher) => dispatcher.links(),
         };
-        (links + 1) * MOST_CONNECTIONS
+        (links + 1) * MAX_CONNECTIONS
     }
 }
 
@@ -81,13 +81,13 @@ impl ProxyListener {
 
 /// Accepts connections, each in its own task.
 async fn accept(listener: TcpListener, upstream: Arc<str>, routing: Routing) {
-    let most = routing.most();
+    let max_connections = routing.max_connections();
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
-                Ok((client, _)) if connections.len() as u64 >= most => {
-                    tracing::warn!(%upstream, "more than {most} connections; rejecting a new one");
+                Ok((client, _)) if connections.len() as u64 >= max_connections => {
+                    tracing::warn!(%upstream, "more than {max_connections} connections; rejecting a new one");
                     reset(&client);
                 }
                 Ok((client, _)) => {

@@ -14,7 +14,7 @@ use super::toxic::{Direction, Effect, Toxic};
 use super::ways::Ways;
 
 /// The maximum number of open or held connections per link. Peers need only a few.
-pub(super) const MOST_CONNECTIONS: u64 = 256;
+pub(super) const MAX_CONNECTIONS: u64 = 256;
 
 /// Toxics, each with a number that identifies it.
 pub(super) type Toxics = Arc<[(u64, Toxic)]>;
@@ -288,8 +288,8 @@ impl LinkEntry {
             reset(client);
             return None;
         }
-        if self.counters.alive.load(Ordering::Relaxed) >= MOST_CONNECTIONS {
-            tracing::warn!("more than {MOST_CONNECTIONS} connections on one link; rejecting a new one");
+        if self.counters.alive.load(Ordering::Relaxed) >= MAX_CONNECTIONS {
+            tracing::warn!("more than {MAX_CONNECTIONS} connections on one link; rejecting a new one");
             reset(client);
             return None;
         }

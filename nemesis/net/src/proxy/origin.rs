@@ -143,7 +143,7 @@ fn origin(
     }
     let Some(inode) = inode else { return Ok(Origin::Gone) };
     let socket = format!("socket:[{inode}]");
-    let mut silent = None;
+    let mut read_error = None;
     // Most nodes are a single process, so their children are checked last.
     let leaders = owners.iter().map(|(node, pid)| (*node, *pid));
     let followers = owners.iter().flat_map(|(node, pid)| {
@@ -154,10 +154,10 @@ fn origin(
         match holds(&proc.join(pid.to_string()), &socket) {
             Ok(true) => return Ok(Origin::Node(node)),
             Ok(false) => {}
-            Err(error) => silent = Some(error),
+            Err(error) => read_error = Some(error),
         }
     }
-    silent.map_or(Ok(Origin::Stranger), Err)
+    read_error.map_or(Ok(Origin::Stranger), Err)
 }
 
 /// Whether a process has this file open. Ended processes have none.

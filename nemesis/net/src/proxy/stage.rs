@@ -46,7 +46,7 @@ pub(super) struct Stage {
     passed: u64,
     /// The time at which bytes last arrived, for [`Effect::Timeout`]. `None` once this stage has closed the
     /// connection.
-    heard: Option<Duration>,
+    last_received: Option<Duration>,
     /// True if this stage has dropped any data, so that the stream can't continue.
     has_lost: bool,
 }
@@ -61,7 +61,7 @@ impl Stage {
             last: now,
             due: None,
             passed: 0,
-            heard: Some(now),
+            last_received: Some(now),
             has_lost: false,
         }
     }
@@ -76,7 +76,7 @@ impl Stage {
         self.applies = applies;
         self.last = now;
         self.due = None;
-        self.heard = self.heard.map(|_| now);
+        self.last_received = self.last_received.map(|_| now);
     }
 
     /// True if this stage currently drops all bytes.
@@ -219,18 +219,18 @@ impl Stage {
     }
 
     fn swallow(&mut self, now: Duration, timeout: Duration) -> Move {
-        let Some(heard) = &mut self.heard else { return Move::Never };
+        let Some(last_received) = &mut self.last_received else { return Move::Never };
         let mut has_ended = None;
         self.has_lost |= !self.queue.is_empty();
         for lost in self.queue.drain(..) {
-            *heard = lost.at.max(*heard);
+            *last_received = lost.at.max(*last_received);
             has_ended = has_ended.or((!matches!(lost.item, Item::Bytes(_))).then_some(lost.at));
         }
         self.bytes = 0;
         if let Some(at) = has_ended {
             return self.end(at, Item::Close);
         }
-        let due = *heard + timeout;
+        let due = *last_received + timeout;
         match timeout {
             Duration::ZERO => Move::Never,
             _ if due > now => Move::At(due),
@@ -252,7 +252,7 @@ impl Stage {
 
     /// Discards the queue and emits `how`, which closes or resets the connection. Later calls do nothing.
     fn end(&mut self, at: Duration, how: Item) -> Move {
-        if self.heard.take().is_none() {
+        if self.last_received.take().is_none() {
             return Move::Never;
         }
         self.queue.clear();

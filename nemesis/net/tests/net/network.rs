@@ -239,7 +239,7 @@ async fn unreachable_target_resets_the_client() {
 }
 
 #[tokio::test]
-async fn unknown_link_is_refused_and_nothing_is_severed() {
+async fn unknown_link_is_rejected_and_nothing_is_severed() {
     let network = network().await;
     let stranger = Link::new(NodeId(1), NodeId(9));
     let message = network.sever(&[N1_TO_N2, stranger].into(), Sever::Cut).unwrap_err().to_string();

@@ -174,7 +174,7 @@ fn killed_node_has_a_wait_status_and_its_successor_a_new_pid() {
 }
 
 #[test]
-fn stop_asks_a_server_outside_the_group_and_tells_if_it_had_to_be_killed() {
+fn stop_signals_a_server_outside_the_group_and_reports_a_forced_kill() {
     for (on_signal, patience, is_orderly) in [("exit", DEADLINE, true), ("", Duration::from_secs(1), false)] {
         let folder = tempfile::tempdir().unwrap();
         let server = format!(r#"trap "{on_signal}" TERM; echo $$; while :; do sleep 0.1; done"#);
@@ -350,7 +350,7 @@ fn faults_affect_descendants_outside_the_group() {
 
 /// Some programs, such as `postgres`, won't run as root.
 #[test]
-fn program_that_refuses_root_does_not_see_it() {
+fn root_is_hidden_from_a_program_that_rejects_it() {
     let folder = tempfile::tempdir().unwrap();
     let launch = Launch { refuses_root: true, ..shell(folder.path(), "id -u; touch mine; exec sleep 600") };
     let launch = Launch { folder: Some(folder.path().into()), ..launch };

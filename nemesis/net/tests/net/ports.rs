@@ -9,7 +9,7 @@ use nemesis_net::Port;
 use crate::own_process::in_own_process;
 
 #[test]
-fn reserved_port_refuses_while_no_node_listens() {
+fn reserved_port_rejects_connections_while_no_node_listens() {
     in_own_process(|| {
         let port = Port::reserve().unwrap();
         for _ in 0..3 {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rand::{Rng, RngExt as _};
 
-use super::{lasting_for, pick, takes_one_node_away};
+use super::{lasting_for, pick, disables_one_node};
 use crate::aim::random::magnitude;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
@@ -30,7 +30,7 @@ const MAX_ISOLATION: u64 = 600;
 pub(super) fn steer_elections(steps: &mut [AnyStep], failover_wait: Duration, rng: &mut impl Rng) {
     for index in 1..steps.len() {
         let (earlier, rest) = steps.split_at_mut(index);
-        let Some(previous) = earlier.last_mut().filter(|step| takes_one_node_away(step)) else { continue };
+        let Some(previous) = earlier.last_mut().filter(|step| disables_one_node(step)) else { continue };
         let is_repeated_kind = rest[0].aim.kind() == Some(Kind::Partition)
             || rest[1..].iter().any(|step| step.aim.name() == rest[0].aim.name());
         // Make back-to-back forced elections less likely. Clients can't write during a long series of

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng, RngExt as _};
 
-use super::{lasting, lasting_for, takes_one_node_away};
+use super::{lasting, lasting_for, disables_one_node};
 use crate::aim::random::magnitude;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
@@ -64,7 +64,7 @@ fn crash_returning_nodes(steps: Vec<AnyStep>, crashes: &[Harm], rng: &mut impl R
     while let Some(step) = steps.next() {
         // Don't insert a crash if the next step overlaps this step or steers the election after it.
         let has_room = !steps.peek().is_some_and(builds_on_previous);
-        let adds_crash = has_room && takes_one_node_away(&step);
+        let adds_crash = has_room && disables_one_node(&step);
         extended.push(step);
         if adds_crash && let Some(harm) = crashes.choose(rng) {
             extended.push(crash_previous(*harm, rng));

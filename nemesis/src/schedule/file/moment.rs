@@ -35,7 +35,7 @@ impl Reader<'_> {
         let MomentEntry { sync, rename, write, rare, output, request, response, peer, nth, node } =
             spanned.get_ref();
         let is_at_request = spanned.get_ref().is_at_request();
-        let refuse = |problem| Err(self.error(&spanned.span(), problem));
+        let reject = |problem| Err(self.error(&spanned.span(), problem));
 
         let keys = [
             (Activity::Sync, sync),
@@ -48,22 +48,22 @@ impl Reader<'_> {
         ];
         let given = keys.into_iter().filter_map(|(activity, pattern)| Some((activity, pattern.as_ref()?)));
         let Ok((activity, pattern)) = given.exactly_one() else {
-            return refuse(
+            return reject(
                 "`on` needs exactly one of `sync`, `rename`, `write`, `rare`, `output`, `request` and `response`",
             );
         };
         if pattern.is_empty() {
-            return refuse("the pattern of `on` is empty; \"*\" matches everything");
+            return reject("the pattern of `on` is empty; \"*\" matches everything");
         }
         if peer.is_some() && !is_at_request {
-            return refuse("`peer` needs `request` or `response`");
+            return reject("`peer` needs `request` or `response`");
         }
         let is_path = activity != Activity::Output && !is_at_request;
         if is_path && (pattern.starts_with('/') || pattern.contains("{data}")) {
-            return refuse("the path of `on` must be relative to the data directory, such as \"wal/*\"");
+            return reject("the path of `on` must be relative to the data directory, such as \"wal/*\"");
         }
         if *nth == Some(0) {
-            return refuse("`nth` counts from 1");
+            return reject("`nth` counts from 1");
         }
         let node = node.as_ref().map(|name| self.watched_node(name)).transpose()?;
         Ok(Moment {

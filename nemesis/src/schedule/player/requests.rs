@@ -52,7 +52,7 @@ impl Nemesis {
             aim: AnyAim::exactly(step.example_fault(&self.roles)?),
             waited: Some((self.due[turn].since, step.moment.clone()?)),
             missed_moment_wait: Duration::ZERO,
-            is_beside_leader: false,
+            overlaps_leader_fault: false,
         };
         self.activate(applied);
         self.settle(turn, seen);

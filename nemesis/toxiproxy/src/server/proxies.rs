@@ -99,8 +99,8 @@ impl Proxies {
         let proxy = all.get_mut(name).ok_or(Refusal::ProxyNotFound)?;
         let fields = fields?;
         let now = proxy.describe();
-        let listen = short(fields.listen.unwrap_or(now.listen))?;
-        let upstream = short(fields.upstream.unwrap_or(now.upstream))?;
+        let listen = check_length(fields.listen.unwrap_or(now.listen))?;
+        let upstream = check_length(fields.upstream.unwrap_or(now.upstream))?;
         proxy.update(listen, upstream, fields.enabled.unwrap_or(now.enabled)).await?;
         Ok(proxy.describe())
     }
@@ -145,12 +145,12 @@ impl Proxies {
 /// Returns a new closed proxy, and whether to open it. `place` identifies it in error messages.
 fn new_proxy(seed: u64, fields: ProxyFields, place: &str) -> Result<(LiveProxy, bool), Refusal> {
     let required = |field: Option<String>, name: &str| match field {
-        Some(text) if !text.is_empty() => short(text),
+        Some(text) if !text.is_empty() => check_length(text),
         _ => Err(Refusal::MissingField(format!("{name}{place}"))),
     };
     let name = required(fields.name, "name")?;
     let upstream = required(fields.upstream, "upstream")?;
-    let listen = short(fields.listen.unwrap_or_default())?;
+    let listen = check_length(fields.listen.unwrap_or_default())?;
     let wrong = |why: &dyn Display| Refusal::BadBody(format!("toxics of proxy {name}: {why}"));
     let toxics = fields.toxics.map(serde_json::from_value::<Vec<ToxicFields>>).transpose();
     let toxics = toxics.map_err(|why| wrong(&why))?.unwrap_or_default();
@@ -164,7 +164,7 @@ fn new_proxy(seed: u64, fields: ProxyFields, place: &str) -> Result<(LiveProxy, 
 
 fn new_toxic(fields: ToxicFields) -> Result<Toxic, Refusal> {
     let toxic = Toxic::try_from(fields)?;
-    short(toxic.name.clone())?;
+    check_length(toxic.name.clone())?;
     Ok(toxic)
 }
 
@@ -197,7 +197,7 @@ fn has_room(all: &All<'_>) -> Result<(), Refusal> {
     Err(Refusal::Limit(format!("this server supports at most {MAX_PROXIES} proxies")))
 }
 
-fn short(text: String) -> Result<String, Refusal> {
+fn check_length(text: String) -> Result<String, Refusal> {
     if text.len() <= MAX_STRING {
         return Ok(text);
     }

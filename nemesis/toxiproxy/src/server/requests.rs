@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_body_is_refused_with_the_reason() {
+    fn invalid_body_is_rejected_with_the_reason() {
         let refused = |body: &[u8]| read::<ProxyFields>(body).unwrap_err().to_string();
         assert_eq!(refused(b""), "bad request body: EOF");
         assert!(refused(b"{").starts_with("bad request body: "));

@@ -30,7 +30,7 @@ async fn ask_json(server: &Server, request: &str, body: &Value) -> (u16, Value) 
 }
 
 #[tokio::test]
-async fn refusals_have_the_texts_of_toxiproxy() {
+async fn error_messages_match_toxiproxy() {
     let server = start().await;
     let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let taken = taken.local_addr().unwrap();
@@ -68,7 +68,7 @@ async fn refusals_have_the_texts_of_toxiproxy() {
 }
 
 #[tokio::test]
-async fn browsers_are_refused() {
+async fn browsers_are_rejected() {
     let server = start().await;
     let refused = (403, "User agent not allowed\n".to_owned());
     assert_eq!(ask_as("Mozilla/5.0 (X11)", &server, "GET /version", "").await, refused);
@@ -112,7 +112,7 @@ async fn populate_replaces_what_differs() {
 }
 
 #[tokio::test]
-async fn requests_beyond_a_limit_are_refused() {
+async fn requests_beyond_a_limit_are_rejected() {
     let server = start().await;
     let large = " ".repeat(1024 * 1024);
     assert!(

@@ -16,7 +16,7 @@ use super::ids::ID_CALLS;
 pub(super) type Handler = fn(&mut Tracer, &Call) -> Answer;
 
 /// The emulated calls, most frequent first.
-pub(super) const ANSWERED: &[(c_long, Handler)] = &[
+pub(super) const EMULATED: &[(c_long, Handler)] = &[
     (libc::SYS_clock_gettime, Tracer::clock_gettime),
     (libc::SYS_futex, Tracer::futex),
     (libc::SYS_read, Tracer::read),
@@ -119,16 +119,16 @@ impl Tracer {
     pub(super) fn answer(&mut self, call: &Call) -> Answer {
         self.charge(call);
         if let Some((_, handler)) =
-            ANSWERED.iter().chain(CLUSTER_CALLS).chain(ID_CALLS).find(|(number, _)| *number == call.number())
+            EMULATED.iter().chain(CLUSTER_CALLS).chain(ID_CALLS).find(|(number, _)| *number == call.number())
         {
             return handler(self, call);
         }
         if let Some((_, name)) = UNSUPPORTED.iter().find(|(number, _)| *number == call.number()) {
-            return self.refuse(call, name, Errno::ENOSYS);
+            return self.reject(call, name, Errno::ENOSYS);
         }
         if let Some((_, name)) = LEAKS.iter().find(|(number, _)| *number == call.number()) {
             self.count_leak(name);
-            self.note_lack(call.process, name);
+            self.record_missing_feature(call.process, name);
         }
         Ok(Reply::Kernel)
     }

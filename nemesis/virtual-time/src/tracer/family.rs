@@ -15,7 +15,7 @@ use nix::unistd::Pid;
 
 use super::Tracer;
 use super::call::{Answer, Call, Reply, int};
-use super::obstacles::Lack;
+use super::obstacles::MissingFeature;
 use super::returns::Return;
 use super::signals::has_signal;
 use super::vdso::Clock;
@@ -34,7 +34,7 @@ pub(super) struct Member {
     pub(super) host: Ipv4Addr,
     pub(super) clock: Option<Clock>,
     pub(super) cpu_time: Time,
-    pub(super) lacks: Vec<Lack>,
+    pub(super) missing_features: Vec<MissingFeature>,
     pub(super) handle: OwnedFd,
     /// The thread that created this process with `vfork`. It is suspended until this process execs or exits.
     suspended_parent: Option<ThreadId>,
@@ -126,7 +126,7 @@ impl Tracer {
             host,
             clock,
             cpu_time: 0,
-            lacks: Vec::new(),
+            missing_features: Vec::new(),
             handle,
             suspended_parent: None,
         }))
@@ -212,7 +212,7 @@ impl Tracer {
     }
 
     fn on_process_exit(&mut self, process: ThreadId, status: i32) {
-        self.check_lacks(process, ExitStatus::from_raw(status));
+        self.check_missing_features(process, ExitStatus::from_raw(status));
         self.forget_threads(process);
         self.resume_parent(process);
         self.timers.retain(|timer| timer.process != process);

@@ -12,7 +12,7 @@ use nix::unistd::{Whence, lseek};
 
 use super::call::{Answer, Call, Reply, int, size};
 use super::clocks::{MICROSECOND, SECOND};
-use super::polling::{FileWait, Question, Watched};
+use super::polling::{FileWait, WaitKind, Watched};
 use super::{MAX_OUTPUT, Tracer};
 use crate::process::{Output, Stream};
 use crate::scheduler::Time;
@@ -143,16 +143,16 @@ impl Tracer {
             (false, false) => None,
         };
 
-        let question = if self.claim_signal_file(call.process, status.into()) {
-            Question::Signal(status.into())
+        let kind = if self.claim_signal_file(call.process, status.into()) {
+            WaitKind::Signal(status.into())
         } else if self.hosts.is_some() && (is_socket || is_write) {
             // Writes to pipes also take the socket path, which keeps a long write from blocking in the
             // kernel.
-            Question::Socket(status.st_ino)
+            WaitKind::Socket(status.st_ino)
         } else {
-            Question::Transfer
+            WaitKind::Transfer
         };
-        self.wait_for_files(call, FileWait::new(question, vec![Watched::new(file, events)]), timeout)
+        self.wait_for_files(call, FileWait::new(kind, vec![Watched::new(file, events)]), timeout)
     }
 
     /// Captures a write to stdout or stderr directly from the program's memory. This never blocks, and

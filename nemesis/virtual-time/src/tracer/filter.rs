@@ -3,7 +3,7 @@
 
 use nix::libc::{self, c_long, sock_filter};
 
-use super::calls::{ANSWERED, LEAKS, UNSUPPORTED};
+use super::calls::{EMULATED, LEAKS, UNSUPPORTED};
 use super::hosts::CLUSTER_CALLS;
 use super::ids::ID_CALLS;
 use super::sockets::INTERFACE_REQUESTS;
@@ -15,7 +15,7 @@ const PROBES: &[c_long] = &[libc::SYS_clone3, libc::SYS_rseq];
 /// Calls that report success without doing anything, so that the program stays on its core. Outside a
 /// cluster, the process group calls below are ignored too.
 const IGNORED: &[c_long] = &[libc::SYS_sched_setaffinity];
-const OF_GROUPS: &[c_long] = &[libc::SYS_setpgid, libc::SYS_setsid];
+const PROCESS_GROUP_CALLS: &[c_long] = &[libc::SYS_setpgid, libc::SYS_setsid];
 /// The offset of the first argument in the filter's input.
 const ARGUMENTS: u32 = 16;
 /// The number of events that Go asks `epoll_pwait` for.
@@ -38,13 +38,13 @@ pub(super) fn program(is_cluster: bool) -> Vec<sock_filter> {
         add(&mut CLUSTER_CALLS.iter().map(|(call, _)| *call).chain(unsupported), libc::SECCOMP_RET_TRACE);
     } else {
         add(&mut ID_CALLS.iter().map(|(call, _)| *call), libc::SECCOMP_RET_TRACE);
-        add(&mut OF_GROUPS.iter().copied(), libc::SECCOMP_RET_ERRNO);
+        add(&mut PROCESS_GROUP_CALLS.iter().copied(), libc::SECCOMP_RET_ERRNO);
         // Fail these calls in the filter. Tracing them would take virtual time, which would change how saved
         // test cases replay.
         add(&mut unsupported, MISSING);
         add(&mut [libc::SYS_sendfile].into_iter(), MISSING);
     }
-    add(&mut ANSWERED.iter().map(|(call, _)| *call), libc::SECCOMP_RET_TRACE);
+    add(&mut EMULATED.iter().map(|(call, _)| *call), libc::SECCOMP_RET_TRACE);
     add(&mut LEAKS.iter().map(|(call, _)| *call), libc::SECCOMP_RET_TRACE);
     add(&mut PROBES.iter().copied(), MISSING);
     add(&mut IGNORED.iter().copied(), libc::SECCOMP_RET_ERRNO);

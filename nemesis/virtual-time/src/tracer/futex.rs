@@ -42,8 +42,8 @@ impl Tracer {
             libc::FUTEX_WAKE_BITSET | libc::FUTEX_REQUEUE | libc::FUTEX_CMP_REQUEUE => {
                 Ok(Reply::Value(self.scheduler.wake_futex(futex, usize::MAX) as u64))
             }
-            libc::FUTEX_WAKE_OP => self.refuse(call, "FUTEX_WAKE_OP", Errno::ENOSYS),
-            _ => self.refuse(call, "futexes with priority inheritance", Errno::ENOSYS),
+            libc::FUTEX_WAKE_OP => self.reject(call, "FUTEX_WAKE_OP", Errno::ENOSYS),
+            _ => self.reject(call, "futexes with priority inheritance", Errno::ENOSYS),
         }
     }
 

@@ -16,7 +16,7 @@ use rand_chacha::ChaCha8Rng;
 use super::Tracer;
 use super::call::{Answer, Call};
 use super::calls::Handler;
-use super::obstacles::Lack;
+use super::obstacles::MissingFeature;
 use super::returns::Return;
 use super::sockets::Interface;
 use super::stalls::Stalls;
@@ -101,9 +101,9 @@ pub(super) struct Hosts {
     pub(super) statistics: Statistics,
     /// The unsupported features, such as IPv6, that a process on each host requested but kept running
     /// without. They aren't blamed for later failures.
-    pub(super) needless: BTreeSet<(Ipv4Addr, &'static str)>,
+    pub(super) optional_features: BTreeSet<(Ipv4Addr, &'static str)>,
     /// For each host, the last unsupported feature that a process requested right before it failed.
-    pub(super) fatal_lacks: BTreeMap<Ipv4Addr, Lack>,
+    pub(super) fatal_features: BTreeMap<Ipv4Addr, MissingFeature>,
     /// The last time at which each host wrote to a TCP socket.
     pub(super) last_sent: BTreeMap<Ipv4Addr, Time>,
     /// The real time at which the cluster was started.
@@ -124,8 +124,8 @@ impl Hosts {
             file_times: BTreeMap::new(),
             proc_device: stat("/proc")?.st_dev,
             statistics: Statistics::default(),
-            needless: BTreeSet::new(),
-            fatal_lacks: BTreeMap::new(),
+            optional_features: BTreeSet::new(),
+            fatal_features: BTreeMap::new(),
             last_sent: BTreeMap::new(),
             started: SystemTime::now(),
         };

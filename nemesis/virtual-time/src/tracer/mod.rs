@@ -77,7 +77,7 @@ const FREE_ID_QUERIES: u32 = 100;
 /// The number of machine-dependent file accesses per thread that take no virtual time (see
 /// `answer_for_free`). Otherwise, a different `PATH` or a longer number in a `/proc` file would change the
 /// run.
-const FREE_LOOKS: u32 = 200_000;
+const FREE_FILE_ACCESSES: u32 = 200_000;
 /// The signal that reports the end of a system call.
 const END_OF_CALL: i32 = libc::SIGTRAP | 0x80;
 /// The errors that are returned to the program. Any other error is a tracer failure, such as running out of
@@ -254,7 +254,7 @@ impl Tracer {
             let process = call.process;
             let was_signalled_early = matches!(wait, Wait::Turn) && self.thread(id).is_signalled;
             let reply = self.end_wait(&call, wait, wakeup);
-            if !self.carry_out(call, reply)? {
+            if !self.apply_reply(call, reply)? {
                 // A signal that arrived before the call was handled interrupts the new wait.
                 if was_signalled_early {
                     self.interrupt_wait(process, Some(id));
@@ -266,7 +266,7 @@ impl Tracer {
         loop {
             let Some(status) = self.run_to_next_stop(id, signal)? else { return Ok(()) };
             signal = 0;
-            let goes_on = match (status >> 16, libc::WSTOPSIG(status)) {
+            let keeps_running = match (status >> 16, libc::WSTOPSIG(status)) {
                 (libc::PTRACE_EVENT_SECCOMP, _) => self.on_call(id)?,
                 (libc::PTRACE_EVENT_CLONE | libc::PTRACE_EVENT_FORK | libc::PTRACE_EVENT_VFORK, _) => {
                     self.on_clone(id)?
@@ -285,7 +285,7 @@ impl Tracer {
                     true
                 }
             };
-            if !goes_on {
+            if !keeps_running {
                 return Ok(());
             }
         }
@@ -335,7 +335,7 @@ impl Tracer {
         let call = Call::of(self.thread(id).process, id)?;
         if std::mem::take(&mut self.thread(id).needs_cpuid_trap) {
             let reply = self.trap_cpuid(&call);
-            return self.carry_out(call, reply);
+            return self.apply_reply(call, reply);
         }
         self.is_clock_stale |= !vdso::REVEALS_NO_TIME.contains(&call.number());
         if self.thread(id).free_calls < FREE_ID_QUERIES
@@ -343,22 +343,22 @@ impl Tracer {
         {
             self.thread(id).free_calls += 1;
             let reply = handler(self, &call);
-            return self.carry_out(call, reply);
+            return self.apply_reply(call, reply);
         }
-        if self.thread(id).free_calls < FREE_LOOKS
+        if self.thread(id).free_calls < FREE_FILE_ACCESSES
             && let Some(reply) = self.answer_for_free(&call)
         {
             self.thread(id).free_calls += 1;
-            return self.carry_out(call, reply);
+            return self.apply_reply(call, reply);
         }
         let must_stop = self.scheduler.preempts(id) || self.output_size > MAX_OUTPUT || self.stalls(&call);
         let reply = if must_stop { Ok(Reply::Wait(Wait::Turn)) } else { self.answer(&call) };
-        self.carry_out(call, reply)
+        self.apply_reply(call, reply)
     }
 
     /// Applies `reply`, and returns true if the thread keeps running. An error in `PROGRAM_ERRORS` becomes
     /// the call's result.
-    fn carry_out(&mut self, call: Call, reply: Result<Reply, Errno>) -> Result<bool, Errno> {
+    fn apply_reply(&mut self, call: Call, reply: Result<Reply, Errno>) -> Result<bool, Errno> {
         // Drop our duplicate of the descriptor, because it would keep the file open after the program closes
         // it.
         self.inspected = None;

@@ -26,7 +26,7 @@ const HANG_SYMPTOM: &str = "stopped responding";
 
 /// An unsupported feature that a process requested, and the time of its first request.
 #[derive(Clone, Copy)]
-pub(super) struct Lack {
+pub(super) struct MissingFeature {
     what: &'static str,
     since: Time,
 }
@@ -39,12 +39,12 @@ impl Tracer {
         self.record.obstacle.get_or_insert(sentence);
     }
 
-    pub(super) fn refuse(&mut self, call: &Call, what: &'static str, error: Errno) -> Answer {
-        self.note_lack(call.process, what);
+    pub(super) fn reject(&mut self, call: &Call, what: &'static str, error: Errno) -> Answer {
+        self.record_missing_feature(call.process, what);
         Err(error)
     }
 
-    pub(super) fn note_lack(&mut self, process: ThreadId, what: &'static str) {
+    pub(super) fn record_missing_feature(&mut self, process: ThreadId, what: &'static str) {
         if !self.is_on_node(process) {
             return;
         }
@@ -52,35 +52,35 @@ impl Tracer {
         self.record.gaps.entry(what).or_default().insert(host);
 
         let since = self.scheduler.now();
-        let lacks = &mut self.member_mut(process).lacks;
-        if lacks.iter().all(|lack| lack.what != what) {
-            lacks.push(Lack { what, since });
+        let missing_features = &mut self.member_mut(process).missing_features;
+        if missing_features.iter().all(|feature| feature.what != what) {
+            missing_features.push(MissingFeature { what, since });
         }
     }
 
     pub(crate) fn suspected_hang(&self) -> Option<String> {
         let hosts = self.hosts.as_ref()?;
-        let of_running = self.members.iter().filter_map(|member| Some((member.host, *member.lacks.last()?)));
-        let of_failed = hosts.fatal_lacks.iter().map(|(host, lack)| (*host, *lack));
-        let (host, lack) = of_running.chain(of_failed).find(|(host, lack)| self.is_hanging(*host, *lack))?;
-        Some(format!("{} {}", hosts.cluster.names[&host], explain(HANG_SYMPTOM, lack.what)))
+        let of_running = self.members.iter().filter_map(|member| Some((member.host, *member.missing_features.last()?)));
+        let of_failed = hosts.fatal_features.iter().map(|(host, feature)| (*host, *feature));
+        let (host, feature) = of_running.chain(of_failed).find(|(host, feature)| self.is_hanging(*host, *feature))?;
+        Some(format!("{} {}", hosts.cluster.names[&host], explain(HANG_SYMPTOM, feature.what)))
     }
 
     /// True if a server stopped sending right after it requested this unsupported feature, and hasn't sent
     /// since.
-    fn is_hanging(&self, host: Ipv4Addr, lack: Lack) -> bool {
+    fn is_hanging(&self, host: Ipv4Addr, feature: MissingFeature) -> bool {
         let Some(hosts) = &self.hosts else { return false };
         // Only consider hosts that listen on a port, because a healthy background worker may never send
         // anything.
         let is_server = !hosts.network.listening(host).is_empty();
         let last_sent = hosts.last_sent.get(&host).copied().unwrap_or_default();
-        let is_silent = last_sent < lack.since + SURVIVAL && self.scheduler.now() > lack.since + HANG;
-        is_server && is_silent && !hosts.needless.contains(&(host, lack.what))
+        let is_silent = last_sent < feature.since + SURVIVAL && self.scheduler.now() > feature.since + HANG;
+        is_server && is_silent && !hosts.optional_features.contains(&(host, feature.what))
     }
 
     /// Checks whether an unsupported feature, such as IPv6, explains why an exiting process failed or hung.
     /// Records an obstacle if the whole node failed or hung for that reason.
-    pub(super) fn check_lacks(&mut self, process: ThreadId, status: ExitStatus) {
+    pub(super) fn check_missing_features(&mut self, process: ThreadId, status: ExitStatus) {
         if !self.is_on_node(process) {
             return;
         }
@@ -88,13 +88,13 @@ impl Tracer {
         let has_failed = !status.success() && !was_stopped;
         let now = self.scheduler.now();
         let host = self.member(process).host;
-        for lack in std::mem::take(&mut self.member_mut(process).lacks).into_iter().rev() {
-            if was_stopped && self.is_hanging(host, lack) {
-                self.record_obstacle(process, &explain(HANG_SYMPTOM, lack.what));
-            } else if now - lack.since >= SURVIVAL {
-                self.hosts().needless.insert((host, lack.what));
-            } else if has_failed && !self.hosts().needless.contains(&(host, lack.what)) {
-                self.hosts().fatal_lacks.insert(host, lack);
+        for feature in std::mem::take(&mut self.member_mut(process).missing_features).into_iter().rev() {
+            if was_stopped && self.is_hanging(host, feature) {
+                self.record_obstacle(process, &explain(HANG_SYMPTOM, feature.what));
+            } else if now - feature.since >= SURVIVAL {
+                self.hosts().optional_features.insert((host, feature.what));
+            } else if has_failed && !self.hosts().optional_features.contains(&(host, feature.what)) {
+                self.hosts().fatal_features.insert(host, feature);
                 break;
             }
         }
@@ -103,12 +103,12 @@ impl Tracer {
         // counts.
         let parent = self.member(process).parent.filter(|parent| self.is_traced(*parent));
         let is_first = parent.is_some_and(|parent| !self.is_on_node(parent));
-        if let Some(lack) = self.hosts().fatal_lacks.get(&host).copied()
+        if let Some(feature) = self.hosts().fatal_features.get(&host).copied()
             && has_failed
             && is_first
-            && now - lack.since < SURVIVAL
+            && now - feature.since < SURVIVAL
         {
-            self.record_obstacle(process, &explain("failed", lack.what));
+            self.record_obstacle(process, &explain("failed", feature.what));
         }
     }
 }

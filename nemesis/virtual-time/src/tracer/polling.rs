@@ -49,7 +49,7 @@ impl Watched {
 }
 
 /// The kind of call that is waiting for files, with the data needed to write its result.
-pub(super) enum Question {
+pub(super) enum WaitKind {
     Transfer,
     /// A read or write in a cluster, on the socket with this inode.
     Socket(SocketId),
@@ -68,7 +68,7 @@ pub(super) enum Question {
 }
 
 pub(super) struct FileWait {
-    question: Question,
+    kind: WaitKind,
     files: Vec<Watched>,
     deadline: Option<Time>,
     /// The signal mask that a call such as `ppoll` installs while it waits.
@@ -76,8 +76,8 @@ pub(super) struct FileWait {
 }
 
 impl FileWait {
-    pub(super) fn new(question: Question, files: Vec<Watched>) -> FileWait {
-        FileWait { question, files, deadline: None, blocked: None }
+    pub(super) fn new(kind: WaitKind, files: Vec<Watched>) -> FileWait {
+        FileWait { kind, files, deadline: None, blocked: None }
     }
 }
 
@@ -142,7 +142,7 @@ impl Tracer {
             _ => milliseconds(timeout),
         };
         let watched = Watched::new(self.copy_descriptor(call, int(descriptor))?, PollFlags::POLLIN);
-        self.wait_for_files(call, FileWait::new(Question::Epoll, vec![watched]), timeout)
+        self.wait_for_files(call, FileWait::new(WaitKind::Epoll, vec![watched]), timeout)
     }
 
     pub(super) fn poll(&mut self, call: &Call) -> Answer {
@@ -172,7 +172,7 @@ impl Tracer {
                 positions.push(position);
             }
         }
-        self.wait_for_files(call, FileWait::new(Question::Poll { entries, positions }, files), timeout)
+        self.wait_for_files(call, FileWait::new(WaitKind::Poll { entries, positions }, files), timeout)
     }
 
     pub(super) fn select(&mut self, call: &Call) -> Answer {
@@ -194,7 +194,7 @@ impl Tracer {
                 }
             }
         }
-        self.wait_for_files(call, FileWait::new(Question::Select { members }, files), timeout)
+        self.wait_for_files(call, FileWait::new(WaitKind::Select { members }, files), timeout)
     }
 
     pub(super) fn wait_for_files(
@@ -204,7 +204,7 @@ impl Tracer {
         timeout: Option<Time>,
     ) -> Answer {
         if !self.signal_files.is_empty()
-            && matches!(wait.question, Question::Poll { .. } | Question::Select { .. })
+            && matches!(wait.kind, WaitKind::Poll { .. } | WaitKind::Select { .. })
         {
             for watched in &wait.files {
                 self.claim_signal_file(call.process, FileId::of(&watched.file)?);
@@ -212,7 +212,7 @@ impl Tracer {
         }
         wait.deadline = timeout.map(|delay| self.after(delay));
         let mut events = events(&wait.files)?;
-        if let Question::Socket(id) = wait.question
+        if let WaitKind::Socket(id) = wait.kind
             && wait.files[0].events == PollFlags::POLLOUT
             && !any_ready(&events)
         {
@@ -230,7 +230,7 @@ impl Tracer {
                 return Ok(Reply::Kernel);
             }
             self.scheduler.wait(call.thread, wait.deadline);
-        } else if self.scheduler.polled_in_vain(call.thread) {
+        } else if self.scheduler.record_empty_poll(call.thread) {
             // The thread is busy-polling, so make it sleep. Input still wakes it immediately.
             self.scheduler.nap(call.thread, 0);
         } else {
@@ -273,7 +273,7 @@ impl Tracer {
         if is_signalled && has_signal(call.thread, wait.blocked) {
             // Let the kernel interrupt reads, writes and calls with a signal mask, because only it can apply
             // `SA_RESTART` and change the mask. The call won't block, since a signal is pending.
-            return if matches!(wait.question, Question::Transfer | Question::Socket(_) | Question::Signal(_))
+            return if matches!(wait.kind, WaitKind::Transfer | WaitKind::Socket(_) | WaitKind::Signal(_))
                 && call.number() != libc::SYS_connect
                 || wait.blocked.is_some()
             {
@@ -295,19 +295,19 @@ impl Tracer {
         }
         let ready = events.iter().filter(|events| !events.is_empty()).count();
         let [first, readable, writable, urgent, timeout, _] = call.arguments();
-        match wait.question {
-            Question::Transfer | Question::Epoll if ready > 0 => return Ok(Reply::Kernel),
-            Question::Socket(id) if ready > 0 => return self.use_socket(call, id, wait.files.remove(0).file),
-            Question::Signal(id) if ready > 0 => return self.read_signal(call, id),
-            Question::Transfer | Question::Socket(_) | Question::Signal(_) => return Err(Errno::EAGAIN),
-            Question::Epoll => return SUCCESS,
-            Question::Poll { mut entries, positions } => {
+        match wait.kind {
+            WaitKind::Transfer | WaitKind::Epoll if ready > 0 => return Ok(Reply::Kernel),
+            WaitKind::Socket(id) if ready > 0 => return self.use_socket(call, id, wait.files.remove(0).file),
+            WaitKind::Signal(id) if ready > 0 => return self.read_signal(call, id),
+            WaitKind::Transfer | WaitKind::Socket(_) | WaitKind::Signal(_) => return Err(Errno::EAGAIN),
+            WaitKind::Epoll => return SUCCESS,
+            WaitKind::Poll { mut entries, positions } => {
                 for (position, events) in positions.into_iter().zip(events) {
                     entries[position][6..].copy_from_slice(&events.bits().to_ne_bytes());
                 }
                 call.write(first, entries.as_flattened())?;
             }
-            Question::Select { members } => {
+            WaitKind::Select { members } => {
                 let mut sets = [(); 3].map(|()| vec![0; set_size(call)]);
                 for ((set, bit), events) in members.into_iter().zip(events) {
                     sets[set][bit / 8] |= u8::from(!events.is_empty()) << (bit % 8);

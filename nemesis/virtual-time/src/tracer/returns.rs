@@ -73,14 +73,14 @@ impl Tracer {
         let mut registers = user_regs_struct { rdi, rsi, rdx, r10, r8, r9, orig_rax, ..found };
         let result = int(found.rax);
 
-        let mut goes_on = true;
+        let mut keeps_running = true;
         match then {
             Return::Write(file, flags) => drop(fcntl(file, FcntlArg::F_SETFL(flags))?),
             Return::Lock if [Errno::EAGAIN, Errno::EACCES].contains(&Errno::from_raw(-result)) => {
                 registers.rip -= INSTRUCTION;
                 registers.rax = orig_rax;
                 self.scheduler.nap(id, LOCK_INTERVAL);
-                goes_on = false;
+                keeps_running = false;
             }
             Return::Injected => {
                 registers.rip -= INSTRUCTION;
@@ -106,6 +106,6 @@ impl Tracer {
         if registers != found {
             ptrace::setregs(Pid::from_raw(id), registers)?;
         }
-        Ok(goes_on)
+        Ok(keeps_running)
     }
 }

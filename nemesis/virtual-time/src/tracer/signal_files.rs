@@ -125,7 +125,7 @@ impl Tracer {
     pub(super) fn read_signal(&mut self, call: &Call, id: FileId) -> Answer {
         let [_, buffer, length, ..] = call.arguments();
         if call.number() != libc::SYS_read {
-            return self.refuse(call, "readv on a signalfd", Errno::EINVAL);
+            return self.reject(call, "readv on a signalfd", Errno::EINVAL);
         }
         if size(length) < RECORD_SIZE {
             return Err(Errno::EINVAL);

@@ -18,7 +18,7 @@ use crate::scheduler::Time;
 /// The average number of calls per stall. Each run picks one of these values: frequent stalls expose races,
 /// and rare stalls avoid triggering timeouts.
 const CALLS_PER_STALL: [u32; 3] = [60, 300, 2000];
-const SHORTEST: Time = 100 * MICROSECOND;
+const MIN_STALL: Time = 100 * MICROSECOND;
 /// A stall is up to this many times as long as the shortest.
 const MAX_FACTOR: Time = 200;
 
@@ -57,7 +57,7 @@ impl Stalls {
         }
         // Sampling the upper bound first makes short stalls more likely than long ones.
         let max_factor = self.random.random_range(1..=MAX_FACTOR);
-        Some(SHORTEST * self.random.random_range(1..=max_factor))
+        Some(MIN_STALL * self.random.random_range(1..=max_factor))
     }
 }
 

@@ -54,9 +54,9 @@ impl Tracer {
         fs::metadata(SHELL).map_err(|error| io::Error::other(format!("cannot use {SHELL}: {error}")))?;
         let mut command = Command::new(SHELL);
         // A cluster's behavior must not depend on the working directory.
-        let forget_folder = if cluster.is_some() { "unset PWD OLDPWD; " } else { "" };
+        let unset_directory = if cluster.is_some() { "unset PWD OLDPWD; " } else { "" };
         command
-            .args(["-c", &format!(r#"{forget_folder}exec "$0" "$@""#)])
+            .args(["-c", &format!(r#"{unset_directory}exec "$0" "$@""#)])
             .arg(&program.path)
             .args(&program.arguments);
         command.current_dir(&program.directory).process_group(0);
@@ -180,7 +180,7 @@ fn forbid_lasting_files(command: &mut Command) {
 }
 
 fn explain(error: io::Error) -> io::Error {
-    let remedy = match error.raw_os_error() {
+    let hint = match error.raw_os_error() {
         Some(libc::EPERM | libc::EACCES) => {
             "set `kernel.yama.ptrace_scope` to 0 or 1, start a container with `--cap-add SYS_PTRACE`, and do not \
              run under a debugger"
@@ -188,5 +188,5 @@ fn explain(error: io::Error) -> io::Error {
         Some(libc::ENOSYS | libc::EINVAL) => "it requires Linux 5.6 or later, with seccomp",
         _ => return error,
     };
-    io::Error::new(io::ErrorKind::Unsupported, format!("tracing is not allowed: {error}; {remedy}"))
+    io::Error::new(io::ErrorKind::Unsupported, format!("tracing is not allowed: {error}; {hint}"))
 }

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_is_only_behind_the_file() {
+    fn free_space_starts_after_the_elf_file() {
         let vdso = Vdso { symbols: Vec::new(), used: 4000, size: 4096 };
         assert_eq!([96, 97, 5000].map(|size| vdso.free_offset(size)), [Some(4000), None, None]);
     }

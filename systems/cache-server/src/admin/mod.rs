@@ -111,7 +111,7 @@ pub(crate) fn run(command: &Command) -> ExitCode {
         }
     };
     result.unwrap_or_else(|error| {
-        crate::complain(&format!("{name}: {}: {error}", target.node.socket), crate::ELSE)
+        crate::report_error(&format!("{name}: {}: {error}", target.node.socket), crate::EXIT_FAILURE)
     })
 }
 
@@ -119,7 +119,7 @@ fn print_status(target: &Target, as_json: bool) -> Result<ExitCode, ClientError>
     let snapshot = snapshot::fetch(target)?;
     print(&if as_json { to_json(&snapshot) } else { status::render(&snapshot) });
     let lacks_leader = snapshot.cluster.is_some_and(|cluster| cluster.leader.is_none());
-    Ok(if lacks_leader { ExitCode::from(crate::ELSE) } else { ExitCode::SUCCESS })
+    Ok(if lacks_leader { ExitCode::from(crate::EXIT_FAILURE) } else { ExitCode::SUCCESS })
 }
 
 fn plan(target: &Target, add: &[String], remove: &[String]) -> Result<String, ClientError> {

@@ -138,7 +138,7 @@ impl Server {
             Ok(has_replied) => has_replied,
             Err(Refusal::Later) => false,
             Err(refusal) => {
-                turn.refuse(&refusal);
+                turn.reply_with_error(&refusal);
                 true
             }
         };

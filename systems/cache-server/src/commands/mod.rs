@@ -46,7 +46,7 @@ pub(crate) use transaction::Transaction;
 /// The grace period after a failed `SELECT`. Data commands are rejected until a `SELECT` succeeds, so that a
 /// pipeline doesn't run in the wrong database. After this period, such a command also closes the connection,
 /// which may have been returned to a pool.
-const TOGETHER: Duration = Duration::from_secs(1);
+const FAILED_SELECT_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// The outcome of a command. `Ok` means that it has written its own reply.
 type Done = Result<(), Refusal>;
@@ -109,7 +109,7 @@ impl<'a> Turn<'a> {
             }
             Ok(spec) => self.execute_and_time(spec, words),
             Err(Refusal::Later) => Err(Refusal::Later),
-            Err(refusal) => Err(self.spoil_transaction(name, refusal)),
+            Err(refusal) => Err(self.fail_transaction(name, refusal)),
         };
         match done {
             Ok(()) => {}
@@ -123,10 +123,10 @@ impl<'a> Turn<'a> {
                 } else {
                     relay::NO_PRIMARY
                 };
-                let refusal = self.spoil_transaction(name, error(reason));
-                self.refuse(&refusal);
+                let refusal = self.fail_transaction(name, error(reason));
+                self.reply_with_error(&refusal);
             }
-            Err(refusal) => self.refuse(&refusal),
+            Err(refusal) => self.reply_with_error(&refusal),
         }
         if self.server.needs_dispatch {
             self.dispatch();
@@ -191,10 +191,10 @@ impl<'a> Turn<'a> {
 
     /// Executes a command of the client, of its transaction, or of its script.
     fn execute(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Done {
-        if let Some(since) = self.connection.refused_select
+        if let Some(since) = self.connection.failed_select
             && (spec.has(table::READS) || spec.writes() || spec.has(table::COUNTED_KEYS))
         {
-            if since.elapsed() > TOGETHER {
+            if since.elapsed() > FAILED_SELECT_GRACE_PERIOD {
                 self.connection.quit();
             }
             return Err(error("ERR not executed, because SELECT was rejected"));
@@ -246,9 +246,9 @@ impl<'a> Turn<'a> {
             // Replace `MOVED` with a plain error. A script's errors get its location appended, which clients
             // would parse as part of the address.
             Err(Refusal::Error(text)) if text.starts_with("MOVED") => {
-                self.refuse(&error("ERR Script attempted to access a non local key in a cluster node"));
+                self.reply_with_error(&error("ERR Script attempted to access a non local key in a cluster node"));
             }
-            Err(refusal) => self.refuse(&refusal),
+            Err(refusal) => self.reply_with_error(&refusal),
         }
     }
 
@@ -335,7 +335,7 @@ impl<'a> Turn<'a> {
         }
     }
 
-    pub(crate) fn refuse(&mut self, refusal: &Refusal) {
+    pub(crate) fn reply_with_error(&mut self, refusal: &Refusal) {
         let from = self.connection.replies.len();
         let out = &mut self.connection.replies;
         match refusal {

@@ -104,7 +104,7 @@ impl Turn<'_> {
         let run = |turn: &mut Turn<'_>| {
             let mut out = mem::take(&mut turn.connection.replies);
             let speaks_resp3 = turn.connection.speaks_resp3;
-            let selected = (turn.connection.database, turn.connection.refused_select);
+            let selected = (turn.connection.database, turn.connection.failed_select);
             let mut host = Running {
                 turn,
                 declared_keys: keys,
@@ -117,7 +117,7 @@ impl Turn<'_> {
             scripts.run(&script, [keys, arguments], &mut host, speaks_resp3, &mut out);
             turn.connection.replies = out;
             turn.connection.speaks_resp3 = speaks_resp3;
-            (turn.connection.database, turn.connection.refused_select) = selected;
+            (turn.connection.database, turn.connection.failed_select) = selected;
         };
         self.unit = Some(unit);
         self.run_once(unit, run);

@@ -53,7 +53,7 @@ impl Turn<'_> {
     }
 
     fn select(&mut self, database: &[u8]) -> Done {
-        self.connection.refused_select = Some(Instant::now());
+        self.connection.failed_select = Some(Instant::now());
         self.connection.database =
             match (usize::try_from(number(database).map_err(error)?), &self.server.engine) {
                 (Ok(database), engine) if database < engine.databases() => database,
@@ -62,7 +62,7 @@ impl Turn<'_> {
                 }
                 _ => return Err(error("ERR DB index is out of range")),
             };
-        self.connection.refused_select = None;
+        self.connection.failed_select = None;
         self.status("OK")
     }
 
@@ -86,7 +86,7 @@ impl Turn<'_> {
                 connection.is_subscribed = false;
                 connection.name = Bytes::new();
                 connection.database = 0;
-                connection.refused_select = None;
+                connection.failed_select = None;
                 connection.login = Login::anonymous(server.acl.users());
                 server.tracking.remove(connection.number);
                 server.subscriptions.remove_client(connection.number);

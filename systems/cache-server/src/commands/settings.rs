@@ -79,13 +79,13 @@ impl Settings {
             self.notifications =
                 Classes::parse(value).ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")?;
         }
-        for (_, least, setting) in self.all().into_iter().filter(|(names, ..)| names.contains(&name)) {
+        for (_, min, setting) in self.all().into_iter().filter(|(names, ..)| names.contains(&name)) {
             let number = match name {
                 PUBSUB_BUFFER_LIMIT => node::size(value).ok().and_then(|bytes| bytes.try_into().ok()),
                 _ => integer(value.as_bytes()),
             };
-            let number = number.filter(|number| *number >= least);
-            *setting = number.ok_or_else(|| format!("expected an integer of at least {least}"))?;
+            let number = number.filter(|number| *number >= min);
+            *setting = number.ok_or_else(|| format!("expected an integer of at least {min}"))?;
         }
         Ok(())
     }

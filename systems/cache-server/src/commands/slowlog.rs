@@ -34,7 +34,7 @@ impl Turn<'_> {
         // Log only the command's name if its arguments may contain a password.
         let names_secret = |word: &&[u8]| SECRET_WORDS.iter().any(|secret| is(word, secret));
         let is_secret = spec.has(table::NO_AUTH) || words.iter().any(names_secret);
-        let most = if is_secret { 1 } else { WORDS - usize::from(words.len() > WORDS) };
+        let max_words = if is_secret { 1 } else { WORDS - usize::from(words.len() > WORDS) };
         let more =
             |count: usize, what: &str| (count > 0).then(|| format!("... ({count} more {what})").into_bytes());
         let short = |word: &&[u8]| {
@@ -46,9 +46,9 @@ impl Turn<'_> {
         };
         let kept: Vec<Vec<u8>> = words
             .iter()
-            .take(most)
+            .take(max_words)
             .map(short)
-            .chain(more(words.len().saturating_sub(most), "arguments"))
+            .chain(more(words.len().saturating_sub(max_words), "arguments"))
             .collect();
         let mut entry = Vec::new();
         reply::list(&mut entry, 6);

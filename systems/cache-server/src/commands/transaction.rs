@@ -29,7 +29,7 @@ type Queued = (&'static Spec, Vec<Vec<u8>>);
 pub(crate) struct Transaction {
     queue: Option<Vec<Queued>>,
     /// True if a command has been rejected since `MULTI`.
-    is_spoiled: bool,
+    has_failed: bool,
     watched: Vec<Watched>,
     bytes: usize,
 }
@@ -84,8 +84,8 @@ impl Turn<'_> {
 
     /// Marks the open transaction as failed because command `name` was rejected. A rejected `EXEC` discards
     /// it.
-    pub(super) fn spoil_transaction(&mut self, name: &[u8], refusal: Refusal) -> Refusal {
-        self.connection.transaction.is_spoiled = self.connection.transaction.is_open();
+    pub(super) fn fail_transaction(&mut self, name: &[u8], refusal: Refusal) -> Refusal {
+        self.connection.transaction.has_failed = self.connection.transaction.is_open();
         match refusal {
             Refusal::Error(why) if is(name, "exec") => {
                 self.end_transaction();
@@ -109,7 +109,7 @@ impl Turn<'_> {
             Ok(_) | Err(Refusal::Later) => self.reserve(words),
             Err(refusal) => Err(refusal),
         };
-        admitted.map_err(|refusal| self.spoil_transaction(words[0], refusal))?;
+        admitted.map_err(|refusal| self.fail_transaction(words[0], refusal))?;
         self.connection
             .transaction
             .queue
@@ -120,13 +120,13 @@ impl Turn<'_> {
 
     /// Counts `words` against the transaction's size limit, which equals the limit for one request.
     fn reserve(&mut self, words: &[&[u8]]) -> Done {
-        let most = 2 * self.server.engine.longest();
+        let max_bytes = 2 * self.server.engine.longest();
         let bytes = &mut self.connection.transaction.bytes;
         let after = *bytes + words.iter().map(|word| word.len() + OVERHEAD).sum::<usize>();
-        if after > most {
+        if after > max_bytes {
             return Err(error(format_args!(
                 "ERR a transaction and its watched keys have {} MiB at most",
-                most >> 20
+                max_bytes >> 20
             )));
         }
         *bytes = after;
@@ -175,11 +175,11 @@ impl Turn<'_> {
         let watched = transaction.watched.iter().map(|watched| &*watched.key);
         let keys = commands.iter().flat_map(|(spec, words)| spec.keys(words)).chain(watched);
         let unit = match self.unit_for(keys, any(table::WRITES) || any(table::COUNTED_KEYS)) {
-            _ if transaction.is_spoiled => {
+            _ if transaction.has_failed => {
                 Err(error("EXECABORT Transaction discarded because of previous errors."))
             }
             Ok(unit) if unit.has_room == Some(false) && commands.iter().any(|(spec, _)| may_grow(spec)) => {
-                Err(self.spoil_transaction(b"exec", error(FULL)))
+                Err(self.fail_transaction(b"exec", error(FULL)))
             }
             Err(Refusal::Later) => {
                 self.connection.transaction = Transaction { queue: Some(queue), ..transaction };
@@ -199,7 +199,7 @@ impl Turn<'_> {
                 // `ACL LOAD` or `AUTH` may have changed the permissions since the command was queued.
                 match self.connection.login.check(spec, words) {
                     Ok(()) => self.execute_within(spec, words),
-                    Err(denied) => self.refuse(&denied_in_transaction(denied)),
+                    Err(denied) => self.reply_with_error(&denied_in_transaction(denied)),
                 }
             }
         } else {

@@ -11,7 +11,7 @@ use cache::replication::{Progress, Wait};
 
 use super::Publication;
 use crate::cluster::Cluster;
-use crate::server::PATIENCE;
+use crate::server::REPLICATION_TIMEOUT;
 
 /// The size in bytes at which the server stops executing requests until the outbox has drained.
 const MAX_BYTES: usize = 64 << 20;
@@ -56,7 +56,7 @@ impl Outbox {
             if let (Some(wait), Some(cluster)) = (&first.wait, &mut cluster) {
                 let now = cluster.now();
                 progress = cluster.node.release(wait, now);
-                if progress == Progress::Waiting && now.saturating_sub(first.since) <= PATIENCE {
+                if progress == Progress::Waiting && now.saturating_sub(first.since) <= REPLICATION_TIMEOUT {
                     return None;
                 }
             }

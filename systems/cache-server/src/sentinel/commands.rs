@@ -42,7 +42,7 @@ impl Turn<'_> {
             _ => self.describe_sentinel(&command, &words[1..]),
         };
         if let Err(refusal) = done {
-            self.refuse(&refusal);
+            self.reply_with_error(&refusal);
         }
         true
     }

@@ -29,7 +29,7 @@ fn invalid_request_ends_the_connection_after_earlier_replies() {
 
 /// Commands that are pipelined after a failed `SELECT` must not run in the previous database.
 #[test]
-fn commands_that_depend_on_a_refused_one_are_refused() {
+fn commands_after_a_failed_select_are_rejected() {
     let server = Running::start();
     let replies = server.ask(b"select 16\r\nSET a 2\r\nGET a\r\nSELECT 0\r\nGET a\r\n");
     let kinds: Vec<&str> = replies.lines().map(|line| line.split(' ').next().unwrap()).collect();
@@ -41,7 +41,7 @@ fn commands_that_depend_on_a_refused_one_are_refused() {
 /// `CLIENT REPLY OFF` and `SKIP` aren't supported. If the connection stayed open, the client would match the
 /// unexpected replies to the wrong commands.
 #[test]
-fn refused_client_reply_ends_the_connection() {
+fn unsupported_client_reply_closes_the_connection() {
     let server = Running::start();
     for silence in ["OFF", "SKIP"] {
         let said = server.ask(format!("CLIENT REPLY {silence}\r\nSET a 1\r\nGET b\r\n").as_bytes());
@@ -144,7 +144,7 @@ fn empty_requests_are_ignored() {
 }
 
 #[test]
-fn too_long_value_is_refused_before_it_is_sent() {
+fn oversized_value_is_rejected_before_it_is_sent() {
     let server = Running::start();
     let refused = "-ERR Protocol error: invalid bulk length\r\n";
     assert_eq!(server.ask(b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$629145600\r\n"), refused);
@@ -193,10 +193,10 @@ fn idle_connections_keep_no_reply_buffers() {
 #[test]
 fn client_beyond_the_limit_gets_an_error() {
     let port = Port::reserve().unwrap();
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let program = env!("CARGO_BIN_EXE_cache-server");
     let command = format!("ulimit -n 40; exec {program} --port {}", port.address().port());
-    let _process = spawn(launch("sh", &["-c", &command], folder.path()));
+    let _process = spawn(launch("sh", &["-c", &command], directory.path()));
     let mut first = until("it listens", || TcpStream::connect(port.address()).ok());
     // Exceed the client limit, which is half of the 40 file descriptors.
     let clients: Vec<TcpStream> = (0..40).map(|_| TcpStream::connect(port.address()).unwrap()).collect();

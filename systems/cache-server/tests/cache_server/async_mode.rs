@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::fixtures::wait::until;
 
 #[test]
-fn mode_of_the_first_start_stays() {
+fn replication_mode_is_fixed_at_first_start() {
     let mut cluster = Cluster::start_with(&["--replication", "async", "--async-window", "250"]);
     assert_eq!(
         (cluster.status(0, "replication"), cluster.status(0, "async_window")),

@@ -69,13 +69,13 @@ impl Cluster {
     }
 
     fn start_next(&mut self, own: &[&str], more: &[&str]) {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let name = format!("n{}", self.nodes.len() + 1);
         let members = initial_cluster(&self.peers);
-        let data = folder.path().join("data");
+        let data = directory.path().join("data");
         let common = ["--name", &name, "--initial-cluster", &members, "--data-dir", data.to_str().unwrap()];
         let flags: Vec<String> = [&common, own, more].concat().into_iter().map(str::to_owned).collect();
-        self.nodes.push(Running::start_in(folder, &flags));
+        self.nodes.push(Running::start_in(directory, &flags));
         self.flags.push(flags);
     }
 
@@ -215,7 +215,7 @@ fn loss_of_all_copies_is_counted() {
 }
 
 #[test]
-fn lost_node_is_replaced_at_once() {
+fn lost_node_is_replaced_immediately() {
     let mut cluster = Cluster::start();
     let refused = cluster.forget(0, 0);
     assert!(refused.contains("a node cannot forget itself"), "{refused}");
@@ -224,9 +224,9 @@ fn lost_node_is_replaced_at_once() {
     let other = (lost + 1) % 3;
     cluster.nodes[lost].process.kill().unwrap();
     assert_eq!(cluster.forget(other, lost), "+OK\r\n");
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let place = cluster.flags[lost].iter().position(|flag| flag == "--data-dir").unwrap();
-    cluster.flags[lost][place + 1] = folder.path().join("data").display().to_string();
+    cluster.flags[lost][place + 1] = directory.path().join("data").display().to_string();
     cluster.flags[lost].extend(["--initial-cluster-state".to_owned(), "existing".to_owned()]);
     cluster.restart(lost);
     cluster.until_whole();
@@ -266,7 +266,7 @@ fn stopped_node_hands_its_data_over() {
 }
 
 #[test]
-fn unsupported_commands_and_long_values_are_refused() {
+fn unsupported_commands_and_long_values_are_rejected() {
     let cluster = Cluster::start();
     let said = cluster.ask(b"MSET {a}1 x {a}2 y\r\nMGET {a}1 {a}2\r\nMGET {a}1 {b}1\r\nSELECT 1\r\n");
     assert_eq!(
@@ -288,7 +288,7 @@ fn unsupported_commands_and_long_values_are_refused() {
 }
 
 #[test]
-fn invalid_peer_streams_are_refused() {
+fn invalid_peer_streams_are_rejected() {
     let cluster = Cluster::start();
     let info = cluster.nodes[0].ask(b"INFO\r\n");
     let own = info.lines().find_map(|line| line.strip_prefix("cache_incarnation:")).unwrap();

@@ -49,7 +49,7 @@ impl Cluster {
     ///
     /// An initial member starts anyway if its peers don't respond within a second, so slower attempts are
     /// retried.
-    fn refuses(&self, node: usize, password: &str) {
+    fn assert_rejects(&self, node: usize, password: &str) {
         const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
         let (port, stderr) = (Port::reserve().unwrap(), self.data.path().join("stderr"));
         let log = || fs::read_to_string(&stderr).unwrap();
@@ -91,19 +91,19 @@ fn until_copies(node: &Running, copies: usize) {
 fn node_joins_only_with_the_password() {
     let cluster = Cluster::new();
     let first = cluster.start(1, PASSWORD);
-    cluster.refuses(2, WRONG);
+    cluster.assert_rejects(2, WRONG);
     let _second = cluster.start(2, PASSWORD);
     until_copies(&first, 2);
-    cluster.refuses(3, WRONG);
-    cluster.refuses(3, "");
+    cluster.assert_rejects(3, WRONG);
+    cluster.assert_rejects(3, "");
     until_copies(&cluster.start(3, PASSWORD), 3);
 }
 
 #[test]
-fn cluster_without_password_refuses_a_node_with_one() {
+fn cluster_without_password_rejects_a_node_with_one() {
     let cluster = Cluster::new();
     let _first = cluster.start(1, "");
-    cluster.refuses(2, PASSWORD);
+    cluster.assert_rejects(2, PASSWORD);
 }
 
 #[test]

@@ -72,11 +72,11 @@ fn notifications(server: &Server, commands: &[String]) -> Vec<Vec<String>> {
 
 #[test]
 fn keyspace_notifications_match_redis() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(redis) = start("redis-server", folder.path(), &["--save", "", "--hz", "500"]) else {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(redis) = start("redis-server", directory.path(), &["--save", "", "--hz", "500"]) else {
         return println!("skipped: redis-server is not installed");
     };
-    let ours = start(env!("CARGO_BIN_EXE_cache-server"), folder.path(), &[]).unwrap();
+    let ours = start(env!("CARGO_BIN_EXE_cache-server"), directory.path(), &[]).unwrap();
     let mut random = Random::seeded();
     let commands: Vec<String> =
         (0..6000).map(|step| command(&mut random, [OF_KEYS, OF_COLLECTIONS, OF_STREAMS][step % 3])).collect();

@@ -196,13 +196,13 @@ fn replies(server: &Server, steps: &[Step]) -> Vec<String> {
 
 #[test]
 fn random_commands_get_the_replies_of_redis() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     // Raise `hz` so that blocking commands time out quickly. Redis only checks their timeouts `hz` times per
     // second.
-    let Some(redis) = start("redis-server", folder.path(), &["--save", "", "--hz", "500"]) else {
+    let Some(redis) = start("redis-server", directory.path(), &["--save", "", "--hz", "500"]) else {
         return println!("skipped: redis-server is not installed");
     };
-    let ours = start(env!("CARGO_BIN_EXE_cache-server"), folder.path(), &[]).unwrap();
+    let ours = start(env!("CARGO_BIN_EXE_cache-server"), directory.path(), &[]).unwrap();
     let differ = |steps: &[Step]| replies(&ours, steps) != replies(&redis, steps);
     let minimize = |mut steps: Vec<Step>| {
         for place in (0..steps.len()).rev() {

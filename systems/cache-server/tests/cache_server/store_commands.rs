@@ -6,7 +6,7 @@ use cache::{Command, Millis, Store};
 
 /// Executes `(command, expected reply)` pairs on a new store. In a reply, `~` means CRLF. The pseudo-command
 /// `+500` advances the clock by 500 ms.
-fn play(steps: &[(&str, &str)]) {
+fn run_steps(steps: &[(&str, &str)]) {
     let (mut store, mut now) = (Store::default(), Millis(1_000_000));
     for (command, expected) in steps {
         if let Some(time) = command.strip_prefix('+') {
@@ -26,7 +26,7 @@ fn play(steps: &[(&str, &str)]) {
 
 #[test]
 fn keys_are_written_read_and_removed() {
-    play(&[
+    run_steps(&[
         ("GET a", "$-1~"),
         ("SET a 1", "+OK~"),
         ("get a", "$1~1~"),
@@ -46,7 +46,7 @@ fn keys_are_written_read_and_removed() {
 
 #[test]
 fn set_writes_only_if_its_condition_holds() {
-    play(&[
+    run_steps(&[
         ("SET a 1 XX", "$-1~"),
         ("SET a 1 NX", "+OK~"),
         ("SET a 2 NX", "$-1~"),
@@ -60,8 +60,8 @@ fn set_writes_only_if_its_condition_holds() {
 }
 
 #[test]
-fn numbers_are_added_to() {
-    play(&[
+fn integers_are_incremented_and_decremented() {
+    run_steps(&[
         ("INCR n", ":1~"),
         ("INCRBY n 41", ":42~"),
         ("DECRBY n 2", ":40~"),
@@ -77,7 +77,7 @@ fn numbers_are_added_to() {
 /// `TTL` rounds as Redis does, so 9.5 seconds are reported as 10.
 #[test]
 fn ttl_is_rounded_to_the_nearest_second() {
-    play(&[
+    run_steps(&[
         ("SET a 1 EX 10", "+OK~"),
         ("TTL a", ":10~"),
         ("+500", ""),
@@ -89,7 +89,7 @@ fn ttl_is_rounded_to_the_nearest_second() {
 
 #[test]
 fn keys_expire_at_their_time() {
-    play(&[
+    run_steps(&[
         ("SET a 1 PX 100", "+OK~"),
         ("SET b 1 EX 1", "+OK~"),
         ("SET c 1 PX 100", "+OK~"),
@@ -120,7 +120,7 @@ fn keys_expire_at_their_time() {
 
 #[test]
 fn expiry_time_changes_only_if_its_condition_holds() {
-    play(&[
+    run_steps(&[
         ("SET a 1", "+OK~"),
         ("EXPIRE a 10 XX", ":0~"),
         ("EXPIRE a 10 GT", ":0~"),
@@ -139,7 +139,7 @@ fn expiry_time_changes_only_if_its_condition_holds() {
 
 #[test]
 fn invalid_commands_get_the_errors_of_redis() {
-    play(&[
+    run_steps(&[
         ("GET", "-ERR wrong number of arguments for 'get' command~"),
         ("Get a b", "-ERR wrong number of arguments for 'get' command~"),
         ("DEL", "-ERR wrong number of arguments for 'del' command~"),

@@ -29,8 +29,8 @@ fn effects_survive_the_loss_of_their_primary() {
         r#"EVAL 'redis.call("hset", KEYS[1], "time", redis.call("time")[2])' 1 {k}new"#,
         "EXPIRE {k}new 1000; EXEC",
     ]);
-    let said = words(&cluster.ask(write.as_bytes()));
-    assert!(said.ends_with("*6 :2 :1 +OK :2 $-1 :1"), "{said}");
+    let response = words(&cluster.ask(write.as_bytes()));
+    assert!(response.ends_with("*6 :2 :1 +OK :2 $-1 :1"), "{response}");
     let read = requests(&["MULTI; GET k; EXISTS {k}old; HGETALL {k}new; PEXPIRETIME {k}new; EXEC"]);
     let before = words(&cluster.ask(read.as_bytes()));
     assert!(before.contains("*4 $2 \0x :0 *4 $1 b $1 2 $4 time "), "{before}");
@@ -40,7 +40,7 @@ fn effects_survive_the_loss_of_their_primary() {
 }
 
 #[test]
-fn cluster_refuses_two_slots_and_other_databases() {
+fn cluster_rejects_cross_slot_access_and_other_databases() {
     let cluster = Cluster::start_with(&[]);
     // Run `commands` on a node that is the primary of both `k` and `other`, if there is such a node. The
     // surrounding `EXISTS` commands check that it serves both keys.
@@ -59,11 +59,11 @@ fn cluster_refuses_two_slots_and_other_databases() {
     assert!(script.starts_with(":0\r\n:0\r\n-"), "{script}");
     until("a script can't access another node's key", || {
         let other = (cluster.primary("k") + 1) % 3;
-        let said = cluster.served_by(other, b"EVAL 'redis.call(\"get\", \"k\")' 0\r\n")?;
-        said.starts_with("-ERR Script attempted to access a non local key").then_some(())
+        let response = cluster.served_by(other, b"EVAL 'redis.call(\"get\", \"k\")' 0\r\n")?;
+        response.starts_with("-ERR Script attempted to access a non local key").then_some(())
     });
-    let said = cluster.ask(requests(&["MULTI; FLUSHDB; SET k 1; EXEC"]).as_bytes());
-    assert!(said.contains("\r\n-EXECABORT"), "{said}");
+    let response = cluster.ask(requests(&["MULTI; FLUSHDB; SET k 1; EXEC"]).as_bytes());
+    assert!(response.contains("\r\n-EXECABORT"), "{response}");
     for node in 0..3 {
         assert_eq!(until("it counts its keys", || cluster.served_by(node, b"DBSIZE\r\n")), ":0\r\n");
     }
@@ -153,14 +153,14 @@ fn slow_pattern_leaves_no_node_of_a_cluster_busy() {
     let cluster = Cluster::start_with(&[]);
     let slow = requests(&["CONFIG SET script-time-limit 50", SLOW_PATTERN]);
     for node in 0..3 {
-        let said = until("the node runs the script", || cluster.served_by(node, slow.as_bytes()));
-        assert!(said.contains("script-time-limit"), "{said}");
+        let response = until("the node runs the script", || cluster.served_by(node, slow.as_bytes()));
+        assert!(response.contains("script-time-limit"), "{response}");
     }
     cluster.write_to_all("SET k 1\r\n");
 }
 
 #[test]
-fn transaction_with_a_script_is_refused_whole_at_full_memory() {
+fn transaction_with_a_script_is_aborted_when_memory_is_full() {
     let server = Running::start();
     let [mut client, mut other] = [server.address; 2].map(Client::of);
     let set = r#"EVAL 'return redis.call("set", KEYS[1], "new")' 1 page"#;
@@ -179,7 +179,7 @@ fn transaction_with_a_script_is_refused_whole_at_full_memory() {
 /// Commands that are pipelined after a slow script must see the current time. With a stale time, a lock that
 /// is acquired right after the script would expire early.
 #[test]
-fn time_goes_on_after_a_slow_script() {
+fn clock_advances_after_a_slow_script() {
     let server = Running::start();
     let mut client = Client::of(server.address);
     client.ask("CONFIG SET script-time-limit 200");
@@ -200,7 +200,7 @@ fn client_needs_the_password() {
         ("HELLO 3 AUTH default secret; GET k", "_"),
         ("AUTH secret; RESET; GET k", "-NOAUTH"),
     ] {
-        let said = Client::of(server.address).ask(commands);
-        assert!(said.starts_with(reply), "{commands}: {said}");
+        let response = Client::of(server.address).ask(commands);
+        assert!(response.starts_with(reply), "{commands}: {response}");
     }
 }

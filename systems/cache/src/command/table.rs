@@ -243,22 +243,22 @@ fn unknown(words: &[&[u8]]) -> Refused {
 
 /// Looks up a command by name, ignoring case.
 pub fn named(name: &[u8]) -> Option<&'static Spec> {
-    let mut candidates = (hash(name)..).map_while(|place| INDEX[place % PLACES]);
+    let mut candidates = (hash(name)..).map_while(|place| INDEX[place % INDEX_SLOTS]);
     candidates.find(|spec| name.eq_ignore_ascii_case(spec.name.as_bytes()))
 }
 
-const PLACES: usize = 512;
+const INDEX_SLOTS: usize = 512;
 
 /// A hash table of the commands by name. It uses linear probing and is built at compile time.
-static INDEX: [Option<&Spec>; PLACES] = {
-    let mut index = [None; PLACES];
+static INDEX: [Option<&Spec>; INDEX_SLOTS] = {
+    let mut index = [None; INDEX_SLOTS];
     let mut left = TABLE;
     while let [spec, rest @ ..] = left {
         let mut place = hash(spec.name.as_bytes());
-        while index[place % PLACES].is_some() {
+        while index[place % INDEX_SLOTS].is_some() {
             place += 1;
         }
-        index[place % PLACES] = Some(spec);
+        index[place % INDEX_SLOTS] = Some(spec);
         left = rest;
     }
     index

@@ -25,7 +25,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::ring::RingEntry;
-use super::{AsyncMode, Feature, Map, Placement, Proposal, Registered, Shard, in_turns};
+use super::{AsyncMode, Feature, Map, Placement, Proposal, Registered, Shard, round_robin};
 use crate::bug::Bugs;
 use crate::placement::{Rebalance, Strategy};
 
@@ -68,7 +68,7 @@ impl From<First> for Map {
         let all: Vec<NodeId> = nodes.keys().copied().collect();
         // Version 1 didn't store the placement, so recompute the initial round-robin assignment. Nodes
         // couldn't join later in that version.
-        let homes = if copies == 0 { Vec::new() } else { in_turns(&all, shards.len(), copies) };
+        let homes = if copies == 0 { Vec::new() } else { round_robin(&all, shards.len(), copies) };
         let placement = Placement { homes, ..Placement::default() };
         let map = Map::new(0);
         Map { version, copies, min_in_sync, losses, founders, nodes, shards, placement, ..map }

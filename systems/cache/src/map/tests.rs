@@ -177,7 +177,7 @@ fn forced_change_may_leave_one_member_and_is_counted() {
 }
 
 #[test]
-fn node_comes_and_is_forgotten_when_it_holds_nothing() {
+fn leaving_node_is_forgotten_once_it_holds_no_shards() {
     let mut map = founded();
     map.apply(Index(4), &register(4, 40, None));
     assert_eq!((map.placement.changed, map.placement.of), (Index(4), Index(3)));
@@ -211,7 +211,7 @@ fn shrink(map: &mut Map, index: u64, primary: u16, members: &[u16]) {
 }
 
 #[test]
-fn last_but_one_leaves_after_the_others() {
+fn shrinking_to_one_node_waits_for_earlier_removals() {
     let mut map = founded();
     let remove =
         |map: &mut Map, index, node| map.apply(Index(index), &Proposal::Remove { node: NodeId(node) });

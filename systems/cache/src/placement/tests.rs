@@ -206,7 +206,7 @@ fn new_node_leads_its_share() {
 }
 
 #[test]
-fn weight_decides_about_copies_and_primaries() {
+fn copies_and_primaries_are_proportional_to_weight() {
     let empty = vec![Vec::new(); SHARDS];
     let held = |specs: &[(u32, u8)]| {
         let loads = loads(&[], &place(&nodes(specs), &empty, 3));
@@ -260,7 +260,7 @@ fn preference_does_not_follow_node_numbers() {
 }
 
 #[test]
-fn no_nodes_hold_no_copies() {
+fn placement_handles_zero_nodes_and_zero_shards() {
     assert_eq!(place(&Nodes::new(), &[vec![NodeId(1)]], 3), [vec![]]);
     assert_eq!(place(&equal_nodes(3), &[], 3), Assignment::new());
 }

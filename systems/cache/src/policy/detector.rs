@@ -14,7 +14,7 @@ pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_millis(400);
 /// How long a primary waits for an acknowledgment before it suspects that it is cut off and about to be
 /// replaced. This is shorter than `SILENCE_TIMEOUT`, so that the node can warn clients about stale cached
 /// values before a failover happens.
-const DOUBT_TIMEOUT: Duration = Duration::from_millis(300);
+const SUSPICION_TIMEOUT: Duration = Duration::from_millis(300);
 /// A safety margin that helps a node tell a peer's failure from a failure of its own network connection (rule
 /// A3 in `policy`).
 ///
@@ -36,7 +36,7 @@ const BACKOFF_RESET: Duration = Duration::from_mins(1);
 
 /// The failure detector's state for one peer.
 #[derive(Clone, Debug)]
-pub(super) struct Sight {
+pub(super) struct PeerHealth {
     incarnation: Incarnation,
     /// A batch that the peer hasn't acknowledged yet, and the time at which this node started to wait for it.
     waiting: Option<(u64, Duration)>,
@@ -51,7 +51,7 @@ pub(super) struct Sight {
     penalty: Duration,
 }
 
-impl Sight {
+impl PeerHealth {
     /// Delays the next copy to this peer, for longer if it has failed recently (rule A5 in `policy`).
     pub(super) fn start_backoff(&mut self, now: Duration) {
         let is_trusted = now.saturating_sub(self.returns) > BACKOFF_RESET;
@@ -69,8 +69,8 @@ impl Policy {
         // Restart the silence timers after this node's own event loop stalls, because the peers didn't cause
         // the delay (rule A4 in `policy`).
         if now.saturating_sub(last) > MAX_TICK_GAP {
-            for sight in self.peers.values_mut() {
-                sight.waiting = sight.waiting.map(|(batch, _)| (batch, now));
+            for health in self.peers.values_mut() {
+                health.waiting = health.waiting.map(|(batch, _)| (batch, now));
             }
             // Extend the handover timers by the length of the stall. If every stall reset them, a busy
             // machine would never hand shards back.
@@ -82,7 +82,7 @@ impl Policy {
         // (rule A1 in `policy`).
         for (peer, sent, acked) in node.peers() {
             let Some(incarnation) = node.map().incarnation(peer) else { continue };
-            let new = Sight {
+            let new = PeerHealth {
                 incarnation,
                 waiting: None,
                 sent,
@@ -90,23 +90,23 @@ impl Policy {
                 returns: now,
                 penalty: REJOIN_BACKOFF[0],
             };
-            let sight = self.peers.entry(peer).or_insert_with(|| new.clone());
+            let health = self.peers.entry(peer).or_insert_with(|| new.clone());
             // Reset the failure detector's state if the peer has restarted.
-            if sight.incarnation != incarnation {
-                *sight = new;
+            if health.incarnation != incarnation {
+                *health = new;
             }
-            if let Some((_, since)) = sight.waiting.filter(|(batch, _)| acked >= *batch) {
-                sight.waiting = None;
-                sight.answered = since;
+            if let Some((_, since)) = health.waiting.filter(|(batch, _)| acked >= *batch) {
+                health.waiting = None;
+                health.answered = since;
             }
-            if acked > sight.sent {
+            if acked > health.sent {
                 // The acknowledged batch was sent after the previous tick, so use that tick as its send time.
-                sight.answered = last;
+                health.answered = last;
             }
-            if sight.waiting.is_none() && acked < sent {
-                sight.waiting = Some((sent, now));
+            if health.waiting.is_none() && acked < sent {
+                health.waiting = Some((sent, now));
             }
-            sight.sent = sent;
+            health.sent = sent;
         }
         self.peers.retain(|peer, _| node.map().nodes.contains_key(peer));
         // Delay new copies to a peer that was removed from a shard while its process kept running. Such a
@@ -120,11 +120,11 @@ impl Policy {
             // rebalance also removes such nodes when they are healthy.
             let homes: BTreeSet<NodeId> = node.map().homes(shard).collect();
             for left in members.difference(&known.members).filter(|left| homes.contains(left)) {
-                if let Some(sight) = self.peers.get_mut(left)
-                    && sight.returns <= now
+                if let Some(health) = self.peers.get_mut(left)
+                    && health.returns <= now
                     && node.map().nodes.get(left).is_some_and(|registered| registered.since <= *epoch)
                 {
-                    sight.start_backoff(now);
+                    health.start_backoff(now);
                 }
             }
             *epoch = known.epoch;
@@ -134,9 +134,9 @@ impl Policy {
 
     /// True if the peer is known and isn't silent (rule A1 in `policy`).
     pub fn hears(&self, peer: NodeId, now: Duration) -> bool {
-        let sight = self.peers.get(&peer);
-        sight.is_some_and(|sight| {
-            sight.waiting.is_none_or(|(_, since)| now.saturating_sub(since) <= SILENCE_TIMEOUT)
+        let health = self.peers.get(&peer);
+        health.is_some_and(|health| {
+            health.waiting.is_none_or(|(_, since)| now.saturating_sub(since) <= SILENCE_TIMEOUT)
         })
     }
 
@@ -145,7 +145,7 @@ impl Policy {
         self.peers.keys().any(|peer| self.hears(*peer, now))
     }
 
-    pub(super) fn hears_or_is(&self, node: &Node, peer: NodeId, now: Duration) -> bool {
+    pub(super) fn is_self_or_responsive(&self, node: &Node, peer: NodeId, now: Duration) -> bool {
         peer == node.id() || self.hears(peer, now)
     }
 
@@ -166,7 +166,7 @@ impl Policy {
     }
 
     pub(super) fn is_silent(&self, peer: NodeId, timeout: Duration, now: Duration) -> bool {
-        let waiting = self.peers.get(&peer).and_then(|sight| sight.waiting);
+        let waiting = self.peers.get(&peer).and_then(|health| health.waiting);
         waiting.is_some_and(|(_, since)| now.saturating_sub(since) > timeout)
     }
 
@@ -178,20 +178,20 @@ impl Policy {
     /// Returns the peers whose overdue acknowledgments are holding up replies to clients. These peers may be
     /// about to replace this node as primary, or may have done so already.
     pub fn doubts(&self, node: &Node, now: Duration) -> BTreeSet<NodeId> {
-        self.silent_for(DOUBT_TIMEOUT, now).filter(|peer| node.waits_for(*peer)).collect()
+        self.silent_for(SUSPICION_TIMEOUT, now).filter(|peer| node.waits_for(*peer)).collect()
     }
 
     /// True if `peer` has acknowledged a batch that was sent at least `SILENCE_MARGIN` after every node in
     /// `silent` stopped responding (rule A3 in `policy`).
     pub(super) fn outlasts(&self, peer: NodeId, silent: &[NodeId]) -> bool {
-        let answered = self.peers.get(&peer).map_or(Duration::ZERO, |sight| sight.answered);
+        let answered = self.peers.get(&peer).map_or(Duration::ZERO, |health| health.answered);
         let stopped = silent.iter().filter_map(|peer| self.peers.get(peer)?.waiting);
         stopped.map(|(_, since)| since + SILENCE_MARGIN).all(|since| answered >= since)
     }
 
     fn silent_for(&self, time: Duration, now: Duration) -> impl Iterator<Item = NodeId> {
         let is_silent =
-            move |sight: &Sight| sight.waiting.is_some_and(|(_, since)| now.saturating_sub(since) > time);
-        self.peers.iter().filter(move |(_, sight)| is_silent(sight)).map(|(peer, _)| *peer)
+            move |health: &PeerHealth| health.waiting.is_some_and(|(_, since)| now.saturating_sub(since) > time);
+        self.peers.iter().filter(move |(_, health)| is_silent(health)).map(|(peer, _)| *peer)
     }
 }

@@ -65,7 +65,7 @@ impl Policy {
         }
         // To avoid duplicates, only the responsive node with the lowest ID makes proposals for the whole
         // cluster.
-        if map.staying().find(|peer| self.hears_or_is(node, *peer, now)) == Some(node.id()) {
+        if map.staying().find(|peer| self.is_self_or_responsive(node, *peer, now)) == Some(node.id()) {
             if map.placement.changed != map.placement.of && is_stable {
                 let (of, homes) = (map.placement.changed, map.next_homes());
                 proposals.push(Proposal::Place { of, homes });

@@ -34,7 +34,7 @@ impl Policy {
         copies: &mut usize,
     ) -> Option<Change> {
         let silent: Vec<NodeId> =
-            known.members.iter().copied().filter(|peer| !self.hears_or_is(node, *peer, now)).collect();
+            known.members.iter().copied().filter(|peer| !self.is_self_or_responsive(node, *peer, now)).collect();
         let heard = known.members.len() - silent.len();
         let can_remove_silent = !silent.is_empty() && heard >= node.map().min_in_sync;
         // Finish or cancel a copy that is in progress before starting anything else. The exception is a
@@ -93,7 +93,7 @@ impl Policy {
         if may_copy {
             let others = if is_under_replicated { spare_nodes(node.map(), shard) } else { Vec::new() };
             let candidates = homes.iter().copied().chain(others).filter(|peer| !known.members.contains(peer));
-            let returns = |peer: &NodeId| self.peers.get(peer).is_some_and(|sight| sight.returns <= now);
+            let returns = |peer: &NodeId| self.peers.get(peer).is_some_and(|health| health.returns <= now);
             let next = candidates.filter(|peer| self.is_available(node, *peer, now)).find(returns);
             if let Some(next) = next {
                 node.copy_to(shard, next);
@@ -146,8 +146,8 @@ impl Policy {
             }
             // Back off before the next copy to this peer. Each attempt starts from scratch, so frequent
             // attempts would only add load.
-            if let Some(sight) = self.peers.get_mut(&receiver).filter(|sight| sight.returns <= now) {
-                sight.start_backoff(now);
+            if let Some(health) = self.peers.get_mut(&receiver).filter(|health| health.returns <= now) {
+                health.start_backoff(now);
             }
         }
         node.give_up_copy(shard);
@@ -217,7 +217,7 @@ impl Policy {
             .members
             .difference(&members)
             .copied()
-            .filter(|left| !self.hears_or_is(node, *left, now))
+            .filter(|left| !self.is_self_or_responsive(node, *left, now))
             .collect();
         let is_heard = |member: &NodeId| {
             *member == node.id() || self.hears(*member, now) && self.outlasts(*member, &silent)

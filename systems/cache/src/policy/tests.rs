@@ -411,7 +411,7 @@ fn is_settled(cluster: &TestCluster) -> bool {
 }
 
 #[test]
-fn nodes_come_and_leave_while_clients_write() {
+fn nodes_join_and_leave_while_clients_write() {
     let mut cluster = TestCluster::new(0);
     cluster.start(NodeId(4));
     cluster.run(12_000);
@@ -447,7 +447,7 @@ fn last_member_takes_over_by_force() {
 /// Two pending changes to a shard alternate. Each needs its own retry delay, or they would flood a slow Raft
 /// log.
 #[test]
-fn proposals_that_alternate_are_not_repeated_at_once() {
+fn alternating_proposals_wait_before_a_retry() {
     let mut policy = Policy::new(String::new(), 3);
     let change = |primary: u16| Change {
         shard: 0,

@@ -27,7 +27,7 @@ use crate::bug::Bug;
 use crate::map::TermCount;
 
 /// Batches sent within this interval share the first batch's timestamp.
-const GRAIN: Duration = Duration::from_millis(1);
+const TIMESTAMP_RESOLUTION: Duration = Duration::from_millis(1);
 
 /// The writes that were acknowledged early, by shard, primary term and record.
 pub(super) type Answered = BTreeMap<(usize, Index), BTreeMap<u64, Writes>>;
@@ -157,7 +157,7 @@ impl Peer {
     /// Records that a batch was sent to this peer.
     pub(super) fn wait_for(&mut self, number: u64, now: Duration) {
         match self.unacked.back_mut() {
-            Some((last, since)) if now.saturating_sub(*since) < GRAIN => *last = number,
+            Some((last, since)) if now.saturating_sub(*since) < TIMESTAMP_RESOLUTION => *last = number,
             _ => self.unacked.push_back((number, now)),
         }
     }

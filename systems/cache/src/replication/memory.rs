@@ -107,7 +107,7 @@ impl Node {
             }
             // The limit to restore after this eviction. It can never be reached, but it keeps the policy set,
             // so that the store goes on recording key accesses for that policy.
-            let calm = Limit { bytes: usize::MAX, policy };
+            let unlimited = Limit { bytes: usize::MAX, policy };
             if share > 0 {
                 let used = data.store.used_memory();
                 let bytes = (used - used * share.min(WHOLE) / WHOLE).max(1);
@@ -128,7 +128,7 @@ impl Node {
                     changes.add_all(&lead.effects[before..]);
                 }
             }
-            data.store.set_limit(calm);
+            data.store.set_limit(unlimited);
             self.collect_events(shard);
         }
         for peer in self.peers.values_mut() {
@@ -201,7 +201,7 @@ impl Node {
     pub(super) fn asks_for_memory(&mut self) -> bool {
         let Limit { bytes, .. } = self.memory.limit;
         self.memory.beats += 1;
-        if bytes == 0 && self.peers.values().all(|peer| peer.told == 0) || self.memory.beats < INTERVAL {
+        if bytes == 0 && self.peers.values().all(|peer| peer.sent_share == 0) || self.memory.beats < INTERVAL {
             return false;
         }
         let used = self.counted_memory();
@@ -217,9 +217,9 @@ impl Node {
     /// Returns the eviction request for a peer, or `None` if both it and the previous request are zero.
     pub(super) fn request_for_memory(&mut self, node: NodeId) -> Option<Update> {
         let share = self.memory.share;
-        let told = std::mem::replace(&mut self.peers.get_mut(&node)?.told, share);
-        let is_news = share > 0 || told > 0;
-        is_news.then(|| Update { shard: 0, since: Index::default(), what: Action::Shrink(share) })
+        let sent_share = std::mem::replace(&mut self.peers.get_mut(&node)?.sent_share, share);
+        let should_send = share > 0 || sent_share > 0;
+        should_send.then(|| Update { shard: 0, since: Index::default(), what: Action::Shrink(share) })
     }
 }
 

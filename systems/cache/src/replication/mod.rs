@@ -242,7 +242,7 @@ struct Peer {
     ceiling: Option<usize>,
     /// The last eviction request sent to the peer, as a fraction of each shard's data. The unit is parts per
     /// million.
-    told: u32,
+    sent_share: u32,
     /// In async mode, the batches that the peer hasn't acknowledged, with their send times.
     unacked: VecDeque<(u64, Duration)>,
     window: window::Window,
@@ -490,7 +490,7 @@ impl Peer {
             is_owed: false,
             share: 0,
             ceiling: None,
-            told: 0,
+            sent_share: 0,
             unacked: VecDeque::new(),
             window: window::Window::default(),
             is_stopping: false,

@@ -71,7 +71,7 @@ impl Node {
         let led_since = self.shards[shard].lead.as_ref().map(|lead| lead.since);
         if let Some(since) = led_since {
             if is_primary && (since == known.since || self.has(Bug::SkipTakeover)) {
-                self.go_on(shard, known, was);
+                self.continue_as_primary(shard, known, was);
                 return Ok(());
             }
             self.joining.remove(&shard);
@@ -95,7 +95,7 @@ impl Node {
     }
 
     /// Updates a shard that this process still leads in the same primary term. The members may have changed.
-    fn go_on(&mut self, shard: usize, known: &Shard, was: &Shard) {
+    fn continue_as_primary(&mut self, shard: usize, known: &Shard, was: &Shard) {
         let Some(lead) = &mut self.shards[shard].lead else { return };
         lead.since = known.since;
         let is_decided = known.epoch != was.epoch;

@@ -92,7 +92,7 @@ impl Node {
                 return Err(Refusal::Error(NOT_ENABLED.to_owned()));
             }
             let shard = self.shard_of_slot(slot);
-            let has_changed = self.carry_out(shard, spec, words, context);
+            let has_changed = self.execute_on_shard(shard, spec, words, context);
             if spec.has(table::BLOCKS) && has_changed && self.bugs.has_added(AddedBug::UnblockEarly) {
                 return Ok(None);
             }
@@ -150,7 +150,7 @@ impl Node {
 
     /// Executes a command for one shard. Returns whether it changed something, apart from keys that had
     /// expired or were evicted.
-    fn carry_out(&mut self, shard: usize, spec: &Spec, words: &[&[u8]], context: &mut Context<'_>) -> bool {
+    fn execute_on_shard(&mut self, shard: usize, spec: &Spec, words: &[&[u8]], context: &mut Context<'_>) -> bool {
         let holding = &mut self.shards[shard];
         let (Some(data), Some(lead)) = (&mut holding.data, &mut holding.lead) else { return false };
         let before = lead.effects.len();
@@ -222,7 +222,7 @@ impl Node {
         for shard in shards {
             // Record the write for the first shard only. If async replication loses the command, it should
             // count as one lost write, not one per shard.
-            let has_changed = self.carry_out(shard, spec, &words, context) && all.is_none();
+            let has_changed = self.execute_on_shard(shard, spec, &words, context) && all.is_none();
             replies.push(context.out.out.split_off(from));
             Wait::add(&mut all, self.wait(shard, spec.writes(), has_changed));
         }

@@ -15,12 +15,12 @@ mod memory;
 mod unsharded;
 
 /// The sender and the receiver of a message.
-type Way = (u16, u16);
+type Link = (u16, u16);
 
 struct TestCluster {
     map: Map,
     nodes: BTreeMap<u16, Node>,
-    on_the_way: BTreeMap<Way, VecDeque<Frame>>,
+    in_transit: BTreeMap<Link, VecDeque<Frame>>,
     now: Duration,
     /// The time of the wall clock.
     time: Millis,
@@ -54,7 +54,7 @@ impl TestCluster {
             nodes.insert(node, Node::new(NodeId(node), incarnation, shards, Bugs::none()).with_pieces_of(8));
         }
         let mut cluster =
-            TestCluster { map, nodes, on_the_way: BTreeMap::new(), now: Duration::ZERO, time: Millis(0) };
+            TestCluster { map, nodes, in_transit: BTreeMap::new(), now: Duration::ZERO, time: Millis(0) };
         (1..=3).for_each(|node| cluster.learn(node));
         cluster.settle();
         cluster
@@ -98,14 +98,14 @@ impl TestCluster {
         let mut messages = Vec::new();
         self.nodes.get_mut(&node).unwrap().flush_frames(self.now, beats, &mut messages);
         for (to, message) in messages {
-            self.on_the_way.entry((node, to.0)).or_default().push_back(message);
+            self.in_transit.entry((node, to.0)).or_default().push_back(message);
         }
     }
 
     /// Delivers the messages that needn't wait for a newer map, and returns their count.
     fn deliver(&mut self, from: u16, to: u16) -> usize {
         let receiver = self.nodes.get_mut(&to).unwrap();
-        let way = self.on_the_way.entry((from, to)).or_default();
+        let way = self.in_transit.entry((from, to)).or_default();
         let mut delivered = 0;
         while let Some(message) = way.pop_front_if(|message| !receiver.must_hold(message)) {
             receiver.receive_frame(NodeId(from), Incarnation(from.into()), message).unwrap();

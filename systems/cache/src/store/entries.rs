@@ -67,19 +67,19 @@ pub(super) struct New<'a> {
     pub(super) key: &'a [u8],
     pub(super) value: &'a [u8],
     pub(super) expires: Option<Millis>,
-    pub(super) accessed: Seen,
+    pub(super) accessed: AccessStamp,
 }
 
 /// An entry's last access time, as a 24-bit count of 256 ms units that wraps around after 49 days. Under LFU
 /// eviction, the bytes hold a 16-bit minute and an access counter instead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Seen([u8; 3]);
+pub(super) struct AccessStamp([u8; 3]);
 
 /// The method for recording an access to an entry.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Use {
     /// Records the access time, for LRU eviction.
-    At(Seen),
+    At(AccessStamp),
     /// Records the minute of the access and a counter, for LFU eviction. As in Redis, the counter grows
     /// logarithmically with accesses, and decays by 1 per idle minute.
     Counted {
@@ -116,7 +116,7 @@ struct Class {
     /// The number of entries in this class.
     count: usize,
     /// The number of entries that fit in one chunk.
-    most: usize,
+    per_chunk: usize,
     chunks: Vec<CowVec<u8>>,
 }
 
@@ -155,21 +155,21 @@ impl Place {
     }
 }
 
-impl Seen {
-    pub(super) fn at(now: Millis) -> Seen {
+impl AccessStamp {
+    pub(super) fn at(now: Millis) -> AccessStamp {
         let [_, a, b, c, ..] = now.0.to_le_bytes();
-        Seen([a, b, c])
+        AccessStamp([a, b, c])
     }
 
     /// Returns the time since this access, in units of 256 ms.
-    pub(super) fn age(self, now: Seen) -> u32 {
-        let number = |Seen([a, b, c])| u32::from_le_bytes([a, b, c, 0]);
+    pub(super) fn age(self, now: AccessStamp) -> u32 {
+        let number = |AccessStamp([a, b, c])| u32::from_le_bytes([a, b, c, 0]);
         number(now).wrapping_sub(number(self)) & 0xff_ffff
     }
 
     /// Returns the [`Use::Counted`] counter, decayed up to `minute`.
     fn count(self, minute: u16) -> u8 {
-        let Seen([a, b, count]) = self;
+        let AccessStamp([a, b, count]) = self;
         let passed = minute.wrapping_sub(u16::from_le_bytes([a, b]));
         count.saturating_sub(passed.try_into().unwrap_or(u8::MAX))
     }
@@ -177,7 +177,7 @@ impl Seen {
 
 impl Use {
     /// Returns an entry's updated access record. `before` is `None` for a new entry.
-    pub(super) fn after(self, before: Option<Seen>) -> Seen {
+    pub(super) fn after(self, before: Option<AccessStamp>) -> AccessStamp {
         let (minute, random) = match self {
             Use::At(now) => return now,
             Use::Counted { minute, random } => (minute, random),
@@ -188,11 +188,11 @@ impl Use {
             count.saturating_add(grows.into())
         });
         let [a, b] = minute.to_le_bytes();
-        Seen([a, b, count])
+        AccessStamp([a, b, count])
     }
 
     /// Returns an entry's eviction score. Entries with higher scores are evicted first.
-    pub(super) fn idleness(self, last: Seen) -> u32 {
+    pub(super) fn idleness(self, last: AccessStamp) -> u32 {
         match self {
             Use::At(now) => last.age(now),
             Use::Counted { minute, .. } => u32::from(u8::MAX - last.count(minute)),
@@ -202,7 +202,7 @@ impl Use {
 
 impl Default for Use {
     fn default() -> Use {
-        Use::At(Seen::default())
+        Use::At(AccessStamp::default())
     }
 }
 
@@ -253,8 +253,8 @@ impl<'a> Entry<'a> {
         self.bytes.iter().step_by(64).take(4).fold(0, |all, byte| all ^ byte)
     }
 
-    pub(super) fn accessed(self) -> Seen {
-        Seen([self.bytes[5], self.bytes[6], self.bytes[7]])
+    pub(super) fn accessed(self) -> AccessStamp {
+        AccessStamp([self.bytes[5], self.bytes[6], self.bytes[7]])
     }
 }
 
@@ -321,8 +321,8 @@ pub(super) fn size(class: u8) -> usize {
 impl Class {
     fn new(class: u8) -> Class {
         let size = size(class).max(HEADER);
-        let most = CHUNK / size;
-        Class { size, shift: most.next_power_of_two().ilog2(), count: 0, most, chunks: Vec::new() }
+        let per_chunk = CHUNK / size;
+        Class { size, shift: per_chunk.next_power_of_two().ilog2(), count: 0, per_chunk, chunks: Vec::new() }
     }
 
     /// Returns an entry's chunk number and its byte offset in the chunk.
@@ -343,11 +343,11 @@ impl Class {
     /// Converts an entry's ordinal number to its index. Unlike ordinals, indexes can have gaps between
     /// chunks.
     fn index(&self, number: usize) -> usize {
-        ((number / self.most) << self.shift) | (number % self.most)
+        ((number / self.per_chunk) << self.shift) | (number % self.per_chunk)
     }
 
     fn push(&mut self, new: &New<'_>) -> usize {
-        let full = self.most * self.size;
+        let full = self.per_chunk * self.size;
         match self.chunks.last_mut() {
             Some(last) if last.len() < full => {
                 // Double the chunk's capacity, up to its full size. A class's first chunk starts small,
@@ -483,7 +483,7 @@ impl Entries {
         }
         let bytes = &mut chunk[from..];
         let last = &mut bytes[5..HEADER];
-        let seen = now.after(Some(Seen([last[0], last[1], last[2]])));
+        let seen = now.after(Some(AccessStamp([last[0], last[1], last[2]])));
         last.copy_from_slice(&seen.0);
     }
 

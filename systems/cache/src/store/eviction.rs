@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::Millis;
-use super::entries::{Place, Seen, Use};
+use super::entries::{Place, AccessStamp, Use};
 use super::table::Table;
 
 /// The number of keys sampled per eviction. The least recently or least frequently used sample is evicted.
@@ -109,7 +109,7 @@ impl Eviction {
     /// Returns how to record an access at `now` under the current policy.
     pub(super) fn note(&mut self, now: Millis) -> Use {
         if !matches!(self.limit.policy, Policy::AllKeysLfu | Policy::VolatileLfu) {
-            return Use::At(Seen::at(now));
+            return Use::At(AccessStamp::at(now));
         }
         let minute = u16::try_from(now.0 / 60_000 % (1 << 16)).unwrap_or(0);
         Use::Counted { minute, random: u32::try_from(self.number() >> 32).unwrap_or(0) }

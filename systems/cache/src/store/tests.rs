@@ -197,7 +197,7 @@ fn appending_does_not_copy_the_value_each_time() {
 }
 
 #[test]
-fn noeviction_refuses_commands_that_need_memory() {
+fn noeviction_rejects_commands_that_need_memory() {
     let mut store = Store::default();
     store.set_limit(Limit { bytes: 10_000, policy: Policy::NoEviction });
     let accepted = (0..1000).take_while(|key| set(&mut store, NOW, *key, 100, None)).count();

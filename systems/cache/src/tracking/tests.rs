@@ -21,12 +21,12 @@ fn key(name: &str) -> Bytes {
     Bytes::copy_from_slice(name.as_bytes())
 }
 
-fn told(tracking: &mut Tracking, client: ClientId) -> Vec<Notice> {
+fn take_notices(tracking: &mut Tracking, client: ClientId) -> Vec<Notice> {
     tracking.take(client)
 }
 
 #[test]
-fn readers_are_told_once_until_they_read_again() {
+fn readers_are_notified_once_until_they_read_again() {
     let mut tracking = tracking();
     tracking.set(1, options("")).unwrap();
     tracking.set(2, options("")).unwrap();
@@ -53,16 +53,16 @@ fn noloop_client_still_learns_of_later_changes() {
     tracking.set(1, options("NOLOOP")).unwrap();
     tracking.executes(1, &Command::Get(key("a")));
     tracking.changed(&key("a"), Some(1));
-    assert_eq!(told(&mut tracking, 1), []);
+    assert_eq!(take_notices(&mut tracking, 1), []);
     tracking.changed(&key("a"), Some(2));
-    assert_eq!(told(&mut tracking, 1), [Notice::Key(key("a"))]);
+    assert_eq!(take_notices(&mut tracking, 1), [Notice::Key(key("a"))]);
     // A `NOLOOP` client must be notified if its own command evicts a key, because it can't know about the
     // eviction.
     tracking.executes(1, &Command::Get(key("old")));
     let mut changes = Changes::default();
     changes.add(&Effect::Evicted(key("old")));
     tracking.changed_all(&changes, Some(1));
-    assert_eq!(told(&mut tracking, 1), [Notice::Key(key("old"))]);
+    assert_eq!(take_notices(&mut tracking, 1), [Notice::Key(key("old"))]);
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn client_with_too_many_notices_discards_everything() {
     for number in 0..10_000 {
         tracking.changed(&key(&number.to_string()), None);
     }
-    assert_eq!(told(&mut tracking, 1)[0], Notice::Everything);
+    assert_eq!(take_notices(&mut tracking, 1)[0], Notice::Everything);
 }
 
 #[test]
@@ -85,12 +85,12 @@ fn notices_are_repeated_behind_each_earlier_reply() {
     assert_eq!(repeats.after(2), [a, b.clone()]);
     assert_eq!(repeats.after(3), [b]);
     assert!(repeats.is_empty());
-    (0..=MOST_REPEATS).for_each(|name| repeats.add(&Notice::Key(key(&name.to_string())), 4));
+    (0..=MAX_REPEATS).for_each(|name| repeats.add(&Notice::Key(key(&name.to_string())), 4));
     assert_eq!(repeats.after(4), [Notice::Everything]);
 }
 
 #[test]
-fn opted_commands_count_once() {
+fn client_caching_applies_to_one_command() {
     let mut tracking = tracking();
     tracking.set(1, options("OPTIN")).unwrap();
     tracking.set(2, options("OPTOUT")).unwrap();
@@ -102,8 +102,8 @@ fn opted_commands_count_once() {
     }
     tracking.changed(&key("a"), None);
     tracking.changed(&key("b"), None);
-    assert_eq!(told(&mut tracking, 1), [Notice::Key(key("a"))]);
-    assert_eq!(told(&mut tracking, 2), [Notice::Key(key("b"))]);
+    assert_eq!(take_notices(&mut tracking, 1), [Notice::Key(key("a"))]);
+    assert_eq!(take_notices(&mut tracking, 2), [Notice::Key(key("b"))]);
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn broadcast_client_gets_all_keys_with_its_prefixes() {
     for name in ["user:1", "other", "order:"] {
         tracking.changed(&key(name), None);
     }
-    assert_eq!(told(&mut tracking, 1), [Notice::Key(key("user:1")), Notice::Key(key("order:"))]);
+    assert_eq!(take_notices(&mut tracking, 1), [Notice::Key(key("user:1")), Notice::Key(key("order:"))]);
     assert!(tracking.set(1, options("BCAST PREFIX user:1")).unwrap_err().contains("an existing prefix"));
 }
 
@@ -125,7 +125,7 @@ fn full_table_invalidates_keys_that_did_not_change() {
         tracking.executes(1, &Command::Get(key(&number.to_string())));
     }
     let dropped: BTreeSet<_> =
-        told(&mut tracking, 1).into_iter().map(|notice| format!("{notice:?}")).collect();
+        take_notices(&mut tracking, 1).into_iter().map(|notice| format!("{notice:?}")).collect();
     assert_eq!((dropped.len(), tracking.counts()), (900, [1, 100, 100, 0]));
 }
 
@@ -137,10 +137,10 @@ fn moved_part_invalidates_its_keys_only() {
     let keys: Vec<Bytes> = (0..100).map(|number| key(&number.to_string())).collect();
     tracking.executes(1, &Command::MGet(keys.clone()));
     tracking.move_away(2);
-    let lost = told(&mut tracking, 1);
+    let lost = take_notices(&mut tracking, 1);
     let expected = keys.iter().filter(|key| slot(key) / (SLOTS / 4) == 2).count();
     assert!(expected > 0 && lost.len() == expected && tracking.counts()[2] == 100 - expected);
-    assert_eq!(told(&mut tracking, 2), [Notice::Everything], "the server does not know what it has read");
+    assert_eq!(take_notices(&mut tracking, 2), [Notice::Everything], "the server does not know what it has read");
     tracking.clear();
-    assert_eq!(told(&mut tracking, 1), [Notice::Everything]);
+    assert_eq!(take_notices(&mut tracking, 1), [Notice::Everything]);
 }

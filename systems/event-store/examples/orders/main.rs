@@ -64,11 +64,11 @@ pub(crate) async fn run(url: &str, arguments: &[&str]) -> Result<String, String>
     let mut store = Store::new(connect(url).await?);
     let stream = format!("order-{order}");
     loop {
-        let (mut order, last) = store.load(&stream).await.map_err(|status| told(&status))?;
+        let (mut order, last) = store.load(&stream).await.map_err(|status| error_message(&status))?;
         let event = order.decide(&command)?;
         order.apply(event.0, &event.1);
         // If a concurrent command appended first, the append returns false. Reload the order and try again.
-        if store.append(&stream, last, event).await.map_err(|status| told(&status))? {
+        if store.append(&stream, last, event).await.map_err(|status| error_message(&status))? {
             return Ok(format!("{stream}: {}, {} cents, {}", order.customer, order.cents, order.state));
         }
     }
@@ -82,11 +82,11 @@ async fn connect(url: &str) -> Result<Channel, String> {
 /// Creates the projections, or replaces those of an earlier version of this program.
 async fn setup(mut store: Store) -> Result<String, String> {
     for definition in read_models::DEFINITIONS {
-        store.create(definition).await.map_err(|status| told(&status))?;
+        store.create(definition).await.map_err(|status| error_message(&status))?;
     }
     Ok("the projections are set up".to_owned())
 }
 
-fn told(status: &Status) -> String {
+fn error_message(status: &Status) -> String {
     status.message().to_owned()
 }

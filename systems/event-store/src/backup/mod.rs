@@ -28,14 +28,14 @@ use crate::client::Failure;
 use crate::files::Shelf;
 
 /// Checks that the store's event file `number` exists in the given directory and is intact.
-fn check_file(store: &Store, folder: &Path, number: u64) -> Result<(), Fault> {
-    Audit::new(store.view()).check_file(Shelf::new(folder).archive().files(), number).map(drop)
+fn check_file(store: &Store, directory: &Path, number: u64) -> Result<(), Fault> {
+    Audit::new(store.view()).check_file(Shelf::new(directory).archive().files(), number).map(drop)
 }
 
 /// Reads the event at `position`, using the event files in the given directory.
-fn event_at(store: &Store, folder: &Path, position: u64) -> Result<Option<Event>, Failure> {
-    let event = store.view().stored_event(Shelf::new(folder).archive(), position);
-    event.map_err(|why| Failure::of_fault(folder, &Fault::unread(position, &why)))
+fn event_at(store: &Store, directory: &Path, position: u64) -> Result<Option<Event>, Failure> {
+    let event = store.view().stored_event(Shelf::new(directory).archive(), position);
+    event.map_err(|why| Failure::of_fault(directory, &Fault::unread(position, &why)))
 }
 
 /// Turns an error into a failure that names its path.

@@ -132,9 +132,9 @@ impl Restore {
         }
     }
 
-    fn copy_file(&self, number: u64, folder: &Path) -> Result<(), Failure> {
+    fn copy_file(&self, number: u64, directory: &Path) -> Result<(), Failure> {
         let from = self.from.join(file_name(number));
-        let to = folder.join(file_name(number));
+        let to = directory.join(file_name(number));
         if !from.exists() {
             return Err(Failure::damaged(format!("{} is missing: the backup is incomplete", from.display())));
         }

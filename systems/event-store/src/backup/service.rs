@@ -32,13 +32,13 @@ type Pieces = ReceiverStream<Result<Piece, Status>>;
 pub(crate) struct Service {
     handle: Handle<AuthStore>,
     reader: Reader,
-    folder: PathBuf,
+    directory: PathBuf,
     transfers: Arc<Semaphore>,
 }
 
 impl Service {
-    pub(crate) fn new(handle: Handle<AuthStore>, reader: Reader, folder: PathBuf) -> Service {
-        Service { handle, reader, folder, transfers: Arc::new(Semaphore::new(MAX_TRANSFERS)) }
+    pub(crate) fn new(handle: Handle<AuthStore>, reader: Reader, directory: PathBuf) -> Service {
+        Service { handle, reader, directory, transfers: Arc::new(Semaphore::new(MAX_TRANSFERS)) }
     }
 
     /// Streams `pieces` to the client from a dedicated thread, so that producing them doesn't block the node.
@@ -85,7 +85,7 @@ impl Backup for Service {
 
     async fn file(&self, request: Request<FileRequest>) -> Result<Response<Pieces>, Status> {
         let name = file_name(request.into_inner().number);
-        let file = tokio::fs::File::open(self.folder.join(&name)).await;
+        let file = tokio::fs::File::open(self.directory.join(&name)).await;
         let file =
             file.map_err(|why| Status::not_found(format!("{name} cannot be opened on the node: {why}")))?;
         let file = file.into_std().await;

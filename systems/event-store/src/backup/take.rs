@@ -16,8 +16,8 @@ use wire::backup::backup_client::BackupClient;
 use wire::backup::{FileRequest, Piece, StateRequest};
 
 use super::{at, check_file, event_at, state};
-use crate::args::LARGEST_APPEND;
-use crate::client::{Channel, Failure, Node, connect, told};
+use crate::args::MAX_APPEND_SIZE;
+use crate::client::{Channel, Failure, Node, connect, error_message};
 
 /// The maximum wait for the next chunk from the node.
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -37,7 +37,7 @@ pub(crate) struct Backup {
 impl Backup {
     pub(crate) async fn run(self) -> Result<String, Failure> {
         let channel = connect(&self.node).await?;
-        let mut client = BackupClient::new(channel).max_decoding_message_size(2 * LARGEST_APPEND);
+        let mut client = BackupClient::new(channel).max_decoding_message_size(2 * MAX_APPEND_SIZE);
         let _lock = self.lock()?;
         let result = self.update(&mut client).await;
         for draft in [state::DRAFT, FILE_DRAFT] {
@@ -150,11 +150,11 @@ async fn receive(
     path: &Path,
     mut write: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<(), Failure> {
-    let mut pieces = answer.map_err(|status| told(&status))?.into_inner();
+    let mut pieces = answer.map_err(|status| error_message(&status))?.into_inner();
     loop {
         let next = timeout(TIMEOUT, pieces.message()).await;
         let next = next.map_err(|_| format!("the node sent nothing for {} s", TIMEOUT.as_secs()))?;
-        match next.map_err(|status| told(&status))? {
+        match next.map_err(|status| error_message(&status))? {
             Some(piece) => write(&piece.bytes).map_err(at(path))?,
             None => return Ok(()),
         }

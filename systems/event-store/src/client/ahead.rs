@@ -16,7 +16,7 @@ use super::events::created;
 use super::time::shown;
 
 /// The clock skew that is tolerated without a warning, in nanoseconds.
-const USUAL: u64 = 10_000_000_000;
+const MAX_SKEW_NANOS: u64 = 10_000_000_000;
 
 /// Warns if the last event's timestamp is later than both `as_of` and the current time. Recent events then
 /// have future timestamps, so the result omits them. Prints nothing if the last event can't be read.
@@ -24,7 +24,7 @@ pub(super) async fn warn(channel: Channel, as_of: Option<At>) {
     let Some(At::Time(asked)) = as_of else { return };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
     let now = u64::try_from(now).unwrap_or(u64::MAX);
-    let Some(last) = last_time(channel).await.filter(|last| *last > asked.max(now.saturating_add(USUAL)))
+    let Some(last) = last_time(channel).await.filter(|last| *last > asked.max(now.saturating_add(MAX_SKEW_NANOS)))
     else {
         return;
     };

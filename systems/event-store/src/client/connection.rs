@@ -14,7 +14,7 @@ use wire::event_store::client::Empty;
 use wire::event_store::client::gossip::gossip_client::GossipClient;
 
 use super::url::{NodeList, UrlParser};
-use super::{PATIENCE, innermost, told};
+use super::{REQUEST_TIMEOUT, root_cause, error_message};
 use crate::auth::{Login, Secret};
 
 /// The time that a node has to accept a connection and report a leader, before the next node is tried.
@@ -99,9 +99,9 @@ impl Node {
                  add ?tls=false to the connection string"
             ));
         }
-        let endpoint = Endpoint::from(uri.clone()).connect_timeout(PATIENCE).timeout(PATIENCE);
+        let endpoint = Endpoint::from(uri.clone()).connect_timeout(REQUEST_TIMEOUT).timeout(REQUEST_TIMEOUT);
         let connected = tls::channel(endpoint, tls).await;
-        let channel = connected.map_err(|why| format!("cannot connect to {uri}: {}", innermost(&*why)))?;
+        let channel = connected.map_err(|why| format!("cannot connect to {uri}: {}", root_cause(&*why)))?;
         Ok(Channel::new(channel, Authorization(self.login().as_ref().map(Login::to_header))))
     }
 }
@@ -127,7 +127,7 @@ pub(crate) async fn connect(node: &Node) -> Result<Channel, String> {
             Ok(Ok((channel, Err(status)))) if std::error::Error::source(&status).is_none() => {
                 leaderless.get_or_insert(channel);
             }
-            Ok(Ok((_, Err(status)))) => errors.push(format!("{uri}: {}", told(&status))),
+            Ok(Ok((_, Err(status)))) => errors.push(format!("{uri}: {}", error_message(&status))),
             Ok(Err(error)) => errors.push(error),
             Err(_) => errors.push(format!("{uri} did not respond within {} s", PROBE_TIMEOUT.as_secs())),
         }

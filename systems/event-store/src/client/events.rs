@@ -29,19 +29,19 @@ use wire::read_models::queries_client::QueriesClient;
 use wire::read_models::{LocateRequest, Moment};
 
 use super::time::{moment, shown};
-use super::{Channel, Node, PATIENCE, ahead, connect, print, told};
+use super::{Channel, Node, REQUEST_TIMEOUT, ahead, connect, print, error_message};
 use crate::convert;
 
 /// The name of the stream that contains every event.
 const ALL: &str = "$all";
 /// The delay before an append or a read is retried.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The time for which a read is retried if `--url` lists several nodes.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of input lines per append. The next constant limits their approximate total size, in
 /// bytes.
-const AT_ONCE: usize = 100;
-const ENOUGH: usize = 256 << 10;
+const MAX_BATCH_EVENTS: usize = 100;
+const MAX_BATCH_BYTES: usize = 256 << 10;
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Append {
@@ -83,7 +83,7 @@ pub(crate) struct Read {
 struct Failed {
     why: String,
     /// True if the server rejected the append. False if the outcome is unknown.
-    is_refusal: bool,
+    is_rejected: bool,
 }
 
 /// The reason why a read ended early.
@@ -103,7 +103,7 @@ fn is_json(text: &str) -> bool {
 
 /// True if the error is transient, so a retry may succeed. The failed request may or may not have taken
 /// effect.
-pub(super) fn is_open(status: &Status) -> bool {
+pub(super) fn is_transient(status: &Status) -> bool {
     // `not-leader` means that the node can't reach a leader right now, which is transient.
     if status.metadata().get("exception").is_some_and(|name| name == "not-leader") {
         return true;
@@ -153,7 +153,7 @@ impl Append {
             return Ok(format!("{}: appended at position {position}", self.stream));
         }
         // Read standard input on a separate thread, so that blocking on it doesn't stall the connection.
-        let (sender, mut input) = mpsc::channel(AT_ONCE);
+        let (sender, mut input) = mpsc::channel(MAX_BATCH_EVENTS);
         std::thread::spawn(move || {
             let mut lines = io::stdin().lock().lines();
             while let Some(line) = lines.next()
@@ -162,7 +162,7 @@ impl Append {
         });
         let mut count = 0;
         let mut position = 0;
-        let mut texts = 0;
+        let mut non_json_count = 0;
         let mut next = None;
         loop {
             let first = match next.take() {
@@ -176,22 +176,22 @@ impl Append {
             while let Some(found) = line {
                 let found: String = found.map_err(|why| after(count, &format!("standard input: {why}")))?;
                 size += found.len();
-                if !lines.is_empty() && size > ENOUGH {
+                if !lines.is_empty() && size > MAX_BATCH_BYTES {
                     next = Some(Ok(found));
                     break;
                 }
                 // Strip the byte order mark that some editors put at the start of a file.
                 let data = found.strip_prefix('\u{feff}').unwrap_or(&found).trim_end_matches('\r');
                 if !data.trim().is_empty() {
-                    texts += usize::from(!is_json(data));
+                    non_json_count += usize::from(!is_json(data));
                     lines.push(data.to_owned());
                 }
-                line = if lines.len() < AT_ONCE { input.try_recv().ok() } else { None };
+                line = if lines.len() < MAX_BATCH_EVENTS { input.try_recv().ok() } else { None };
             }
             let more = lines.len();
             position = match self.append(&mut client, lines.clone()).await {
                 // The batch may have exceeded the server's size limit, so retry its events one at a time.
-                Err(failed) if failed.is_refusal && more > 1 => {
+                Err(failed) if failed.is_rejected && more > 1 => {
                     for (place, line) in lines.into_iter().enumerate() {
                         let appended = self.append(&mut client, vec![line]).await;
                         position = appended.map_err(|failed| after(count + place, &failed.why))?;
@@ -203,9 +203,9 @@ impl Append {
             };
             count += more;
         }
-        if texts > 0 {
+        if non_json_count > 0 {
             // Ignore a failure to print the note, because the events are already stored.
-            let _ = writeln!(io::stderr(), "{texts} of them are not JSON, and were stored as text");
+            let _ = writeln!(io::stderr(), "{non_json_count} of them are not JSON, and were stored as text");
         }
         Ok(match count {
             0 => format!("{}: standard input has no events", self.stream),
@@ -219,15 +219,15 @@ impl Append {
         let parts = append_requests(&self.stream, ExpectedStreamRevision::Any(Empty {}), &self.kind, data);
         // Retries are safe: they reuse the event IDs, so the server deduplicates an append whose response was
         // lost.
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
         let answer = loop {
             match client.append(stream::iter(parts.clone())).await {
                 Ok(answer) => break answer.into_inner(),
-                Err(status) if !is_open(&status) => {
-                    return Err(Failed { why: told(&status), is_refusal: true });
+                Err(status) if !is_transient(&status) => {
+                    return Err(Failed { why: error_message(&status), is_rejected: true });
                 }
                 Err(_) if Instant::now() < deadline => {
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                     if self.node.has_alternatives()
                         && let Ok(channel) = connect(&self.node).await
                     {
@@ -237,9 +237,9 @@ impl Append {
                 Err(status) => {
                     let why = format!(
                         "{}. The events may or may not have been appended: check the stream before you retry",
-                        told(&status)
+                        error_message(&status)
                     );
-                    return Err(Failed { why, is_refusal: false });
+                    return Err(Failed { why, is_rejected: false });
                 }
             }
         };
@@ -248,7 +248,7 @@ impl Append {
                 Some(PositionOption::Position(position)) => position.commit_position,
                 _ => 0,
             }),
-            _ => Err(Failed { why: format!("{}: the stream is deleted", self.stream), is_refusal: true }),
+            _ => Err(Failed { why: format!("{}: the stream is deleted", self.stream), is_rejected: true }),
         }
     }
 }
@@ -307,7 +307,7 @@ impl Read {
                 ahead::warn(channel.clone(), self.as_of).await;
                 let request = LocateRequest { moment: Some(Moment { at: Some(at) }) };
                 let located = QueriesClient::new(channel.clone()).locate(request).await;
-                located.map_err(|status| told(&status))?.into_inner().position
+                located.map_err(|status| error_message(&status))?.into_inner().position
             }
             None => u64::MAX,
         };
@@ -321,18 +321,18 @@ impl Read {
                 Err(ReadError::Request(status)) => status,
             };
             let why = match next {
-                Some(next) if self.follow => format!("{}; continue with --from {next}", told(&status)),
-                _ => told(&status),
+                Some(next) if self.follow => format!("{}; continue with --from {next}", error_message(&status)),
+                _ => error_message(&status),
             };
             // Fail over on a transient error or a broken connection. Only transport errors have a `source`.
-            let has_node_failed = is_open(&status) || status.source().is_some();
+            let has_node_failed = is_transient(&status) || status.source().is_some();
             // `--follow` can always resume. A plain read is retried only until the deadline, and only if it
             // hasn't received an event yet.
             let may_retry = self.follow || (next.is_none() && Instant::now() < deadline);
             if !(may_retry && has_node_failed && self.node.has_alternatives()) {
                 return Err(why);
             }
-            sleep_until(started + PAUSE).await;
+            sleep_until(started + RETRY_DELAY).await;
             channel = connect(&self.node).await.map_err(|error| format!("{error}; {why}"))?;
             self.from = next.or(self.from);
         }

@@ -5,7 +5,7 @@ use events::group::GroupId;
 use history::printable;
 use serde_json::json;
 
-use super::{Channel, Failure, Node, connect, told};
+use super::{Channel, Failure, Node, connect, error_message};
 use crate::admin;
 use crate::groups::{ChangeParked, GroupReport, GroupStatus, ListGroups, ParkedAction};
 
@@ -76,7 +76,7 @@ impl Action {
 
 async fn fetch(channel: &Channel, call: ListGroups) -> Result<Vec<GroupReport>, Failure> {
     let groups = call.collect(|call| admin::send(channel.clone(), call)).await;
-    Ok(groups.map_err(|status| told(&status))?)
+    Ok(groups.map_err(|status| error_message(&status))?)
 }
 
 impl List {
@@ -142,7 +142,7 @@ impl Parked {
         let channel = connect(&self.target.node).await?;
         let group = self.target.find(&channel).await?;
         let call = ChangeParked { id: GroupId::new(&group.stream, &group.group), action, limit: self.limit };
-        let count = admin::send(channel, call).await.map_err(|status| told(&status))?;
+        let count = admin::send(channel, call).await.map_err(|status| error_message(&status))?;
         if self.target.json {
             return Ok(json!({ "stream": group.stream, "group": group.group, "events": count }).to_string());
         }

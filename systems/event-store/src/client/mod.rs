@@ -31,7 +31,7 @@ use crate::backup::{Backup, Restore, Scavenge};
 use crate::errors::LOGIN_REQUIRED;
 
 /// The timeout for connecting to a node, and for each response.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What to do on a running node.
 #[derive(Subcommand, Clone, Debug)]
@@ -116,9 +116,9 @@ impl Failure {
 
     /// Converts the error of an integrity check, and prefixes its message with the directory that was
     /// checked.
-    pub(crate) fn of_fault(folder: &Path, fault: &Fault) -> Failure {
+    pub(crate) fn of_fault(directory: &Path, fault: &Fault) -> Failure {
         let Failure { why, code } = Failure::of_check(fault);
-        Failure { why: format!("{}: {why}", folder.display()), code }
+        Failure { why: format!("{}: {why}", directory.display()), code }
     }
 }
 
@@ -144,15 +144,15 @@ pub(crate) async fn run(command: Command, codes: &Codes) -> Result<String, Failu
 }
 
 /// Returns the root cause of an error, which is usually the most specific.
-fn innermost<'a>(mut error: &'a (dyn Error + 'static)) -> &'a dyn Error {
+fn root_cause<'a>(mut error: &'a (dyn Error + 'static)) -> &'a dyn Error {
     while let Some(cause) = error.source() {
         error = cause;
     }
     error
 }
 
-pub(crate) fn told(status: &Status) -> String {
-    let cause = status.source().map(|cause| innermost(cause).to_string());
+pub(crate) fn error_message(status: &Status) -> String {
+    let cause = status.source().map(|cause| root_cause(cause).to_string());
     // A plaintext HTTP/2 client reports this error when it misreads a TLS alert as a frame.
     if cause.as_ref().is_some_and(|cause| cause.contains("frame with invalid size")) {
         return "the node did not respond with gRPC; if it uses TLS, use https:// and --cacert".to_owned();

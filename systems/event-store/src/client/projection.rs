@@ -13,10 +13,10 @@ use wire::read_models::{
 };
 
 use super::snapshots::Snapshots;
-use super::{Node, connect, print_exactly, rebuild, told};
+use super::{Node, connect, print_exactly, rebuild, error_message};
 
 /// The maximum size of a projection definition file, in bytes.
-const LARGEST: u64 = 1 << 20;
+const MAX_DEFINITION_SIZE: u64 = 1 << 20;
 
 /// What to do with projections.
 #[derive(Subcommand, Clone, Debug)]
@@ -82,7 +82,7 @@ impl Action {
             Action::List { digest, node } => {
                 let mut client = ProjectionsClient::new(connect(&node).await?);
                 let listed = client.list(ListRequest { digests: digest, definitions: false }).await;
-                Ok(table(listed.map_err(|status| told(&status))?.into_inner()))
+                Ok(table(listed.map_err(|status| error_message(&status))?.into_inner()))
             }
         }
     }
@@ -92,7 +92,7 @@ impl One {
     async fn change(self, action: read_models::Action, done: &str) -> Result<String, String> {
         let mut client = ProjectionsClient::new(connect(&self.node).await?);
         let request = ChangeRequest { name: self.projection.clone(), action: action.into() };
-        client.change(request).await.map_err(|status| told(&status))?;
+        client.change(request).await.map_err(|status| error_message(&status))?;
         Ok(format!("{}: {done}", self.projection))
     }
 }
@@ -101,7 +101,7 @@ impl One {
     async fn show(self) -> Result<String, String> {
         let mut client = ProjectionsClient::new(connect(&self.node).await?);
         let listed = client.list(ListRequest { digests: false, definitions: true }).await;
-        let all = listed.map_err(|status| told(&status))?.into_inner().projections;
+        let all = listed.map_err(|status| error_message(&status))?.into_inner().projections;
         let is_it = |one: &&Progress| one.name == self.projection && !one.next && !one.retired;
         let found = all.iter().find(is_it).and_then(|one| one.definition.as_ref());
         let unknown = || format!("unknown projection `{}`", self.projection);
@@ -126,8 +126,8 @@ impl Document {
     }
 
     /// Formats the node's error, prefixed with the file name if the definition is invalid.
-    fn refused(&self, status: &Status) -> String {
-        let why = told(status);
+    fn rejection_message(&self, status: &Status) -> String {
+        let why = error_message(status);
         if status.code() == Code::InvalidArgument { format!("{}: {why}", self.shown()) } else { why }
     }
 
@@ -135,7 +135,7 @@ impl Document {
         let definition = self.read()?;
         let mut client = ProjectionsClient::new(connect(&self.node).await?);
         let created = client.create(CreateRequest { definition }).await;
-        let created = created.map_err(|status| self.refused(&status))?.into_inner();
+        let created = created.map_err(|status| self.rejection_message(&status))?.into_inner();
         let what = if created.existed { "already exists, with the same definition" } else { "created" };
         Ok(format!("{}: {what}{}", created.name, emits(created.output)))
     }
@@ -157,7 +157,7 @@ impl Document {
                 output,
                 gave_up,
                 version: building,
-            } = replaced.map_err(|status| self.refused(&status))?.into_inner();
+            } = replaced.map_err(|status| self.rejection_message(&status))?.into_inner();
             if existed {
                 return Ok(format!("{name}: this is already the current version"));
             }
@@ -236,9 +236,9 @@ fn read(file: &Path) -> Result<String, String> {
     } else {
         Box::new(std::fs::File::open(file).map_err(|why| why.to_string())?)
     };
-    source.by_ref().take(LARGEST + 1).read_to_end(&mut bytes).map_err(|why| why.to_string())?;
-    if bytes.len() as u64 > LARGEST {
-        return Err(format!("larger than {LARGEST} bytes, which is too large for a definition"));
+    source.by_ref().take(MAX_DEFINITION_SIZE + 1).read_to_end(&mut bytes).map_err(|why| why.to_string())?;
+    if bytes.len() as u64 > MAX_DEFINITION_SIZE {
+        return Err(format!("larger than {MAX_DEFINITION_SIZE} bytes, which is too large for a definition"));
     }
     let wide = |unit: fn([u8; 2]) -> u16| {
         let units = bytes[2..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));

@@ -8,7 +8,7 @@ use wire::read_models::queries_client::QueriesClient;
 use wire::read_models::{Found, GetRequest, GetResponse, Moment, RangeRequest, Row, Wanted};
 
 use super::time::moment;
-use super::{Node, connect, print, told};
+use super::{Node, connect, print, error_message};
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Query {
@@ -47,7 +47,7 @@ impl Query {
         let mut state = Some(Wanted { projection: projection.clone(), after, as_of });
         if let Some(key) = key {
             let found = client.get(GetRequest { state, key: key.clone() }).await;
-            let GetResponse { state, record } = found.map_err(|status| told(&status))?.into_inner();
+            let GetResponse { state, record } = found.map_err(|status| error_message(&status))?.into_inner();
             let state = state.unwrap_or_default();
             let missing =
                 || format!("{projection} has no record with the key `{key}` at position {}", state.position);
@@ -60,7 +60,7 @@ impl Query {
         loop {
             let prefix = prefix.clone().unwrap_or_default();
             let request = RangeRequest { state: state.clone(), prefix, behind, limit: 0 };
-            let found = client.range(request).await.map_err(|status| told(&status))?.into_inner();
+            let found = client.range(request).await.map_err(|status| error_message(&status))?.into_inner();
             behind = found.rows.last().map(|row| row.key.clone());
             let mut lines = String::new();
             for Row { key, record } in found.rows {

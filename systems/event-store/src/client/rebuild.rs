@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use history::printable;
 use tokio::time::sleep;
 
-use super::{Node, connect, told};
+use super::{Node, connect, error_message};
 use crate::admin;
 use crate::projections::{NodeProgress, StartRebuild};
 
@@ -18,16 +18,16 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) async fn run(name: &str, node: &Node) -> Result<String, String> {
     let channel = connect(node).await?;
     let started = admin::send(channel.clone(), StartRebuild { name: name.to_owned() }).await;
-    let rebuild = started.map_err(|status| told(&status))?;
+    let rebuild = started.map_err(|status| error_message(&status))?;
     show_progress(&format!("{name}: replaying all events from the start"));
 
     let mut next_line = Instant::now();
     loop {
         let nodes = admin::send(channel.clone(), rebuild.clone()).await;
         let nodes = nodes.map_err(|status| match status.code() {
-            tonic::Code::Aborted => told(&status),
+            tonic::Code::Aborted => error_message(&status),
             _ => {
-                format!("cannot follow the rebuild, which continues without this command: {}", told(&status))
+                format!("cannot follow the rebuild, which continues without this command: {}", error_message(&status))
             }
         })?;
         let Some(progress) = progress(&nodes) else { return result(name, &nodes) };

@@ -6,7 +6,7 @@ use history::printable;
 use serde_json::{Value, json};
 
 use super::time::shown;
-use super::{Node, connect, told};
+use super::{Node, connect, error_message};
 use crate::admin;
 use crate::projections::{ListSnapshots, Snapshot, TakeSnapshot};
 
@@ -25,7 +25,7 @@ impl Snapshots {
     pub(super) async fn take(self) -> Result<String, String> {
         let name = &self.projection;
         let taken = admin::send(connect(&self.node).await?, TakeSnapshot { name: name.clone() }).await;
-        let snapshot = taken.map_err(|status| told(&status))?;
+        let snapshot = taken.map_err(|status| error_message(&status))?;
         if let Err(why) = &snapshot.header {
             return Err(format!("{}: the snapshot was written, but cannot be read: {why}", snapshot.file));
         }
@@ -42,7 +42,7 @@ impl Snapshots {
     pub(super) async fn list(self) -> Result<String, String> {
         let name = &self.projection;
         let listed = admin::send(connect(&self.node).await?, ListSnapshots { name: name.clone() }).await;
-        let snapshots = listed.map_err(|status| told(&status))?;
+        let snapshots = listed.map_err(|status| error_message(&status))?;
         if self.json {
             return Ok(json!({ "snapshots": snapshots.iter().map(to_json).collect::<Value>() }).to_string());
         }

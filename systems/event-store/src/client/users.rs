@@ -10,7 +10,7 @@ use wire::event_store::client::users::{
     reset_password_req,
 };
 
-use super::{Channel, Failure, Node, connect, told};
+use super::{Channel, Failure, Node, connect, error_message};
 use crate::admin;
 use crate::auth::{DisableAuth, EnableAuth, GetAuthStatus, Secret};
 
@@ -84,7 +84,7 @@ pub(crate) struct NewPassword {
 
 impl From<Status> for Failure {
     fn from(status: Status) -> Failure {
-        told(&status).into()
+        error_message(&status).into()
     }
 }
 

@@ -9,11 +9,11 @@ use projections::Codes;
 use wire::read_models::VerifyRequest;
 use wire::read_models::projections_client::ProjectionsClient;
 
-use super::{Failure, Node, connect, told};
+use super::{Failure, Node, connect, error_message};
 use crate::verify;
 
 /// The minimum interval between progress messages.
-const SHOW: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Verify {
@@ -24,11 +24,11 @@ pub(crate) struct Verify {
     node: Node,
 }
 
-/// Returns a callback that prints the verified position to stderr, at most once per `SHOW`.
+/// Returns a callback that prints the verified position to stderr, at most once per `PROGRESS_INTERVAL`.
 fn progress() -> impl FnMut(u64) {
     let mut shown = Instant::now();
     move |position| {
-        if shown.elapsed() >= SHOW {
+        if shown.elapsed() >= PROGRESS_INTERVAL {
             shown = Instant::now();
             // Keep verifying even if the progress can't be printed.
             let _ = writeln!(std::io::stderr(), "no damage so far, up to position {position}");
@@ -47,10 +47,10 @@ impl Verify {
             return checked.map_err(|fault| Failure::of_check(&fault));
         }
         let mut client = ProjectionsClient::new(connect(&self.node).await?);
-        let messages = client.verify(VerifyRequest {}).await.map_err(|status| told(&status))?;
+        let messages = client.verify(VerifyRequest {}).await.map_err(|status| error_message(&status))?;
         let mut messages = messages.into_inner();
         let mut show = progress();
-        while let Some(message) = messages.message().await.map_err(|status| told(&status))? {
+        while let Some(message) = messages.message().await.map_err(|status| error_message(&status))? {
             if let Some(fault) = message.fault {
                 return Err(Failure::damaged(fault));
             }

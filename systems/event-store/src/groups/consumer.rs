@@ -27,7 +27,7 @@ pub(super) async fn connect(
     // consumer registered.
     let (reply, connection) = oneshot::channel();
     let capacity = usize::try_from(options.buffer_size).unwrap_or(0);
-    let attendant = tokio::spawn(attend(inbox, (capacity, client), requests, reply));
+    let consumer_task = tokio::spawn(serve_consumer(inbox, (capacity, client), requests, reply));
     let connection =
         connection.await.map_err(|_| Status::unavailable("the group or its leader has changed"))?;
     let Connection { pages, error, .. } = connection.ok_or_else(|| full(&id))?;
@@ -46,7 +46,7 @@ pub(super) async fn connect(
             Ok(error) => Some(Err(error)),
             // End without an error if the client closed its request stream. A client does that just before it
             // cancels the call, and would report any error that arrived in between.
-            Err(_) if matches!(attendant.await, Ok(Some(Departure::Voluntary))) => None,
+            Err(_) if matches!(consumer_task.await, Ok(Some(Departure::Voluntary))) => None,
             Err(_) => Some(Err(dropped(&id))),
         }
     });
@@ -63,7 +63,7 @@ enum Departure {
 
 /// Connects a consumer, forwards its acks and nacks to the group's task until it leaves, and then disconnects
 /// it. Returns `None` if the group is full or its task has ended.
-async fn attend(
+async fn serve_consumer(
     inbox: mpsc::Sender<Message>,
     (capacity, client): (usize, Client),
     mut requests: Streaming<ReadReq>,

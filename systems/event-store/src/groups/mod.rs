@@ -37,7 +37,7 @@ use self::task::Running;
 use crate::errors::{Error, exception, not_leader};
 use crate::figures::Figures;
 use crate::gossip::member_end_point;
-use crate::news::News;
+use crate::news::Notifier;
 use crate::streams::Service;
 
 /// Handles to the parts of this node that consumer groups use.
@@ -45,7 +45,7 @@ use crate::streams::Service;
 pub(crate) struct Node {
     pub(crate) handle: Handle<AuthStore>,
     pub(crate) streams: Service,
-    pub(crate) news: News,
+    pub(crate) news: Notifier,
     pub(crate) figures: Figures,
 }
 
@@ -127,19 +127,19 @@ impl Groups {
 }
 
 /// Builds an error about a group, with the message format and trailers that `KurrentDB` clients recognize.
-fn refusal(code: Code, name: &'static str, id: &GroupId, what: &str) -> Status {
+fn group_error(code: Code, name: &'static str, id: &GroupId, what: &str) -> Status {
     let message = format!("Subscription group {} on stream {} {what}.", id.name, id.source);
     exception(code, name, message, [("stream-name", id.source.clone()), ("group-name", id.name.clone())])
 }
 
 fn missing(id: &GroupId) -> Status {
-    refusal(Code::NotFound, "persistent-subscription-does-not-exist", id, "does not exist")
+    group_error(Code::NotFound, "persistent-subscription-does-not-exist", id, "does not exist")
 }
 
 fn dropped(id: &GroupId) -> Status {
-    refusal(Code::Cancelled, "persistent-subscription-dropped", id, "was dropped")
+    group_error(Code::Cancelled, "persistent-subscription-dropped", id, "was dropped")
 }
 
 fn failed(id: &GroupId, why: &dyn std::fmt::Display) -> Status {
-    refusal(Code::Internal, "persistent-subscription-failed", id, &format!("failed: {why}"))
+    group_error(Code::Internal, "persistent-subscription-failed", id, &format!("failed: {why}"))
 }

@@ -17,7 +17,7 @@ use wire::event_store::client::groups::{
 use super::info::{Client, describe};
 use super::report::scan_deadline;
 use super::requests::{definition, group_id};
-use super::{Groups, ParkedAction, consumer, missing, refusal};
+use super::{Groups, ParkedAction, consumer, missing, group_error};
 use crate::auth::caller;
 use crate::errors::{Error, missing_part};
 use crate::reading::check_served;
@@ -78,7 +78,7 @@ impl PersistentSubscriptions for Groups {
         match self.change(&caller, Change::Create { definition, start: first }.encode()).await? {
             Ok(()) => Ok(Response::new(Empty {})),
             Err(Some(_)) => {
-                Err(refusal(Code::AlreadyExists, "persistent-subscription-exists", &id, "exists"))
+                Err(group_error(Code::AlreadyExists, "persistent-subscription-exists", &id, "exists"))
             }
             Err(None) => {
                 Err(Status::resource_exhausted(format!("a store is limited to {MAX_GROUPS} groups")))

@@ -17,22 +17,22 @@ use super::snapshots::SnapshotRequest;
 use super::{Projections, StateFiles};
 use crate::figures::{Figures, Metric};
 use crate::files::Shelf;
-use crate::news::News;
+use crate::news::Notifier;
 use crate::writing::Writer;
 
 /// How often to poll for new events when no notification arrives.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum time that the thread holds one view of the store. Views are copy-on-write, so holding one
 /// slows down appends.
-const TURN: Duration = Duration::from_millis(100);
+const TIME_SLICE: Duration = Duration::from_millis(100);
 /// The initial timeout of the linearizable read at startup. It doubles after each timeout, up to
 /// `MAX_READ_TIMEOUT`.
 const MIN_READ_TIMEOUT: Duration = Duration::from_millis(250);
 const MAX_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay between retries at startup, while there is no leader.
-const ELECTION: Duration = Duration::from_millis(20);
+const ELECTION_POLL: Duration = Duration::from_millis(20);
 /// The pause after each round of applying events, so that events are processed in larger batches under load.
-const REST: Duration = Duration::from_millis(2);
+const BATCH_DELAY: Duration = Duration::from_millis(2);
 /// The capacity of the queue for appending emitted events.
 const APPENDS: usize = 16;
 /// The number of snapshot requests that can wait.
@@ -41,14 +41,14 @@ const SNAPSHOTS: usize = 16;
 /// The parts of the node that the projection thread uses.
 pub(crate) struct Node {
     pub(crate) handle: Handle<AuthStore>,
-    pub(crate) news: News,
+    pub(crate) news: Notifier,
     pub(crate) shelf: Shelf,
     pub(crate) writer: Writer,
     pub(crate) figures: Figures,
 }
 
 /// The projection thread's request for a new view of the store.
-struct Wanted {
+struct ViewRequest {
     /// Delay the reply until the store has events after this position, or until the thread is woken for
     /// another reason.
     after: u64,
@@ -92,26 +92,26 @@ pub(crate) fn start(
 /// Replies to each view request from the projection thread, once there are new events or the thread is woken.
 async fn send_views(
     handle: Handle<AuthStore>,
-    news: News,
+    news: Notifier,
     projections: Projections,
-    mut wanted: mpsc::Receiver<Wanted>,
+    mut wanted: mpsc::Receiver<ViewRequest>,
 ) {
     let mut all = news.of(&Source::All);
     // At startup, the node may not know which log entries are committed, so the first view uses a
     // linearizable read. In a stale view, a projection could be missing and its files would look obsolete.
-    let mut has_all = false;
+    let mut has_caught_up = false;
     let mut allowed = MIN_READ_TIMEOUT;
-    while let Some(Wanted { after, is_idle, has_output, reply }) = wanted.recv().await {
+    while let Some(ViewRequest { after, is_idle, has_output, reply }) = wanted.recv().await {
         let mut is_due = false;
         let view = loop {
             // If there are no projections, poll instead of waking on every event, so that appends aren't
             // slowed down.
             if is_idle && after > 0 && !is_due {
-                is_due = timeout(LOOK, projections.wake.notified()).await.is_ok();
+                is_due = timeout(POLL_INTERVAL, projections.wake.notified()).await.is_ok();
             }
             // Reset the receiver before taking the view, so that no later event is missed.
             all.mark_unchanged();
-            let reply = if has_all {
+            let reply = if has_caught_up {
                 handle.stale(()).await
             } else {
                 // Just after startup, the request to the leader may be lost. Retrying is faster than waiting
@@ -122,16 +122,16 @@ async fn send_views(
                 };
                 reply
             };
-            has_all |= matches!(reply, Outcome::Done(_));
+            has_caught_up |= matches!(reply, Outcome::Done(_));
             match reply {
                 Outcome::Done(Ok(Reply::View(view))) if view.position() > after || is_due => break view,
                 // The first read failed, probably because there is no leader yet. Retry shortly.
-                _ if !has_all => tokio::time::sleep(ELECTION).await,
+                _ if !has_caught_up => tokio::time::sleep(ELECTION_POLL).await,
                 // There are no new events, or the read failed. Wait for an event, a wakeup or the next poll.
                 _ => {
                     is_due |= tokio::select! {
                         () = projections.wake.notified() => true,
-                        changed = timeout(LOOK, all.changed()) => changed.is_err() && has_output,
+                        changed = timeout(POLL_INTERVAL, all.changed()) => changed.is_err() && has_output,
                     }
                 }
             }
@@ -158,24 +158,24 @@ fn run(
     mut runner: Runner<StateFiles>,
     projections: &Projections,
     (handle, shelf): (&Handle<AuthStore>, &Shelf),
-    (wants, appends): (&mpsc::Sender<Wanted>, &mpsc::Sender<Append>),
+    (wants, appends): (&mpsc::Sender<ViewRequest>, &mpsc::Sender<Append>),
     mut snapshots: mpsc::Receiver<SnapshotRequest>,
     report: impl Fn(&Runner<StateFiles>),
 ) {
     let mut seen = 0;
-    let mut trouble = None;
+    let mut last_error = None;
     let mut too_large = 0;
     loop {
         let (reply, view) = oneshot::channel();
         let is_idle = runner.registry().versions().next().is_none();
-        let wanted = Wanted { after: seen, is_idle, has_output: runner.has_output(), reply };
+        let wanted = ViewRequest { after: seen, is_idle, has_output: runner.has_output(), reply };
         // Exit if either channel is closed, which means that the node is stopping.
         if wants.blocking_send(wanted).is_err() {
             return;
         }
         let Ok(view) = view.blocking_recv() else { return };
         let now = handle.clock().now().wall;
-        let end = Instant::now() + TURN;
+        let end = Instant::now() + TIME_SLICE;
         projections.free_records();
         let advanced = runner.advance(&view, shelf.archive(), now, || Instant::now() < end);
         seen = runner.behind().unwrap_or(u64::MAX).min(view.position());
@@ -202,16 +202,16 @@ fn run(
         }
         match advanced {
             Ok(()) => {
-                trouble = None;
-                thread::sleep(REST);
+                last_error = None;
+                thread::sleep(BATCH_DELAY);
             }
             Err(why) => {
-                if trouble.as_ref() != Some(&why) {
+                if last_error.as_ref() != Some(&why) {
                     tracing::error!(%why, "some projections cannot continue until these events can be read");
                 }
-                trouble = Some(why);
+                last_error = Some(why);
                 // Only pause briefly, because other projections may get new events.
-                thread::sleep(TURN);
+                thread::sleep(TIME_SLICE);
             }
         }
     }

@@ -17,9 +17,9 @@ use tokio::time::{Instant, sleep_until};
 
 /// How long a state stays cached after its last use. This is short because a cached state shares records with
 /// the live state, which must then copy them on write.
-const KEPT: Duration = Duration::from_secs(10);
+const CACHE_TTL: Duration = Duration::from_secs(10);
 /// The minimum size charged for a cached state, in bytes. This bounds the number of states.
-const LEAST: u64 = 1 << 20;
+const MIN_ENTRY_SIZE: u64 = 1 << 20;
 
 /// A cache of recently used states, oldest first. Clones share the cache.
 #[derive(Clone)]
@@ -67,14 +67,14 @@ impl Listings {
     /// Caches a state for the next page, if there is room. Evicting other states instead would make two
     /// concurrent listings recompute their states for every page.
     pub(super) fn keep(&self, fold: Fold) {
-        let until = Instant::now() + KEPT;
+        let until = Instant::now() + CACHE_TTL;
         let is_it = |(other, _): &(Fold, Instant)| {
             (other.position(), other.scope()) == (fold.position(), fold.scope())
                 && other.version().id() == fold.version().id()
         };
         let mut all = self.all();
         let before = all.iter().position(is_it).and_then(|at| all.remove(at));
-        let size = |fold: &Fold| fold.memory().max(LEAST);
+        let size = |fold: &Fold| fold.memory().max(MIN_ENTRY_SIZE);
         let taken: u64 = all.iter().map(|(other, _)| size(other)).sum();
         let has_room = taken.saturating_add(size(&fold)) <= self.most;
         let refused = if has_room {

@@ -38,12 +38,12 @@ pub(crate) use snapshots::{ListSnapshots, Snapshot, TakeSnapshot};
 pub(crate) use state_files::StateFiles;
 
 /// The maximum time to wait for the projection thread to publish its latest states.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The projection states that are published to request handlers. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Projections {
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<Published>>,
     /// True if a request is waiting for updated states.
     is_asked: Arc<AtomicBool>,
     /// The lowest position at which a waiting request needs records. Projections that haven't reached it are
@@ -58,17 +58,17 @@ pub(crate) struct Projections {
 
 /// All projections at one moment.
 #[derive(Clone, Default)]
-struct Known {
+struct Published {
     registry: Registry,
     /// The state of each version that the registry has.
-    folds: BTreeMap<Id, Shown>,
+    folds: BTreeMap<Id, PublishedState>,
     /// The registry includes all events up to this position.
     position: u64,
 }
 
 /// The published state of a projection version.
 #[derive(Clone)]
-struct Shown {
+struct PublishedState {
     /// The state without its records.
     fold: Fold,
     /// The most recently published copy of the state that includes its records. It is only made on request,
@@ -82,9 +82,9 @@ struct Shown {
     rebuild: Option<(u64, RebuildState)>,
 }
 
-impl Known {
+impl Published {
     /// The version of a projection that answers queries, and its state.
-    fn current(&self, name: &str) -> Option<(&Entry, &Shown)> {
+    fn current(&self, name: &str) -> Option<(&Entry, &PublishedState)> {
         let entry = self.registry.entries().get(name)?;
         Some((entry, self.folds.get(&entry.current.id())?))
     }
@@ -127,7 +127,7 @@ impl Projections {
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, Published> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -141,7 +141,7 @@ impl Projections {
 
     /// Returns the published states once the registry has reached `position`, or older states after a
     /// timeout. States that have reached `needed` include their records.
-    async fn latest(&self, position: u64, needed: u64) -> Known {
+    async fn latest(&self, position: u64, needed: u64) -> Published {
         let mut progress = self.progress.subscribe();
         let changed = async {
             loop {
@@ -151,7 +151,7 @@ impl Projections {
                 }
             }
         };
-        let _ = timeout(PATIENCE, changed).await;
+        let _ = timeout(PUBLISH_TIMEOUT, changed).await;
         self.known().clone()
     }
 
@@ -177,10 +177,10 @@ impl Projections {
             let (records, waiting) = (fold.records().len(), runner.waiting(&id));
             let whole = (fold.position() >= needed).then(|| fold.clone());
             let rebuild = runner.rebuild(&id);
-            (id, Shown { fold: fold.without_records(), whole, records, waiting, rebuild })
+            (id, PublishedState { fold: fold.without_records(), whole, records, waiting, rebuild })
         };
         let folds = runner.folds().map(shown).collect();
-        let mut latest = Known { registry: runner.registry().clone(), folds, position: runner.position() };
+        let mut latest = Published { registry: runner.registry().clone(), folds, position: runner.position() };
         let mut known = self.known();
         for (id, shown) in &mut latest.folds {
             // Carry over the previously published records, which another request may still need. Drop them if

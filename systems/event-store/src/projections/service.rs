@@ -26,7 +26,7 @@ use wire::read_models::{
 
 use super::definitions::ReadRegistry;
 use super::state_files::StateFiles;
-use super::{Known, Listings, Projections, Shown};
+use super::{Published, Listings, Projections, PublishedState};
 use crate::auth::caller;
 use crate::errors::{Error, broken};
 use crate::figures::Figures;
@@ -34,20 +34,20 @@ use crate::reading::{Reader, requires_leader};
 use crate::writing::Writer;
 
 /// How long a query waits for the latest events to be applied.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long one attempt to reach the leader may take.
-const ATTEMPT: Duration = Duration::from_millis(500);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long to wait before asking for a leader again.
-const ELECTION: Duration = Duration::from_millis(20);
+const ELECTION_POLL: Duration = Duration::from_millis(20);
 /// The maximum number of attempts at a registry change that conflicts with concurrent changes.
-const TRIES: usize = 16;
+const MAX_ATTEMPTS: usize = 16;
 /// A range response ends once it reaches this size, in bytes. Larger responses are slower, because they don't
 /// fit in the CPU cache.
-const ANSWER: usize = 256 << 10;
+const PAGE_SIZE: usize = 256 << 10;
 /// A state that lags by at most this many events is assumed to be about as large as the up-to-date state.
-const CLOSE: u64 = 10_000;
+const MAX_ESTIMATE_LAG: u64 = 10_000;
 /// The largest record that can be returned, in bytes.
-const LARGEST: usize = 32 << 20;
+const MAX_RECORD_SIZE: usize = 32 << 20;
 
 /// The implementation of the `Projections` and `Queries` services on one node.
 #[derive(Clone)]
@@ -118,7 +118,7 @@ impl projections_server::Projections for Service {
                 Ok(Some(Change::Created(text.clone())))
             })
             .await?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut progress = self.projections.progress.subscribe();
         let last_position = since.max(self.figures.position());
         let mut response =
@@ -224,11 +224,11 @@ impl projections_server::Projections for Service {
     async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListResponse>, Status> {
         let ListRequest { digests, definitions } = request.into_inner();
         let needed = if digests { 0 } else { u64::MAX };
-        let Known { registry, folds, .. } = self.projections.latest(self.figures.position(), needed).await;
-        let progress = move |((name, version), shown): (Id, Shown)| {
+        let Published { registry, folds, .. } = self.projections.latest(self.figures.position(), needed).await;
+        let progress = move |((name, version), shown): (Id, PublishedState)| {
             // Computing a digest needs the records, so use `whole`, even though it may be older than
             // `shown.fold`.
-            let Shown { whole, records, waiting, .. } = shown;
+            let PublishedState { whole, records, waiting, .. } = shown;
             let fold = whole.filter(|_| digests).unwrap_or(shown.fold);
             let entry = registry.entries().get(&name);
             let is_next =
@@ -277,7 +277,7 @@ impl Service {
         caller: &Caller,
         decide: impl Fn(&Registry) -> Result<Option<Change>, Status>,
     ) -> Result<(bool, u64), Status> {
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let view = self.admin_view(caller).await?;
             let position = view.position();
             let expected = match view.state(STREAM.as_bytes()) {
@@ -319,13 +319,13 @@ impl Service {
 
     /// Returns a view of this node's state. Retries until a timeout while there is no leader.
     pub(super) async fn view(&self, is_fresh: bool) -> Result<View, Status> {
-        let deadline = Instant::now() + PATIENCE;
-        let mut allowed = ATTEMPT;
+        let deadline = Instant::now() + TIMEOUT;
+        let mut allowed = ATTEMPT_TIMEOUT;
         loop {
             // Time out each attempt and retry, because a request to the leader is lost if the connection
             // breaks.
             match timeout(allowed, self.reader.view(is_fresh)).await {
-                Ok(Err(Error::Cluster { .. })) if Instant::now() < deadline => sleep(ELECTION).await,
+                Ok(Err(Error::Cluster { .. })) if Instant::now() < deadline => sleep(ELECTION_POLL).await,
                 Ok(found) => return Ok(found?),
                 Err(_elapsed) if Instant::now() < deadline => allowed *= 2,
                 Err(_elapsed) => return Err(Status::unavailable("the leader is not responding")),
@@ -346,7 +346,7 @@ impl Service {
         }
         let next = entry.next.as_ref().filter(|next| next.definition.text() == text);
         let Some(next) = next else { return Ok(Next::Unknown) };
-        let Some(Shown { fold, .. }) = known.folds.get(&next.id()) else { return Ok(Next::Unknown) };
+        let Some(PublishedState { fold, .. }) = known.folds.get(&next.id()) else { return Ok(Next::Unknown) };
         match fold.failure() {
             None => Ok(Next::Built(next.number, fold.position())),
             Some(failure) => {
@@ -379,7 +379,7 @@ impl Queries for Service {
             let mut rows = Vec::new();
             let (mut size, mut more) = (0, false);
             for (key, record) in fold.records_from(behind.as_deref(), &scope) {
-                more = size >= ANSWER || limit > 0 && rows.len() >= limit as usize;
+                more = size >= PAGE_SIZE || limit > 0 && rows.len() >= limit as usize;
                 if more {
                     break;
                 }
@@ -419,13 +419,13 @@ fn locate(at: At, view: &View, archive: &Archive<impl Files>, now: Wall) -> Resu
     moment.position(view, archive, now)?.map_err(|why| Error::Request(why.to_string()))
 }
 
-/// A JSON buffer limited to [`LARGEST`] bytes. A response is copied several times, so an unbounded response
+/// A JSON buffer limited to [`MAX_RECORD_SIZE`] bytes. A response is copied several times, so an unbounded response
 /// could exhaust memory.
 struct Bounded(Vec<u8>);
 
 impl io::Write for Bounded {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.0.len() + bytes.len() > LARGEST {
+        if self.0.len() + bytes.len() > MAX_RECORD_SIZE {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         self.0.extend_from_slice(bytes);
@@ -440,7 +440,7 @@ impl io::Write for Bounded {
 fn json(record: &Record) -> Result<String, Error> {
     let mut json = Bounded(Vec::with_capacity(128));
     serde_json::to_writer(&mut json, record).map_err(|why| match why.io_error_kind() {
-        Some(_) => Error::Request(format!("a record exceeds the response limit of {} MiB", LARGEST >> 20)),
+        Some(_) => Error::Request(format!("a record exceeds the response limit of {} MiB", MAX_RECORD_SIZE >> 20)),
         None => broken(&why),
     })?;
     String::from_utf8(json.0).map_err(|why| broken(&why))
@@ -486,11 +486,11 @@ impl Service {
         // A single record needs no memory reservation. Otherwise use the current state's size, if known, as
         // an estimate for the historical state.
         let needs_room = !matches!(scope.clone().for_definition(latest.definition()), Scope::Key(_));
-        let is_complete = latest.failure().is_none() && latest.position() + CLOSE >= last;
+        let is_complete = latest.failure().is_none() && latest.position() + MAX_ESTIMATE_LAG >= last;
         let size = is_complete.then(|| latest.memory());
         let room = if needs_room {
             let why = "other historical queries are using the memory; try again";
-            let room = timeout(PATIENCE, self.listings.room(size)).await;
+            let room = timeout(TIMEOUT, self.listings.room(size)).await;
             room.map_err(|_| Status::unavailable(why))?
         } else {
             None
@@ -524,7 +524,7 @@ impl Service {
         needed: Option<u64>,
         wanted: u64,
     ) -> Result<(Entry, Fold), Status> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut progress = self.projections.progress.subscribe();
         loop {
             progress.mark_unchanged();
@@ -532,7 +532,7 @@ impl Service {
                 let known = self.projections.known();
                 match known.current(name) {
                     _ if known.position < wanted => known.position,
-                    Some((entry, Shown { fold, whole, .. })) => {
+                    Some((entry, PublishedState { fold, whole, .. })) => {
                         if needed.is_none() || entry.is_paused || fold.failure().is_some() {
                             return Ok((entry.clone(), fold.clone()));
                         }

@@ -94,7 +94,7 @@ async fn restored_store_has_the_events_and_projections() {
 }
 
 #[tokio::test]
-async fn damaged_or_partial_backup_is_refused() {
+async fn damaged_or_partial_backup_is_rejected() {
     let server = store_with_files().await;
     let backup = server.folder.path().join("backup");
     assert!(back_up(&server, &backup).status.success());

@@ -70,7 +70,7 @@ async fn append_that_is_too_large_fails_alone() {
 }
 
 #[tokio::test]
-async fn appends_before_an_error_of_the_call_are_answered() {
+async fn appends_before_a_call_error_get_responses() {
     let server = Running::start_with(&["--max-append-size", "2000"]);
     let mut client = server.client().await;
     let complete = (10..60).map(|number| part(number, vec![event(number, "1")], true));
@@ -103,7 +103,7 @@ async fn appends_execute_while_responses_are_unread() {
 }
 
 #[tokio::test]
-async fn node_without_a_leader_sends_clients_away() {
+async fn node_without_a_leader_reports_unavailable() {
     // The two other nodes never start.
     let others = [(); 2].map(|()| Port::reserve().unwrap());
     let own = Port::reserve().unwrap();

@@ -103,7 +103,7 @@ async fn stale_read_header_is_case_insensitive() {
 /// Protobuf decodes an unknown kind of expectation or filter as unset. The server must reject such a request
 /// instead of ignoring the option.
 #[tokio::test]
-async fn request_with_an_unknown_option_is_refused_whole() {
+async fn request_with_an_unknown_option_is_rejected() {
     let server = Running::start();
     let mut client = server.client().await;
     append(&mut client, "a", vec![event(1, "1")]).await.unwrap();

@@ -14,7 +14,7 @@ emit.data.to = "data.customer"
 "#;
 /// The total number of events to append.
 const EVENTS: u64 = 10_000;
-const AT_ONCE: u64 = 50;
+const BATCH_SIZE: u64 = 50;
 
 /// A three-node cluster.
 pub(super) struct Cluster {
@@ -61,7 +61,7 @@ impl Cluster {
 
 /// Retries an idempotent subcommand until it succeeds, and returns its stdout. It may fail during an
 /// election, but must not report corruption.
-pub(super) fn insist(node: &Running, arguments: &str, input: &str) -> String {
+pub(super) fn run_with_retries(node: &Running, arguments: &str, input: &str) -> String {
     let output = poll(|| node.run(arguments, input), |output| output.status.code() != Some(1));
     assert!(output.status.success(), "{arguments}: {output:?}");
     String::from_utf8(output.stdout).unwrap().trim_end().to_owned()
@@ -92,9 +92,9 @@ async fn customers(node: &Running) -> Vec<u64> {
 #[ignore = "night: takes long"]
 async fn events_emitted_once_while_leaders_are_killed() {
     let mut cluster = Cluster::start().await;
-    insist(&cluster.nodes[0], "projection create -", MAILS);
-    for first in (0..EVENTS).step_by(usize::try_from(AT_ONCE).unwrap()) {
-        let customers = first..first + AT_ONCE;
+    run_with_retries(&cluster.nodes[0], "projection create -", MAILS);
+    for first in (0..EVENTS).step_by(usize::try_from(BATCH_SIZE).unwrap()) {
+        let customers = first..first + BATCH_SIZE;
         let events = || customers.clone().map(|number| event(number, &format!(r#"{{"customer":{number}}}"#)));
         // Retries reuse the event IDs, so a lost response doesn't cause duplicates.
         let mut turn = 0;
@@ -111,7 +111,7 @@ async fn events_emitted_once_while_leaders_are_killed() {
             cluster.kill_leader().await;
         }
         if first == EVENTS / 2 {
-            insist(&cluster.nodes[0], "projection replace -", &format!("{MAILS}# 2"));
+            run_with_retries(&cluster.nodes[0], "projection replace -", &format!("{MAILS}# 2"));
         }
     }
     // Wait until only the new version is listed and has emitted its events. The old version is removed once
@@ -119,11 +119,11 @@ async fn events_emitted_once_while_leaders_are_killed() {
     let is_complete =
         |list: &String| list.lines().count() == 2 && list.ends_with("running, 4950 events emitted");
     for node in &cluster.nodes {
-        poll(|| insist(node, "projection list", ""), is_complete);
+        poll(|| run_with_retries(node, "projection list", ""), is_complete);
     }
     assert!(customers(&cluster.nodes[0]).await.into_iter().eq(0..EVENTS), "each once, and in order");
     for node in &cluster.nodes {
-        let report = insist(node, "verify", "");
+        let report = run_with_retries(node, "verify", "");
         assert!(report.contains("emitted events"), "{report}");
     }
 }

@@ -90,7 +90,7 @@ pub(super) async fn await_info(client: &mut Groups, is_expected: impl Fn(&Subscr
 }
 
 #[tokio::test]
-async fn group_on_a_category_goes_on_after_a_kill() {
+async fn group_on_a_category_resumes_after_a_kill() {
     let mut server = Running::start();
     let mut streams = server.client().await;
     let mut client = Groups::new(channel(&server));
@@ -174,7 +174,7 @@ async fn consumer_that_does_not_read_is_sent_little() {
 }
 
 #[tokio::test]
-async fn refused_records_name_every_violated_check() {
+async fn rejected_append_lists_every_violated_check() {
     let server = Running::start();
     let mut streams = server.client().await;
     append(&mut streams, "order-1", vec![event(1, "1")]).await.unwrap();

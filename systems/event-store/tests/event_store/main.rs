@@ -126,7 +126,7 @@ async fn read(client: &mut StreamsClient<Channel>, request: ReadReq) -> Result<V
 }
 
 #[tokio::test]
-async fn bad_requests_are_refused_and_change_nothing() {
+async fn bad_requests_are_rejected_and_change_nothing() {
     let server = Running::start_with(&["--max-append-size", "1048576"]);
     let mut client = server.client().await;
     append(&mut client, "a", vec![event(1, "1")]).await.unwrap();
@@ -240,7 +240,7 @@ async fn missing_features_are_not_silent() {
 /// A malicious web page must not be able to change data, although a browser lets it send some cross-origin
 /// requests without a CORS preflight.
 #[tokio::test]
-async fn request_of_a_web_page_changes_nothing() {
+async fn cross_origin_request_changes_nothing() {
     let server = Running::start();
     let mut client = server.client().await;
     append(&mut client, "invoices", vec![event(1, "1")]).await.unwrap();

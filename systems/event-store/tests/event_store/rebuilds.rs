@@ -3,13 +3,13 @@
 use serde_json::Value;
 
 use super::*;
-use crate::emitted::{Cluster, insist};
+use crate::emitted::{Cluster, run_with_retries};
 
 const MAILS: &str = "name = 'mails'\n[[rule]]\ntype = 'placed'\ncount = 'orders'\nemit.type = 'mail-due'\n";
 
 /// The snapshots of `mails` on a node.
 fn snapshots(node: &Running) -> Vec<Value> {
-    let listed: Value = serde_json::from_str(&insist(node, "projection snapshots mails --json", "")).unwrap();
+    let listed: Value = serde_json::from_str(&run_with_retries(node, "projection snapshots mails --json", "")).unwrap();
     listed["snapshots"].as_array().unwrap().clone()
 }
 
@@ -88,12 +88,12 @@ async fn stopped_or_unknown_projection_is_an_error() {
 #[tokio::test]
 async fn every_node_rebuilds_even_one_that_was_down() {
     let mut cluster = Cluster::start().await;
-    insist(&cluster.nodes[0], "projection create -", MAILS);
+    run_with_retries(&cluster.nodes[0], "projection create -", MAILS);
     for node in &cluster.nodes {
-        insist(node, "projection snapshot mails", "");
+        run_with_retries(node, "projection snapshot mails", "");
     }
     cluster.nodes[2].process.kill().unwrap();
-    let result = insist(&cluster.nodes[0], "projection rebuild mails", "");
+    let result = run_with_retries(&cluster.nodes[0], "projection rebuild mails", "");
     assert!(
         result.starts_with("mails: rebuilt on n1 ") && result.contains("not confirmed on n3"),
         "{result}"

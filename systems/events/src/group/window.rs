@@ -108,7 +108,7 @@ pub(super) struct Window {
     pins: BTreeMap<u64, (ConsumerId, usize)>,
     last_connected: u64,
     /// The consumer that was last assigned an event. Round-robin continues after it.
-    turn: ConsumerId,
+    last_assigned: ConsumerId,
     delivered: u64,
     parked_by_nack: u64,
     parked_after_retries: u64,
@@ -132,7 +132,7 @@ impl Window {
             consumers: BTreeMap::new(),
             pins: BTreeMap::new(),
             last_connected: 0,
-            turn: ConsumerId(0),
+            last_assigned: ConsumerId(0),
             delivered: 0,
             parked_by_nack: 0,
             parked_after_retries: 0,
@@ -297,7 +297,7 @@ impl Window {
             self.pins.entry(pin).or_insert((id, 0)).1 += 1;
             let consumer = self.consumers.get_mut(&id).expect("a chosen consumer is connected");
             consumer.assign(key, now);
-            self.turn = id;
+            self.last_assigned = id;
         }
     }
 
@@ -308,7 +308,7 @@ impl Window {
         match self.settings.strategy {
             Strategy::DispatchToSingle => self.consumers.iter().find_map(with_room),
             Strategy::RoundRobin => {
-                let later = self.consumers.range((Excluded(self.turn), Unbounded));
+                let later = self.consumers.range((Excluded(self.last_assigned), Unbounded));
                 later.chain(&self.consumers).find_map(with_room)
             }
             Strategy::Pinned | Strategy::PinnedByCorrelation => {

@@ -24,8 +24,8 @@ use crate::file::{Archive, Damaged, Files};
 use crate::view::View;
 
 /// The memory limits of the segment cache and of the cache of cumulative counts, in bytes.
-const SEGMENTS: usize = 32 << 20;
-const TOTALS: usize = 8 << 20;
+const SEGMENT_CACHE_BYTES: usize = 32 << 20;
+const TOTALS_CACHE_BYTES: usize = 8 << 20;
 /// The maximum number of partly built segments to keep. Each tail (a run of in-memory events) needs one, and
 /// several tails exist while full ones wait to be written to disk.
 const MAX_BUILDERS: usize = 4;
@@ -61,7 +61,7 @@ struct Part {
 impl Default for Index {
     fn default() -> Index {
         let (builders, totals, extended) = Default::default();
-        Index { segments: Cache::new(SEGMENTS), builders, totals, extended }
+        Index { segments: Cache::new(SEGMENT_CACHE_BYTES), builders, totals, extended }
     }
 }
 
@@ -171,7 +171,7 @@ impl<F: Files> Archive<F> {
         let totals: Arc<[u64]> = totals.into();
 
         let mut cache = lock(&self.links.totals);
-        if cache.size > TOTALS {
+        if cache.size > TOTALS_CACHE_BYTES {
             *cache = Totals::default();
         }
         cache.size += 64 + size_of_val(&totals[known.len()..]);

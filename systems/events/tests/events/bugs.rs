@@ -84,7 +84,7 @@ fn expectation_before_log() {
 }
 
 #[test]
-fn refused_takes_position() {
+fn rejected_append_takes_position() {
     let position = |bug| {
         let mut store = filled(bug, 1..=1);
         apply(&mut store, 2, append(Expected::NoStream, &[2]));

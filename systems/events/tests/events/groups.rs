@@ -29,13 +29,13 @@ struct Leader {
 
 /// An event that a consumer received.
 #[derive(Debug)]
-struct Got {
+struct Received {
     id: EventId,
     data: String,
     retries: u32,
 }
 
-fn data(got: &[Got]) -> String {
+fn data(got: &[Received]) -> String {
     got.iter().map(|got| &got.data[..]).collect()
 }
 
@@ -99,7 +99,7 @@ impl Leader {
         self.dispatcher.connect(capacity).unwrap()
     }
 
-    fn receive(&mut self, consumer: ConsumerId) -> Vec<Got> {
+    fn receive(&mut self, consumer: ConsumerId) -> Vec<Received> {
         self.settle();
         let mut all = Vec::new();
         loop {
@@ -111,7 +111,7 @@ impl Leader {
             for delivery in page {
                 let id = delivery.item.event().sent.id;
                 let data = String::from_utf8(delivery.item.into_parts().0.unwrap().sent.data.into()).unwrap();
-                all.push(Got { id, data, retries: delivery.retries });
+                all.push(Received { id, data, retries: delivery.retries });
             }
         }
     }
@@ -122,7 +122,7 @@ impl Leader {
         data(&self.receive(consumer))
     }
 
-    fn answer(&mut self, consumer: ConsumerId, got: &[Got], action: &Action) {
+    fn answer(&mut self, consumer: ConsumerId, got: &[Received], action: &Action) {
         let ids: Vec<EventId> = got.iter().map(|got| got.id).collect();
         self.dispatcher.answer(consumer, &ids, action, self.now.mono);
     }
@@ -414,7 +414,7 @@ fn parked_event_holds_the_checkpoint_until_it_is_stored() {
 }
 
 #[test]
-fn replay_goes_on_after_a_failover() {
+fn replay_continues_after_a_failover() {
     let mut leader = Leader::new(definition("$ce-job", |_| {}));
     leader.node.append(&[("job-1", "job", "a"), ("job-2", "job", "b"), ("job-3", "job", "c")]);
     let consumer = leader.connect(10);
@@ -502,7 +502,7 @@ fn consumer_that_never_answers_has_a_limited_window() {
 }
 
 #[test]
-fn checkpoint_of_an_earlier_group_is_refused() {
+fn checkpoint_of_a_deleted_group_is_rejected() {
     let mut leader = Leader::with_jobs("ab", |_| {});
     let consumer = leader.connect(10);
     let got = leader.receive(consumer);

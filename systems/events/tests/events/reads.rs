@@ -14,9 +14,9 @@ const STREAMS: [&str; 3] = ["a", "b", "c"];
 
 /// Event files in memory.
 #[derive(Clone, PartialEq, Debug, Default)]
-struct Folder(Vec<Bytes>);
+struct MemoryFiles(Vec<Bytes>);
 
-impl Files for &Folder {
+impl Files for &MemoryFiles {
     fn read(&self, number: u64, offset: u64, length: usize) -> Result<Bytes, Damaged> {
         let (place, offset) = (usize::try_from(number - 1).unwrap(), usize::try_from(offset).unwrap());
         Ok(self.0[place].slice(offset..offset + length))
@@ -24,7 +24,7 @@ impl Files for &Folder {
 }
 
 /// Writes all of the store's pending event files.
-fn store_files(store: &mut Store, folder: &mut Folder) {
+fn store_files(store: &mut Store, folder: &mut MemoryFiles) {
     while let Some(pieces) = store.unstored() {
         let pieces: Vec<Bytes> = pieces.collect();
         let content = Bytes::from(pieces.concat());
@@ -35,7 +35,7 @@ fn store_files(store: &mut Store, folder: &mut Folder) {
 }
 
 /// Runs a read to completion, and returns the events of all its pages.
-fn read(view: &View, folder: &Folder, source: Source, begin: Begin, is_back: bool, most: u64) -> Vec<Event> {
+fn read(view: &View, folder: &MemoryFiles, source: Source, begin: Begin, is_back: bool, most: u64) -> Vec<Event> {
     let Ok(mut cursor) = Cursor::read(view, source, begin, is_back, most, None) else {
         return Vec::new();
     };
@@ -51,7 +51,7 @@ fn read(view: &View, folder: &Folder, source: Source, begin: Begin, is_back: boo
 
 /// Checks reads of `$all` and of each stream against the expected events `all`, from several starting points
 /// and in both directions.
-fn compare(view: &View, folder: &Folder, all: &[Event]) {
+fn compare(view: &View, folder: &MemoryFiles, all: &[Event]) {
     let mut sources = vec![(Source::All, all.to_vec())];
     for stream in STREAMS {
         let own = all.iter().filter(|event| event.stream == stream).cloned().collect();
@@ -93,7 +93,7 @@ proptest! {
         most in 1..30_u64,
     ) {
         let mut store = Store::with(Limits { bytes: 100_000, events: most });
-        let (mut folder, mut all) = (Folder::default(), Vec::<Event>::new());
+        let (mut folder, mut all) = (MemoryFiles::default(), Vec::<Event>::new());
         for (index, (first, second, count, size, restarts)) in (1_u64..).zip(appends) {
             let write = |stream: usize, begin: u64| Write {
                 stream: STREAMS[stream].into(),
@@ -149,14 +149,14 @@ fn long_streams_are_followed_without_a_gap() {
             let cursor: &mut Cursor = follower
                 .get_or_insert_with(|| Cursor::follow(&view, Source::Stream("a".into()), Begin::Start, None));
             while {
-                let page = cursor.page(&view, &Archive::new(&Folder::default()), Wall(0)).unwrap();
+                let page = cursor.page(&view, &Archive::new(&MemoryFiles::default()), Wall(0)).unwrap();
                 seen.extend(page.events);
                 !page.is_last
             } {}
             let cursor: &mut Cursor =
                 of_all.get_or_insert_with(|| Cursor::follow(&view, Source::All, Begin::At(10), None));
             while {
-                let page = cursor.page(&view, &Archive::new(&Folder::default()), Wall(0)).unwrap();
+                let page = cursor.page(&view, &Archive::new(&MemoryFiles::default()), Wall(0)).unwrap();
                 seen_of_all.extend(page.events);
                 !page.is_last
             } {}
@@ -180,7 +180,7 @@ fn long_streams_are_followed_without_a_gap() {
 fn event_files_do_not_depend_on_snapshots() {
     let limits = Limits { bytes: 5_000, events: 40 };
     let (mut one, mut other) = (Store::with(limits), Store::with(limits));
-    let (mut files, mut others) = (Folder::default(), Folder::default());
+    let (mut files, mut others) = (MemoryFiles::default(), MemoryFiles::default());
     for index in 0..400_u64 {
         let write = |stream: u64| Write {
             stream: format!("s{}", index * stream % 17).into(),

@@ -119,7 +119,7 @@ fn retried_append_gets_the_first_reply() {
 }
 
 #[test]
-fn append_with_a_repeated_id_is_known_only_as_a_whole() {
+fn append_with_duplicate_ids_is_a_retry_only_if_all_match() {
     for (before, events, expected) in [
         (&[1, 1][..], &[1, 1][..], done(1, 2)),
         (&[2, 1, 3, 1], &[1, 3, 1], done(3, 4)),
@@ -162,7 +162,7 @@ fn commands_of_version_2_keep_their_effect() {
 }
 
 #[test]
-fn command_of_a_later_version_is_refused() {
+fn command_from_a_newer_version_is_rejected() {
     let store = Store::new();
     let why = store.check(&Bytes::from_static(&[5, 0])).unwrap_err();
     assert_eq!(why.to_string(), "a command of the event store has version 5, which this build does not read");

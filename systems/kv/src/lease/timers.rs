@@ -12,7 +12,7 @@ use crate::store::Store;
 
 /// The interval at which a lease's expiry is proposed again until it is applied. Each retry moves the
 /// deadline, so the interval must be under a second for the reported TTL to stay at 0.
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The maximum number of leases that one command expires.
 const BATCH: usize = 10_000;
 
@@ -66,7 +66,7 @@ impl LeaseTimers {
             && let Some(&(end, id)) = self.by_end.first().filter(|(end, _)| *end <= now)
         {
             if let Ok(lease) = store.leases.get(id) {
-                self.set(id, lease.renewal, now.after(AGAIN));
+                self.set(id, lease.renewal, now.after(RETRY_INTERVAL));
                 expired.push((id, lease.renewal));
             } else {
                 self.timers.remove(&id);

@@ -28,7 +28,7 @@ use index::Index;
 const PAGE: usize = 256 << 10;
 /// The number of bytes that are charged to the budget of [`Watchers::take`] for scanning a change that yields
 /// no event.
-const LOOK: usize = 32;
+const SCAN_COST: usize = 32;
 
 /// A connection of a client, which carries any number of watches.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -237,7 +237,7 @@ impl Watchers {
                 notices.push(Notice::Compacted(id, store.oldest_start()));
                 self.cancel(stream_id, id);
             }
-            left = left.saturating_sub(LOOK);
+            left = left.saturating_sub(SCAN_COST);
         }
         notices
     }
@@ -339,7 +339,7 @@ impl Cursor {
             let event = event
                 .map(|Event { kv, previous }| Event { kv, previous: previous.filter(|_| watch.previous) });
             // Charge for changes that don't match too, so that one slow watch can't stall the event loop.
-            let cost = event.as_ref().map_or(LOOK, Event::size);
+            let cost = event.as_ref().map_or(SCAN_COST, Event::size);
             *left = left.saturating_sub(cost);
             last = revision;
             events.extend(event);

@@ -77,13 +77,13 @@ proptest! {
     #![proptest_config(crate::cases(2000))]
 
     #[test]
-    fn branch_is_refused_if_two_writes_collide(steps in vec(write(), 2..6)) {
+    fn branch_is_rejected_if_two_writes_collide(steps in vec(write(), 2..6)) {
         let txn = Txn { success: steps, ..Txn::default() };
         prop_assert_eq!(check::command(&Command::Txn(txn.clone())), expected(&txn));
     }
 
     #[test]
-    fn txn_is_refused_if_an_execution_writes_a_key_twice(txn in txn()) {
+    fn txn_is_rejected_if_an_execution_writes_a_key_twice(txn in txn()) {
         prop_assert_eq!(check::command(&Command::Txn(txn.clone())), expected(&txn));
     }
 }
@@ -97,7 +97,7 @@ fn success(success: Vec<Step>) -> Command {
 }
 
 #[test]
-fn empty_key_is_refused_everywhere() {
+fn empty_key_is_rejected_everywhere() {
     let none = || Keys::One(Bytes::new());
     let hidden = [
         success(vec![put_of("")]),

@@ -13,7 +13,7 @@ proptest! {
     }
 
     #[test]
-    fn truncated_command_is_refused(command in any_command(), at in any::<prop::sample::Index>()) {
+    fn truncated_command_is_rejected(command in any_command(), at in any::<prop::sample::Index>()) {
         let bytes = encode(&command);
         let at = at.index(bytes.len());
         prop_assert_eq!(decode(bytes.slice(..at)), Err(Malformed::Short));
@@ -38,21 +38,21 @@ proptest! {
 }
 
 #[test]
-fn unknown_version_is_refused() {
+fn unknown_version_is_rejected() {
     let mut bytes = encode(&Command::Compact(Revision(3))).to_vec();
     bytes[0] = 9;
     assert_eq!(decode(Bytes::from(bytes)), Err(Malformed::Version(9)));
 }
 
 #[test]
-fn bytes_after_the_end_are_refused() {
+fn bytes_after_the_end_are_rejected() {
     let mut bytes = encode(&Command::Compact(Revision(3))).to_vec();
     bytes.push(0);
     assert_eq!(decode(Bytes::from(bytes)), Err(Malformed::Trailing(1)));
 }
 
 #[test]
-fn deep_nesting_is_refused() {
+fn deep_nesting_is_rejected() {
     let nested = |depth: usize| {
         (1..depth).fold(Txn::default(), |inner, _| Txn { success: vec![Step::Txn(inner)], ..Txn::default() })
     };

@@ -61,7 +61,7 @@ fn lease_expiry_deletes_keys_in_one_revision() {
 }
 
 #[test]
-fn renewal_that_overtakes_the_expiry_makes_it_void() {
+fn renewal_that_overtakes_the_expiry_cancels_it() {
     let (mut store, mut timers) = leased();
     let expiry = timers.tick(&store, led_by(1, 1), at(10.0));
     store.execute(&Command::Lease(LeaseCommand::Renew(LEASE)));
@@ -103,7 +103,7 @@ fn alarm_stops_growth_until_it_is_removed() {
 }
 
 #[test]
-fn compactor_keeps_what_it_is_told() {
+fn compactor_keeps_the_configured_history() {
     // The test writes one revision per second, so both policies should keep about 100 revisions.
     for retention in [Retention::Time(Duration::from_secs(100)), Retention::Revisions(100)] {
         let (mut store, mut compactor) = (Store::new(), Compactor::new(retention));

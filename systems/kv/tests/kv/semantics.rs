@@ -204,7 +204,7 @@ fn compaction_removes_only_older_revisions() {
 }
 
 #[test]
-fn compaction_of_past_or_future_revision_is_refused() {
+fn compaction_of_past_or_future_revision_is_rejected() {
     let mut store = Store::new();
     put(&mut store, "a", "1");
     assert_eq!(compact(&mut store, 3), Err(Refusal::FutureRevision));
@@ -245,7 +245,7 @@ fn keeping_the_value_needs_an_existing_key() {
 }
 
 #[test]
-fn unknown_lease_is_refused() {
+fn unknown_lease_is_rejected() {
     let mut store = Store::new();
     let leased = Put { lease: Some(LeaseId(7)), ..put_of("a", "1") };
     assert_eq!(store.execute(&Command::Put(leased)).result, Err(Refusal::LeaseNotFound));
@@ -313,7 +313,7 @@ fn steps_see_earlier_steps_but_conditions_do_not() {
 }
 
 #[test]
-fn txn_with_one_refused_step_changes_nothing() {
+fn txn_with_one_rejected_step_changes_nothing() {
     let mut store = Store::new();
     put(&mut store, "x", "1");
     let before = store.clone();

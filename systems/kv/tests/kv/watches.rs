@@ -139,7 +139,7 @@ fn watch_can_begin_at_the_compacted_revision_and_not_before() {
 }
 
 #[test]
-fn watch_far_behind_a_compaction_ends_and_an_idle_one_goes_on() {
+fn compaction_cancels_a_lagging_watch_but_not_an_idle_watch() {
     let (mut store, mut watchers) = (Store::new(), Watchers::default());
     let [slow, _idle] = ["a", "b"].map(|key| watch(&mut watchers, &store, key, 0));
     write(&mut store, "a", 5000, 1);

@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn new_connection_waits_while_all_others_have_spoken() {
+    async fn new_connection_waits_while_all_others_are_active() {
         let (mut accept, address) = accept(1);
         let mut caller = TcpStream::connect(address).await.unwrap();
         let (mut accepted, _) = accept.next().await;

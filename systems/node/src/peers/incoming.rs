@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn removed_node_is_told_and_unknown_node_accepted() {
+    fn removed_node_is_rejected_and_unknown_node_accepted() {
         let two = Membership::of([1, 2, 3].map(NodeId)).change(&[raft::Change::Remove(NodeId(3))]).unwrap();
         let left = gate().admit(&frames("ours", 3), &two).unwrap_err();
         assert!(left.code() == REMOVED && left.message().contains("n3"), "{left}");

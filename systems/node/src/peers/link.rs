@@ -208,7 +208,7 @@ impl Link {
         *self.channel() = Some(channel.clone());
         let call = self.call(&channel).await?;
         self.up.store(true, Ordering::Relaxed);
-        self.introduction.claims.note_refusal(self.peer, false);
+        self.introduction.claims.record_rejection(self.peer, false);
         tracing::info!(from = %self.introduction.from, peer = %self.peer, uri = %route.uri, "link is up");
         let end = tokio::select! {
             end = self.hold(&channel, call) => end,
@@ -271,7 +271,7 @@ pub(crate) async fn keep(link: Arc<Link>, retry: Retry, removed: CancellationTok
         *link.channel() = None;
         if let Err(status) = &ended {
             link.failed_dials.fetch_add(1, Ordering::Relaxed);
-            link.introduction.claims.note_refusal(link.peer, status.code() == FOREIGN);
+            link.introduction.claims.record_rejection(link.peer, status.code() == FOREIGN);
         }
         match ended {
             Ok(()) if begun.elapsed() > retry.longest => {

@@ -37,7 +37,7 @@ impl Contents {
         let mut authorities = Vec::new();
         for file in &settings.authorities {
             if file.path.is_dir() {
-                authorities.extend(read_folder(file)?);
+                authorities.extend(read_directory(file)?);
             } else {
                 authorities.push(read(file)?);
             }
@@ -66,10 +66,10 @@ fn read(file: &File) -> Result<Content, BadTls> {
 
 /// Reads the certificate files in a directory, in name order. Skips files without a certificate, such as
 /// keys.
-fn read_folder(folder: &File) -> Result<Vec<Content>, BadTls> {
+fn read_directory(directory: &File) -> Result<Vec<Content>, BadTls> {
     let mut paths = Vec::new();
-    for entry in fs::read_dir(&folder.path).map_err(|why| folder.error(why))? {
-        let path = entry.map_err(|why| folder.error(why))?.path();
+    for entry in fs::read_dir(&directory.path).map_err(|why| directory.error(why))? {
+        let path = entry.map_err(|why| directory.error(why))?.path();
         let counts = path.extension().is_some_and(|found| EXTENSIONS.iter().any(|known| found == *known));
         if counts && path.is_file() {
             paths.push(path);
@@ -79,13 +79,13 @@ fn read_folder(folder: &File) -> Result<Vec<Content>, BadTls> {
 
     let mut certificates = Vec::new();
     for path in paths {
-        let content = read(&folder.entry(path))?;
+        let content = read(&directory.entry(path))?;
         if String::from_utf8_lossy(&content.bytes).contains("-----BEGIN CERTIFICATE-----") {
             certificates.push(content);
         }
     }
     if certificates.is_empty() {
-        return Err(folder.error("this directory has no .crt or .pem file with a certificate in PEM format"));
+        return Err(directory.error("this directory has no .crt or .pem file with a certificate in PEM format"));
     }
     Ok(certificates)
 }

@@ -50,7 +50,7 @@ struct Port {
     protocols: Protocols,
     /// Requests for permission to run a handshake step. Each handshake has at most one pending.
     turns: mpsc::UnboundedSender<oneshot::Sender<()>>,
-    refusals: Mutex<Refusals>,
+    refusals: Mutex<RejectionLog>,
 }
 
 /// Returns a channel of connections that have completed their handshake. Accepts connections until the
@@ -168,12 +168,12 @@ impl Port {
 
 /// The rejections that a port has logged recently.
 #[derive(Default)]
-struct Refusals {
+struct RejectionLog {
     logged: Vec<(Instant, IpAddr, String)>,
     unlogged: u64,
 }
 
-impl Refusals {
+impl RejectionLog {
     /// Records a rejection. If it should be logged, returns the number of rejections suppressed since the
     /// last log line.
     fn record(&mut self, now: Instant, host: IpAddr, why: &str) -> Option<u64> {
@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn rejections_are_logged_at_a_bounded_rate() {
-        let mut refusals = Refusals::default();
+        let mut refusals = RejectionLog::default();
         let now = Instant::now();
         let host = |number| IpAddr::from([10, 0, 0, number]);
         assert_eq!(refusals.record(now, host(0), "expired"), Some(0));

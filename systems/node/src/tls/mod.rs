@@ -89,7 +89,7 @@ impl Tls {
 
     /// Warns if peers with the same TLS settings would reject this node's certificate, for example because it
     /// doesn't cover a host in `peer_urls`.
-    pub(crate) fn warn_if_peers_refuse(&self, peer_urls: &[String]) {
+    pub(crate) fn warn_if_peers_reject(&self, peer_urls: &[String]) {
         for url in peer_urls {
             // Skip port 0, which a standalone node uses.
             let address = crate::urls::host_and_port(url).ok().and_then(|address| address.rsplit_once(':'));

@@ -212,12 +212,12 @@ async fn peer_from_another_cluster_is_rejected() {
     let leader = cluster.leader().await;
     assert_ne!(leader, NodeId(3), "it only has its own vote");
     cluster.write(leader, "ours").await;
-    let refused = async || {
+    let rejected = async || {
         let metrics = get(address, "/metrics").await;
         let count = metrics.lines().find_map(|line| line.strip_prefix("peer_refused_links_total "));
         count.is_some_and(|count| count != "0").then_some(())
     };
-    eventually("a link is rejected", refused).await;
+    eventually("a link is rejected", rejected).await;
     let third = cluster.nodes[&NodeId(3)].status();
     assert_eq!(third.replica.commit, Index(0));
     assert!(third.reachable.is_empty());
@@ -275,8 +275,8 @@ async fn locked_or_foreign_data_directory_is_rejected() {
     assert_eq!(cluster.stop(NodeId(1)).await, End::Stopped);
     let mut config = cluster.config(NodeId(2), "test");
     config.folder = cluster.folder.path().join("n1");
-    let refusal = node::start(config, listeners(), Journal::default()).await.err().unwrap();
-    assert!(refusal.to_string().contains("n1") && refusal.to_string().contains("n2"), "{refusal}");
+    let error = node::start(config, listeners(), Journal::default()).await.err().unwrap();
+    assert!(error.to_string().contains("n1") && error.to_string().contains("n2"), "{error}");
 }
 
 #[tokio::test]
@@ -308,9 +308,9 @@ async fn full_queue_rejects_calls_immediately() {
     // Only two fit.
     let calls = (0..10).map(|_| handle.stale(()));
     let outcomes = futures_util::future::join_all(calls).await;
-    let refused =
+    let rejected =
         outcomes.iter().filter(|outcome| **outcome == Outcome::Failed(replica::Failed::Busy)).count();
-    assert_eq!(refused, 8, "{outcomes:?}");
+    assert_eq!(rejected, 8, "{outcomes:?}");
     handle.stop().await;
 }
 

@@ -227,8 +227,8 @@ mod tests {
     /// Resolves a configuration from flags, variables and a file's contents. Returns the resulting flags and
     /// the warnings.
     fn resolved(flags: &str, variables: &[(&str, &str)], file: &str) -> Result<(String, String), String> {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("etcd.yml");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("etcd.yml");
         std::fs::write(&path, file).unwrap();
         let first = ["raft-node".into(), "--config-file".into(), path.into()];
         let arguments = first.into_iter().chain(flags.split_whitespace().map(OsString::from)).collect();
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn promise_that_the_server_cannot_keep_is_refused() {
+    fn setting_that_is_unsafe_to_ignore_is_rejected() {
         for file in ["discovery-srv: example.com", "host-whitelist: a", "client-transport-security: {x: y}"] {
             assert!(resolved("", &[], file).is_err(), "{file}");
         }

@@ -37,7 +37,7 @@ type Request = http::Request<Body>;
 type Response = http::Response<Body>;
 
 /// The maximum size of a JSON request in bytes. It fits the largest message, with base64 and field names.
-const LONGEST: usize = 4 << 20;
+const MAX_JSON_BYTES: usize = 4 << 20;
 /// The size of a gRPC message's prefix, which holds a compression flag and the length.
 const HEAD: usize = 5;
 
@@ -193,7 +193,7 @@ async fn translate(
     let method = method_at(head.uri.path()).filter(|_| head.method == Method::POST).ok_or_else(|| {
         Status::not_found(format!("raft-node does not support {} {}", head.method, head.uri.path()))
     })?;
-    let body = Limited::new(body, LONGEST).collect().await.map_err(|_| crate::refusal::Rejected::TooLarge)?;
+    let body = Limited::new(body, MAX_JSON_BYTES).collect().await.map_err(|_| crate::refusal::Rejected::TooLarge)?;
     let body = body.to_bytes();
     let body = compute(body.len(), move || messages(method.request, &body)).await?;
     let mut call = Request::new(Body::new(Full::new(body)));
@@ -290,9 +290,9 @@ impl Results {
             let length = self.bytes.get(1..HEAD).map(|mut length| HEAD + length.get_u32() as usize);
             if let Some(length) = length.filter(|length| *length <= self.bytes.len()) {
                 let (kind, message) = (self.kind, self.bytes.split_to(length));
-                let unfit = || Status::internal("a response does not match its schema");
+                let schema_error = || Status::internal("a response does not match its schema");
                 let decode =
-                    move || Ok(Some(json::decode(kind, &message[HEAD..]).ok_or_else(unfit)?.to_string()));
+                    move || Ok(Some(json::decode(kind, &message[HEAD..]).ok_or_else(schema_error)?.to_string()));
                 return compute(length, decode).await;
             }
             match self.body.frame().await.transpose()?.map(Frame::into_data) {

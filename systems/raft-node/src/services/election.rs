@@ -28,7 +28,7 @@ use crate::api::Api;
 use crate::{auth, mapping};
 
 /// The TTL in seconds of the lease that is granted to a candidate that didn't supply a lease.
-const OWN_LEASE: i64 = 60;
+const DEFAULT_LEASE_TTL: i64 = 60;
 
 /// How long a node keeps trying to delete an abandoned call's key. After that, the key expires with its
 /// lease.
@@ -169,7 +169,7 @@ impl Services {
     ) -> Result<(LeaderKey, Waiting), Status> {
         let pb::CampaignRequest { name, mut lease, value } = request;
         if lease == 0 {
-            let (_, granted) = self.grant(&caller, &MetadataMap::new(), 0, OWN_LEASE).await?;
+            let (_, granted) = self.grant(&caller, &MetadataMap::new(), 0, DEFAULT_LEASE_TTL).await?;
             lease = granted.map_or(0, |(lease, _)| lease.id.0);
         }
         let sign = if lease < 0 { "-" } else { "" };

@@ -42,8 +42,8 @@ impl Services {
         seconds: i64,
     ) -> Result<Found, Status> {
         let id = LeaseId(if id == 0 { rand::random_range(1..=i64::MAX) } else { id });
-        let least = self.election.as_secs() + u64::from(self.election.subsec_nanos() > 0);
-        let grant = LeaseCommand::Grant(id, seconds.try_into().unwrap_or(0).max(least));
+        let min_ttl = self.election.as_secs() + u64::from(self.election.subsec_nanos() > 0);
+        let grant = LeaseCommand::Grant(id, seconds.try_into().unwrap_or(0).max(min_ttl));
         self.found(self.api.write(caller, metadata, Command::Lease(grant)).await)
     }
 

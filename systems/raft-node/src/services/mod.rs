@@ -59,10 +59,10 @@ impl Services {
         F: Future<Output = Result<T, Status>>,
     {
         let deadline = Instant::now() + timeout;
-        let is_passing = |error: &Status| matches!(error.code(), Code::Unavailable | Code::ResourceExhausted);
+        let is_transient = |error: &Status| matches!(error.code(), Code::Unavailable | Code::ResourceExhausted);
         loop {
             match attempt().await {
-                Err(error) if is_passing(&error) && Instant::now() < deadline => {
+                Err(error) if is_transient(&error) && Instant::now() < deadline => {
                     sleep(self.election / 10).await;
                 }
                 result => return result,

@@ -186,12 +186,12 @@ impl Session {
     }
 
     fn send_events(&mut self, id: WatchId, events: Vec<Event>, revision: Revision) {
-        let most = if self.fragmented.contains(&id) { MAX_REQUEST } else { usize::MAX };
+        let limit = if self.fragmented.contains(&id) { MAX_REQUEST } else { usize::MAX };
         let mut events = events.into_iter().peekable();
         while events.peek().is_some() {
             let mut response = self.response(id, revision);
             let mut size = 0;
-            while let Some(event) = events.next_if(|event| size == 0 || size + event.size() <= most) {
+            while let Some(event) = events.next_if(|event| size == 0 || size + event.size() <= limit) {
                 size += event.size();
                 response.events.push(mapping::event(event));
             }

@@ -12,7 +12,7 @@ use wire::etcdserverpb::request_op::Request as Op;
 
 use crate::cluster::{Cluster, Node};
 use crate::fixtures::wait::eventually;
-use crate::lifecycle::put_at_last;
+use crate::lifecycle::put_with_retry;
 use crate::raw;
 
 pub(crate) fn put(key: &'static str, value: &'static str) -> pb::PutRequest {
@@ -104,7 +104,7 @@ async fn old_revisions_are_readable_until_compacted() {
 }
 
 #[tokio::test]
-async fn invalid_requests_get_errors_of_etcd() {
+async fn invalid_requests_get_etcd_errors() {
     let cluster = Cluster::start(1).await;
     let mut kv = cluster.nodes[0].kv();
     let invalid = |text: &str| (Code::InvalidArgument, format!("etcdserver: {text}"));
@@ -133,7 +133,7 @@ async fn invalid_requests_get_errors_of_etcd() {
 }
 
 #[tokio::test]
-async fn too_long_request_gets_the_error_of_etcd() {
+async fn oversized_request_gets_etcd_error() {
     let cluster = Cluster::start(1).await;
     let long = pb::PutRequest { value: vec![0; 3 << 20].into(), ..put("a", "") };
     let refused = error(cluster.nodes[0].kv().put(long).await);
@@ -144,7 +144,7 @@ async fn too_long_request_gets_the_error_of_etcd() {
 
 /// A write that has been executed can't be rejected for the size of its response, which is 300 MB here.
 #[tokio::test]
-async fn executed_write_is_answered_however_long_the_answer_is() {
+async fn executed_write_gets_its_large_response() {
     let cluster = Cluster::start(1).await;
     let mut kv = cluster.nodes[0].kv().max_decoding_message_size(usize::MAX);
     let value = bytes::Bytes::from(vec![b'x'; 1_500_000]);
@@ -160,7 +160,7 @@ async fn executed_write_is_answered_however_long_the_answer_is() {
 }
 
 #[tokio::test]
-async fn request_that_needs_a_leader_is_refused_without_one() {
+async fn request_that_needs_a_leader_is_rejected_without_one() {
     let mut cluster = Cluster::steady(3).await;
     let ask = |value: &'static str| {
         let mut request = Request::new(pb::RangeRequest { serializable: true, ..range("a") });
@@ -225,7 +225,7 @@ async fn tracing_ids_do_not_stop_writes() {
 }
 
 #[tokio::test]
-async fn old_metadata_name_counts_in_open_session() {
+async fn old_metadata_key_deduplicates_in_open_session() {
     let mut cluster = Cluster::start(1).await;
     let node = &mut cluster.nodes[0];
     node.kv().put(put_with("a", "1", (request_id::KEY, "5f-1"))).await.unwrap();
@@ -237,7 +237,7 @@ async fn old_metadata_name_counts_in_open_session() {
     // Slow down syncs, so that the retry arrives before the restarted leader has applied its log and restored
     // the session. The retry must still be deduplicated.
     node.kill().await;
-    node.give("--sync-delay", "200");
+    node.add_flag("--sync-delay", "200");
     node.start();
     node.leader().await;
     let again = node.kv().put(second()).await.unwrap().into_inner();
@@ -246,7 +246,7 @@ async fn old_metadata_name_counts_in_open_session() {
 
 /// Since version 3.5, `etcdctl endpoint health` lists the alarms as part of its check.
 #[tokio::test]
-async fn alarms_are_none_while_there_is_a_quorum() {
+async fn listing_alarms_needs_a_quorum() {
     let mut cluster = Cluster::steady(3).await;
     let ask = |action: AlarmAction| pb::AlarmRequest { action: action.into(), ..pb::AlarmRequest::default() };
     cluster.nodes[0].kv().put(put("a", "1")).await.unwrap();
@@ -292,15 +292,15 @@ async fn all_nodes_agree_on_members_and_leader() {
 #[tokio::test]
 async fn every_node_knows_all_client_urls() {
     let mut cluster = Cluster::start(3).await;
-    all_know_all(&cluster).await;
+    wait_for_client_urls(&cluster).await;
     cluster.nodes[1].kill().await;
     cluster.nodes[1].start();
     cluster.nodes[1].leader().await;
-    all_know_all(&cluster).await;
+    wait_for_client_urls(&cluster).await;
 }
 
 /// Waits until every node lists the client URLs of all nodes.
-async fn all_know_all(cluster: &Cluster) {
+async fn wait_for_client_urls(cluster: &Cluster) {
     let expected: Vec<(&str, &str)> =
         cluster.nodes.iter().map(|node| (&node.name[..], &node.client_url[..])).collect();
     let ask = || async {
@@ -322,7 +322,7 @@ async fn all_know_all(cluster: &Cluster) {
 #[tokio::test]
 async fn follower_without_quorum_serves_only_stale_reads() {
     let mut cluster = Cluster::start(3).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     let leader = cluster.leader().await;
     let (last, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let up_to_date = || async {
@@ -350,7 +350,7 @@ async fn follower_without_quorum_serves_only_stale_reads() {
 async fn quota_stops_writes_until_compaction_and_disarming() {
     let mut cluster = Cluster::new(1);
     let node = &mut cluster.nodes[0];
-    node.give("--quota-backend-bytes", "250000");
+    node.add_flag("--quota-backend-bytes", "250000");
     node.start();
     node.leader().await;
     let long = pb::PutRequest { value: vec![0; 100_000].into(), ..put("a", "") };
@@ -374,8 +374,8 @@ async fn quota_stops_writes_until_compaction_and_disarming() {
 async fn history_is_compacted_automatically() {
     let mut cluster = Cluster::new(1);
     let node = &mut cluster.nodes[0];
-    node.give("--auto-compaction-mode", "revision");
-    node.give("--auto-compaction-retention", "2");
+    node.add_flag("--auto-compaction-mode", "revision");
+    node.add_flag("--auto-compaction-retention", "2");
     node.start();
     node.leader().await;
     for _ in 0..6 {
@@ -431,13 +431,13 @@ async fn cluster_for_reads(has_lease: bool) -> Cluster {
     let mut cluster = Cluster::new(3);
     for node in &mut cluster.nodes {
         if has_lease {
-            node.give("--read-lease", "50");
+            node.add_flag("--read-lease", "50");
         }
         // Send heartbeats rarely, so that reads cause most of the counted messages.
-        node.give("--heartbeat-interval", "200");
+        node.add_flag("--heartbeat-interval", "200");
     }
     let cluster = cluster.started().await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     cluster
 }
 

@@ -44,10 +44,10 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    fn new(name: &str, initial_cluster: &str, peers: Port, folder: &Path) -> Node {
+    fn new(name: &str, initial_cluster: &str, peers: Port, directory: &Path) -> Node {
         let (clients, metrics) = (free_port(), free_port());
         let (client_url, peer_url) = (url(&clients), url(&peers));
-        let data = folder.join(name);
+        let data = directory.join(name);
         let flags = [
             ("--name", name.to_owned()),
             ("--initial-cluster", initial_cluster.to_owned()),
@@ -61,7 +61,7 @@ impl Node {
             ("--election-timeout", "1000".to_owned()),
         ];
         let flags = flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
-        let log = folder.join(format!("{name}.log"));
+        let log = directory.join(format!("{name}.log"));
         let ports = [clients, peers, metrics];
         Node { name: name.to_owned(), client_url, peer_url, ports, flags, log, child: None }
     }
@@ -74,7 +74,7 @@ impl Node {
     }
 
     /// Adds a flag that takes effect from the node's next start.
-    pub(crate) fn give(&mut self, flag: &str, value: &str) {
+    pub(crate) fn add_flag(&mut self, flag: &str, value: &str) {
         self.flags.extend([flag.to_owned(), value.to_owned()]);
     }
 
@@ -209,18 +209,18 @@ impl Drop for Node {
 /// A cluster's nodes and the directory that holds their data.
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
-    pub(crate) folder: TempDir,
+    pub(crate) directory: TempDir,
 }
 
 impl Cluster {
     /// Configures a cluster without starting its nodes.
     pub(crate) fn new(size: usize) -> Cluster {
-        let folder = TempDir::new().expect("a directory can be created");
+        let directory = TempDir::new().expect("a directory can be created");
         let peers = free_ports(size);
         let list = initial_cluster(&peers);
-        let node = |(port, number)| Node::new(&format!("n{number}"), &list, port, folder.path());
+        let node = |(port, number)| Node::new(&format!("n{number}"), &list, port, directory.path());
         let nodes = peers.into_iter().zip(1..).map(node).collect();
-        Cluster { nodes, folder }
+        Cluster { nodes, directory }
     }
 
     /// Configures a node to join this cluster, without adding or starting it.
@@ -228,8 +228,8 @@ impl Cluster {
         let port = free_port();
         let others = self.nodes.iter().map(|node| format!("{}={}", node.name, node.peer_url));
         let list: Vec<String> = others.chain([format!("{name}={}", url(&port))]).collect();
-        let mut node = Node::new(name, &list.join(","), port, self.folder.path());
-        node.give("--initial-cluster-state", "existing");
+        let mut node = Node::new(name, &list.join(","), port, self.directory.path());
+        node.add_flag("--initial-cluster-state", "existing");
         node
     }
 
@@ -246,7 +246,7 @@ impl Cluster {
 
     pub(crate) fn with_election_timeout(mut self, timeout: Duration) -> Cluster {
         for node in &mut self.nodes {
-            node.give("--election-timeout", &timeout.as_millis().to_string());
+            node.add_flag("--election-timeout", &timeout.as_millis().to_string());
         }
         self
     }

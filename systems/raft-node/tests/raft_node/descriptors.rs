@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 
 use crate::cluster::Cluster;
 use crate::fixtures::wait::eventually;
-use crate::lifecycle::{put, put_at_last, value, value_at_last};
+use crate::lifecycle::{put, put_with_retry, value, value_with_retry};
 
 /// The node's limit on file descriptors.
 const LIMIT: usize = 100;
@@ -28,7 +28,7 @@ async fn silent(url: &str, count: usize) -> Vec<TcpStream> {
 fn few_descriptors() -> Cluster {
     let mut cluster = Cluster::new(3);
     for node in &mut cluster.nodes {
-        let log = File::create(cluster.folder.path().join(format!("{}.log", node.name)))
+        let log = File::create(cluster.directory.path().join(format!("{}.log", node.name)))
             .expect("a log can be written");
         node.start_with(node.script(&format!("ulimit -n {LIMIT}; exec \"$0\" \"$@\"")), log);
     }
@@ -38,7 +38,7 @@ fn few_descriptors() -> Cluster {
 #[tokio::test]
 async fn idle_clients_leave_descriptors_to_the_node() {
     let mut cluster = few_descriptors();
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     let connected = cluster.nodes[0].kv();
     eventually("a client is connected", || async { connected.clone().put(put("a", "1")).await.ok() }).await;
     let mut idle = silent(&cluster.nodes[0].client_url, LIMIT).await;
@@ -56,14 +56,14 @@ async fn idle_clients_leave_descriptors_to_the_node() {
         .await;
     assert_eq!(eventually("a read is confirmed", || value(&cluster.nodes[1], "a")).await, b"2");
     drop(idle);
-    put_at_last(&cluster.nodes[0], "a", "3").await;
+    put_with_retry(&cluster.nodes[0], "a", "3").await;
     assert_eq!(cluster.nodes[0].log().matches("out of file descriptors").count(), 1);
 }
 
 #[tokio::test]
 async fn silent_clients_do_not_keep_others_out() {
     let mut cluster = few_descriptors();
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     let mut idle = Vec::new();
     for node in &cluster.nodes {
         idle.extend(silent(&node.client_url, 2 * LIMIT).await);
@@ -71,13 +71,13 @@ async fn silent_clients_do_not_keep_others_out() {
     }
     for node in &cluster.nodes {
         // Each write opens a new connection, which the node must accept despite the idle connections.
-        put_at_last(node, "a", "2").await;
+        put_with_retry(node, "a", "2").await;
     }
     cluster.nodes[1].kill().await;
-    put_at_last(&cluster.nodes[0], "a", "3").await;
+    put_with_retry(&cluster.nodes[0], "a", "3").await;
     cluster.nodes[1].start();
-    put_at_last(&cluster.nodes[1], "a", "4").await;
-    assert_eq!(value_at_last(&cluster.nodes[2], "a").await, b"4");
+    put_with_retry(&cluster.nodes[1], "a", "4").await;
+    assert_eq!(value_with_retry(&cluster.nodes[2], "a").await, b"4");
     for kind in ["clients", "peers"] {
         cluster.nodes[0].until_logged(&format!("out of file descriptors for {kind}")).await;
     }

@@ -7,7 +7,7 @@ use wire::etcdserverpb as pb;
 
 use crate::cluster::{Cluster, Node};
 use crate::fixtures::wait::eventually;
-use crate::lifecycle::{put_at_last, value};
+use crate::lifecycle::{put_with_retry, value};
 
 /// Starts a node through a shell script, with its data on a tmpfs of `size`. Returns false if this user can't
 /// create a mount namespace.
@@ -69,9 +69,9 @@ async fn recover_to_full_disk_fails_and_leaves_nothing() {
     let mut cluster = Cluster::start(1).await;
     let node = &mut cluster.nodes[0];
     let large: &'static str = "x".repeat(100_000).leak();
-    put_at_last(node, "a", large).await;
+    put_with_retry(node, "a", large).await;
     node.kill().await;
-    let (from, disk) = (node.data(), cluster.folder.path().join("disk"));
+    let (from, disk) = (node.data(), cluster.directory.path().join("disk"));
     let (from, new) = (from.display(), disk.join("new"));
     let script = format!(
         r#""$0" recover --from {from} --data-dir {}; code=$?; ls {}; exit $code"#,

@@ -12,7 +12,7 @@ async fn assert_response(request: Request, expected: &str) {
 }
 
 #[tokio::test]
-async fn json_is_served_as_by_etcd() {
+async fn json_gateway_matches_etcd() {
     let cluster = Cluster::start(1).await;
     let kv =
         r#"{"key":"YQ==","create_revision":"2","mod_revision":"2","version":"1","value":"MQ==","lease":"7"}"#;
@@ -61,7 +61,7 @@ async fn json_is_served_as_by_etcd() {
 }
 
 #[tokio::test]
-async fn web_page_changes_nothing() {
+async fn cross_origin_write_is_rejected() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];
     let request = Request::new(&node.client_url, "POST /v3/kv/put").header("origin", "null");
@@ -73,7 +73,7 @@ async fn web_page_changes_nothing() {
 async fn node_without_a_quorum_is_live_but_not_ready() {
     let (mut cluster, port) = (Cluster::new(3), nemesis_net::Port::reserve().unwrap());
     let (node, metrics_url) = (&mut cluster.nodes[0], format!("http://{}", port.address()));
-    node.give("--listen-metrics-urls", &metrics_url);
+    node.add_flag("--listen-metrics-urls", &metrics_url);
     node.start();
     eventually("it serves clients", || node.status()).await;
     for url in [&node.client_url, &metrics_url] {

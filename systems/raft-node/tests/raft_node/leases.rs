@@ -17,7 +17,7 @@ use wire::v3lockpb::{LockRequest, UnlockRequest};
 use crate::api::put;
 use crate::cluster::{Cluster, Node};
 use crate::fixtures::wait::eventually;
-use crate::lifecycle::value_at_last;
+use crate::lifecycle::value_with_retry;
 
 async fn grant(node: &Node, ttl: i64) -> i64 {
     LeaseClient::new(node.channel())
@@ -78,7 +78,7 @@ async fn leases_survive_their_leader_and_end_under_the_next() {
         || async { node.kv().range(asked.clone()).await.ok().filter(|found| found.get_ref().count == 0) };
     eventually("the short lease has ended", is_gone).await;
     assert!(begun_at.elapsed() >= SHORT);
-    assert_eq!(value_at_last(node, "long").await, b"1");
+    assert_eq!(value_with_retry(node, "long").await, b"1");
 
     let renewals = stream::iter([long, short].map(|id| pb::LeaseKeepAliveRequest { id }));
     let mut renewed = leases.lease_keep_alive(renewals).await.unwrap().into_inner();
@@ -92,7 +92,7 @@ async fn leases_survive_their_leader_and_end_under_the_next() {
 }
 
 #[tokio::test]
-async fn lock_passes_over_candidates_that_have_gone() {
+async fn lock_skips_cancelled_and_expired_waiters() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];
     let (mut calls, mut leases) = (Vec::new(), Vec::new());
@@ -120,7 +120,7 @@ async fn lock_passes_over_candidates_that_have_gone() {
 /// A client retries a lock call with the same lease. Cancelling the first call must not delete the key that
 /// the retry uses.
 #[tokio::test]
-async fn cancelled_call_leaves_the_key_of_its_repetition() {
+async fn cancelled_call_keeps_the_key_of_its_retry() {
     let cluster = Cluster::start(1).await;
     let (node, name) = (&cluster.nodes[0], "name");
     let lock = |lease| {
@@ -142,7 +142,7 @@ async fn cancelled_call_leaves_the_key_of_its_repetition() {
 /// A cancelled retry must delete the key that an earlier call left behind, for example because its node was
 /// killed.
 #[tokio::test]
-async fn cancelled_repetition_gives_up_its_place() {
+async fn cancelled_retry_leaves_the_queue() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];
     let (holder, lease) = (grant(node, 600).await, grant(node, 600).await);
@@ -195,7 +195,7 @@ async fn waiters_leave_room_for_the_unlock_of_their_connection() {
 }
 
 #[tokio::test]
-async fn restarted_follower_tells_the_time_left_by_the_leader() {
+async fn restarted_follower_gets_ttl_from_leader() {
     let mut cluster = Cluster::steady(3).await;
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;

@@ -20,7 +20,7 @@ pub(crate) async fn run(node: &Node, change: impl FnOnce(&mut std::process::Comm
     run.await.expect("running it does not panic")
 }
 
-pub(crate) fn refusal(output: &Output) -> String {
+pub(crate) fn usage_error(output: &Output) -> String {
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(254), "{text}");
     text
@@ -37,7 +37,7 @@ pub(crate) async fn value(node: &Node, key: &'static str) -> Option<Vec<u8>> {
 }
 
 /// Retries a read until it succeeds. The first successful response must contain the key.
-pub(crate) async fn value_at_last(node: &Node, key: &'static str) -> Vec<u8> {
+pub(crate) async fn value_with_retry(node: &Node, key: &'static str) -> Vec<u8> {
     let request = pb::RangeRequest { key: key.into(), ..pb::RangeRequest::default() };
     let found =
         eventually("the read succeeds", || async { node.kv().range(request.clone()).await.ok() }).await;
@@ -45,20 +45,20 @@ pub(crate) async fn value_at_last(node: &Node, key: &'static str) -> Vec<u8> {
 }
 
 /// Writes until it succeeds. Repeating is safe here, because tests write the same value again.
-pub(crate) async fn put_at_last(node: &Node, key: &'static str, value: &'static str) {
+pub(crate) async fn put_with_retry(node: &Node, key: &'static str, value: &'static str) {
     eventually("the write succeeds", || async { node.kv().put(put(key, value)).await.ok() }).await;
 }
 
 #[tokio::test]
 async fn killed_node_keeps_its_data_and_catches_up() {
     let mut cluster = Cluster::start(3).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     cluster.nodes[0].kill().await;
-    put_at_last(&cluster.nodes[1], "b", "2").await;
+    put_with_retry(&cluster.nodes[1], "b", "2").await;
     cluster.nodes[0].start();
     let back = || async { value(&cluster.nodes[0], "b").await };
     assert_eq!(eventually("it answers again", back).await, b"2", "written while it was down");
-    assert_eq!(value_at_last(&cluster.nodes[0], "a").await, b"1", "written before");
+    assert_eq!(value_with_retry(&cluster.nodes[0], "a").await, b"1", "written before");
     for path in std::fs::read_dir(cluster.nodes[0].data()).unwrap().map(|entry| entry.unwrap().path()) {
         let mode = std::fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o77, 0, "other users cannot read {}: {mode:o}", path.display());
@@ -68,7 +68,7 @@ async fn killed_node_keeps_its_data_and_catches_up() {
 #[tokio::test]
 async fn cluster_keeps_its_data_when_all_nodes_are_killed() {
     let mut cluster = Cluster::start(3).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     for node in &mut cluster.nodes {
         node.kill().await;
     }
@@ -83,13 +83,13 @@ async fn cluster_keeps_its_data_when_all_nodes_are_killed() {
 #[tokio::test]
 async fn kill_on_lossy_disk_loses_only_unsynced_writes() {
     let mut cluster = Cluster::new(1);
-    let faults = cluster.folder.path().join("faults");
+    let faults = cluster.directory.path().join("faults");
     let disk = Control::open(&faults).unwrap();
     let node = &mut cluster.nodes[0];
-    node.give("--disk", "lossy");
-    node.give("--fault-dir", &faults.display().to_string());
+    node.add_flag("--disk", "lossy");
+    node.add_flag("--fault-dir", &faults.display().to_string());
     node.start();
-    put_at_last(node, "a", "synced").await;
+    put_with_retry(node, "a", "synced").await;
 
     // Stall the next sync, so that the node is killed before the sync completes.
     disk.set(Troubles { sync_delay: Duration::from_hours(1), ..Troubles::default() }).unwrap();
@@ -102,7 +102,7 @@ async fn kill_on_lossy_disk_loses_only_unsynced_writes() {
 
     disk.set(Troubles::default()).unwrap();
     node.start();
-    assert_eq!(value_at_last(node, "a").await, b"synced");
+    assert_eq!(value_with_retry(node, "a").await, b"synced");
     node.until_logged("unsynced writes are lost when this process ends").await;
 }
 
@@ -110,7 +110,7 @@ async fn kill_on_lossy_disk_loses_only_unsynced_writes() {
 async fn stopped_node_exits_with_0() {
     for signal in [Signal::SIGTERM, Signal::SIGINT] {
         let mut cluster = Cluster::start(1).await;
-        put_at_last(&cluster.nodes[0], "a", "1").await;
+        put_with_retry(&cluster.nodes[0], "a", "1").await;
         cluster.nodes[0].signal(signal);
         assert_eq!(cluster.nodes[0].exit().await.code(), Some(0), "{}", cluster.nodes[0].log());
         cluster.nodes[0].start();
@@ -120,28 +120,28 @@ async fn stopped_node_exits_with_0() {
 }
 
 #[tokio::test]
-async fn data_folder_in_use_is_refused() {
+async fn data_directory_in_use_is_rejected() {
     let cluster = Cluster::start(1).await;
     let elsewhere = Cluster::new(1);
-    let data = cluster.folder.path().join("n1");
+    let data = cluster.directory.path().join("n1");
     let output = run(&elsewhere.nodes[0], |command| {
         command.args(["--data-dir", &data.display().to_string()]);
     })
     .await;
-    assert!(refusal(&output).contains(&data.display().to_string()), "{output:?}");
+    assert!(usage_error(&output).contains(&data.display().to_string()), "{output:?}");
 }
 
 #[tokio::test]
-async fn data_folder_of_another_node_is_refused() {
+async fn data_directory_of_another_node_is_rejected() {
     let mut cluster = Cluster::start(1).await;
     cluster.nodes[0].kill().await;
-    let data = cluster.folder.path().join("n1");
+    let data = cluster.directory.path().join("n1");
     let other = Cluster::new(2);
     let output = run(&other.nodes[1], |command| {
         command.args(["--data-dir", &data.display().to_string()]);
     })
     .await;
-    let text = refusal(&output);
+    let text = usage_error(&output);
     assert!(text.contains("n1") && text.contains("n2"), "both are named: {text}");
 }
 
@@ -155,7 +155,7 @@ async fn port_in_use_is_named() {
             command.args([flag, &url]);
         })
         .await;
-        assert!(refusal(&output).contains(&url), "{flag}: {output:?}");
+        assert!(usage_error(&output).contains(&url), "{flag}: {output:?}");
     }
     let cluster = Cluster::new(1);
     let list = format!("n1={url}");
@@ -163,7 +163,7 @@ async fn port_in_use_is_named() {
         command.args(["--listen-peer-urls", &url, "--initial-cluster", &list]);
     })
     .await;
-    assert!(refusal(&output).contains(&url), "{output:?}");
+    assert!(usage_error(&output).contains(&url), "{output:?}");
 }
 
 #[tokio::test]
@@ -174,7 +174,7 @@ async fn wrong_flags_are_named() {
             command.args(flags);
         })
         .await;
-        assert!(refusal(&output).contains(word), "{output:?}");
+        assert!(usage_error(&output).contains(word), "{output:?}");
     }
 }
 

@@ -16,7 +16,7 @@ use wire::etcdserverpb::kv_client::KvClient;
 
 use crate::cluster::program;
 use crate::fixtures::wait::eventually;
-use crate::lifecycle::{put, refusal};
+use crate::lifecycle::{put, usage_error};
 
 /// A running `raft-node cluster` process, whose output goes to the file `log`.
 struct Local {
@@ -151,7 +151,7 @@ async fn value_survives_a_failover_new_members_and_a_restart() {
     }
     assert!(local.output().contains("n1 exited with code 0"), "{}", local.output());
     assert!(
-        refusal(&cluster_command(scratch.path(), &["--data-dir", "my data"]).output().unwrap())
+        usage_error(&cluster_command(scratch.path(), &["--data-dir", "my data"]).output().unwrap())
             .contains("in use")
     );
     local.signal(Signal::SIGINT);
@@ -215,7 +215,7 @@ fn bad_arguments_are_rejected() {
         (&["--", "--initial-cluster-state", "new"], "--initial-cluster-state is not supported"),
         (&["--", "--frobnicate"], "unexpected argument '--frobnicate'"),
     ] {
-        let error = refusal(&cluster_command(scratch.path(), flags).output().unwrap());
+        let error = usage_error(&cluster_command(scratch.path(), flags).output().unwrap());
         assert!(error.contains(expected), "{flags:?}: {error}");
     }
 }

@@ -11,7 +11,7 @@ use wire::etcdserverpb as pb;
 
 use crate::cluster::{Cluster, Node};
 use crate::fixtures::wait::eventually;
-use crate::lifecycle::{put, put_at_last, refusal, run, value, value_at_last};
+use crate::lifecycle::{put, put_with_retry, usage_error, run, value, value_with_retry};
 
 async fn list(node: &Node) -> Vec<pb::Member> {
     let ask = || async {
@@ -54,11 +54,11 @@ async fn has_started(through: &Node, id: u64) {
 ///
 /// A node in a new cluster starts anyway if its peers don't respond within a second, so an attempt that takes
 /// that long is retried.
-async fn refusal_without_data(node: &mut Node, state: &str) -> String {
+async fn startup_error_without_data(node: &mut Node, state: &str) -> String {
     const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
     let (data, stderr) = (node.data(), node.data().with_extension("refusal"));
     let has_started = || wal::Identity::in_folder(&data).is_ok_and(|identity| identity.is_some());
-    node.give("--initial-cluster-state", state);
+    node.add_flag("--initial-cluster-state", state);
     for _ in 0..10 {
         if data.exists() {
             fs::remove_dir_all(&data).expect("its data can be removed");
@@ -81,7 +81,7 @@ async fn refusal_without_data(node: &mut Node, state: &str) -> String {
 #[tokio::test]
 async fn learner_is_promoted_and_replaces_a_member() {
     let mut cluster = Cluster::steady(3).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     let mut fourth = cluster.joiner("n4");
     let added = add(&cluster.nodes[0], &fourth, true).await.unwrap();
     assert_eq!((&added.name[..], added.is_learner), ("", true), "it has not started yet");
@@ -89,7 +89,7 @@ async fn learner_is_promoted_and_replaces_a_member() {
 
     fourth.start();
     has_started(&cluster.nodes[1], added.id).await;
-    assert_eq!(value_at_last(&fourth, "a").await, b"1", "the new member has earlier writes");
+    assert_eq!(value_with_retry(&fourth, "a").await, b"1", "the new member has earlier writes");
     let promoted = || async { promote(&cluster.nodes[2], added.id).await.ok() };
     let members = eventually("it has caught up", promoted).await;
     assert!(members.iter().all(|member| !member.is_learner) && members.len() == 4);
@@ -102,27 +102,27 @@ async fn learner_is_promoted_and_replaces_a_member() {
     );
     assert_eq!(cluster.nodes[0].exit().await.code(), Some(0), "{}", cluster.nodes[0].log());
     assert!(cluster.nodes[0].log().contains("removed from the cluster"), "{}", cluster.nodes[0].log());
-    put_at_last(&fourth, "b", "2").await;
+    put_with_retry(&fourth, "b", "2").await;
 
     // Kill one of the three remaining members, so that the quorum needs the restarted new member.
     fourth.kill().await;
     cluster.nodes[1].kill().await;
     fourth.start();
-    put_at_last(&fourth, "c", "3").await;
-    assert_eq!(value_at_last(&cluster.nodes[2], "c").await, b"3");
+    put_with_retry(&fourth, "c", "3").await;
+    assert_eq!(value_with_retry(&cluster.nodes[2], "c").await, b"3");
 }
 
 #[tokio::test]
 async fn cluster_of_one_serves_while_its_new_voter_is_down() {
     let cluster = Cluster::start(1).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     let mut second = cluster.joiner("n2");
     let added = add(&cluster.nodes[0], &second, false).await.unwrap();
     assert!(added.is_learner, "it does not count towards the quorum");
-    put_at_last(&cluster.nodes[0], "a", "2").await;
+    put_with_retry(&cluster.nodes[0], "a", "2").await;
     second.start();
     has_started(&second, added.id).await;
-    assert_eq!(value_at_last(&second, "a").await, b"2");
+    assert_eq!(value_with_retry(&second, "a").await, b"2");
     let votes = || async {
         let members = list(&second).await;
         members.iter().any(|member| member.id == added.id && !member.is_learner).then_some(())
@@ -134,10 +134,10 @@ async fn cluster_of_one_serves_while_its_new_voter_is_down() {
 async fn node_that_was_not_added_does_not_start() {
     let cluster = Cluster::start(1).await;
     let not_added = cluster.joiner("n2");
-    let said = refusal(&run(&not_added, |_| {}).await);
+    let said = usage_error(&run(&not_added, |_| {}).await);
     assert!(said.contains(&not_added.peer_url) && said.contains("member add"), "{said}");
     let mut elsewhere = Cluster::new(1).joiner("n9");
-    elsewhere.give("--initial-cluster-token", "another");
+    elsewhere.add_flag("--initial-cluster-token", "another");
     let said = run(&elsewhere, |command| {
         let list = format!("n1={},n9={}", cluster.nodes[0].peer_url, elsewhere.peer_url);
         command.args(["--initial-cluster", &list]);
@@ -161,9 +161,9 @@ async fn member_that_lost_its_data_does_not_start() {
         }
     }
     cluster.nodes[2].kill().await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     for state in ["new", "existing"] {
-        let said = refusal_without_data(&mut cluster.nodes[2], state).await;
+        let said = startup_error_without_data(&mut cluster.nodes[2], state).await;
         assert!(said.contains("n3") && said.contains("Remove that member"), "{state}: {said}");
     }
     // The check works without a leader too, because the remaining node's log shows that the member has
@@ -171,25 +171,25 @@ async fn member_that_lost_its_data_does_not_start() {
     cluster.nodes[0].kill().await;
     let lost = || async { (cluster.nodes[1].status().await?.leader == 0).then_some(()) };
     eventually("there is no leader", lost).await;
-    let said = refusal_without_data(&mut cluster.nodes[2], "new").await;
+    let said = startup_error_without_data(&mut cluster.nodes[2], "new").await;
     assert!(said.contains("n3") && said.contains("Remove that member"), "{said}");
 }
 
 #[tokio::test]
 async fn removed_member_without_data_does_not_start() {
     let mut cluster = Cluster::start(3).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     let third = id_of(&cluster.nodes[2]).await;
     gone(&cluster.nodes[0], third).await;
     cluster.nodes[2].exit().await;
-    let said = refusal_without_data(&mut cluster.nodes[2], "new").await;
+    let said = startup_error_without_data(&mut cluster.nodes[2], "new").await;
     assert!(said.contains("n3") && said.contains("is no longer, a member of it"), "{said}");
 }
 
 #[tokio::test]
 async fn unreachable_learner_is_not_promoted() {
     let cluster = Cluster::start(1).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     let mut second = cluster.joiner("n2");
     let added = add(&cluster.nodes[0], &second, true).await.unwrap();
     second.start();
@@ -199,21 +199,21 @@ async fn unreachable_learner_is_not_promoted() {
     eventually("the leader notices the killed node", noticed).await;
     let refused = promote(&cluster.nodes[0], added.id).await.unwrap_err();
     assert!(refused.message().contains("in sync with leader"), "{refused}");
-    put_at_last(&cluster.nodes[0], "a", "2").await;
+    put_with_retry(&cluster.nodes[0], "a", "2").await;
 }
 
 /// Updates by an operator and by the member itself do not overwrite each other.
 #[tokio::test]
 async fn updates_by_operator_and_member_are_both_kept() {
     let mut cluster = Cluster::start(3).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     let third = id_of(&cluster.nodes[2]).await;
     has_started(&cluster.nodes[0], third).await;
     let old = cluster.nodes[2].peer_url.clone();
     for round in 1..4 {
         cluster.nodes[2].kill().await;
         let said = format!("http://127.0.0.1:{round}");
-        cluster.nodes[2].give("--advertise-client-urls", &said);
+        cluster.nodes[2].add_flag("--advertise-client-urls", &said);
         cluster.nodes[2].start();
         for second in 0..5 {
             // The first address stays, so that the member is reachable. The second changes with each update.
@@ -250,13 +250,13 @@ async fn gone(through: &Node, id: u64) {
 #[tokio::test]
 async fn unreachable_new_member_learns_of_its_removal() {
     let cluster = Cluster::start(1).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     let mut second = cluster.joiner("n2");
     let added = add(&cluster.nodes[0], &second, true).await.unwrap();
     // The node listens on a different address from its advertised address, so only its outgoing connections
     // work.
     let elsewhere = cluster.joiner("n3");
-    second.give("--listen-peer-urls", &elsewhere.peer_url);
+    second.add_flag("--listen-peer-urls", &elsewhere.peer_url);
     second.start();
     let called = || async { cluster.nodes[0].log().contains("peer connected node=n1 peer=n2").then_some(()) };
     eventually("it calls", called).await;
@@ -267,20 +267,20 @@ async fn unreachable_new_member_learns_of_its_removal() {
 #[tokio::test]
 async fn member_removed_while_down_ends_when_restarted() {
     let mut cluster = Cluster::start(3).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     let third = id_of(&cluster.nodes[2]).await;
     cluster.nodes[2].kill().await;
     gone(&cluster.nodes[0], third).await;
     cluster.nodes[2].start();
     assert_eq!(cluster.nodes[2].exit().await.code(), Some(0), "{}", cluster.nodes[2].log());
     assert!(cluster.nodes[2].log().contains("removed"), "{}", cluster.nodes[2].log());
-    put_at_last(&cluster.nodes[1], "a", "2").await;
+    put_with_retry(&cluster.nodes[1], "a", "2").await;
 }
 
 #[tokio::test]
-async fn removal_that_loses_the_quorum_is_refused() {
+async fn removal_that_loses_the_quorum_is_rejected() {
     let mut cluster = Cluster::steady(3).await;
-    put_at_last(&cluster.nodes[0], "a", "0").await;
+    put_with_retry(&cluster.nodes[0], "a", "0").await;
     let leader = cluster.leader().await;
     let (gone, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let other_id = id_of(&cluster.nodes[other]).await;
@@ -293,14 +293,14 @@ async fn removal_that_loses_the_quorum_is_refused() {
     assert_eq!(status.code(), Code::FailedPrecondition, "{status}");
     assert_eq!(status.message(), "etcdserver: re-configuration failed due to not enough started members");
     assert_eq!(list(&cluster.nodes[leader]).await.len(), before);
-    put_at_last(&cluster.nodes[leader], "a", "2").await;
+    put_with_retry(&cluster.nodes[leader], "a", "2").await;
 }
 
 #[tokio::test]
-async fn invalid_changes_get_errors_of_etcd() {
+async fn invalid_changes_get_etcd_errors() {
     let cluster = Cluster::steady(3).await;
     let node = &cluster.nodes[0];
-    put_at_last(node, "a", "1").await;
+    put_with_retry(node, "a", "1").await;
     let own = id_of(node).await;
     let said = |status: Status| (status.code(), status.message().to_owned());
     let is = |code: Code, text: &str| (code, format!("etcdserver: {text}"));
@@ -328,7 +328,7 @@ async fn invalid_changes_get_errors_of_etcd() {
 #[tokio::test]
 async fn member_is_reachable_at_its_updated_address() {
     let mut cluster = Cluster::start(3).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     let third = id_of(&cluster.nodes[2]).await;
     has_started(&cluster.nodes[0], third).await;
     cluster.nodes[2].kill().await;
@@ -340,9 +340,9 @@ async fn member_is_reachable_at_its_updated_address() {
     };
     let member = eventually("the cluster knows", moved).await;
     assert_eq!((&member.name[..], member.peer_urls), ("n3", vec![elsewhere.peer_url.clone()]));
-    cluster.nodes[2].give("--listen-peer-urls", &elsewhere.peer_url);
+    cluster.nodes[2].add_flag("--listen-peer-urls", &elsewhere.peer_url);
     cluster.nodes[2].start();
-    put_at_last(&cluster.nodes[0], "a", "2").await;
+    put_with_retry(&cluster.nodes[0], "a", "2").await;
     let caught_up = || async { value(&cluster.nodes[2], "a").await.filter(|found| found == b"2") };
     eventually("it hears from the others", caught_up).await;
 }
@@ -350,7 +350,7 @@ async fn member_is_reachable_at_its_updated_address() {
 #[tokio::test]
 async fn leadership_is_transferred_to_the_named_member() {
     let cluster = Cluster::steady(3).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     let leader = cluster.leader().await;
     let (next, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let target_id = id_of(&cluster.nodes[next]).await;
@@ -368,27 +368,27 @@ async fn leadership_is_transferred_to_the_named_member() {
         (status.leader == target_id).then_some(())
     };
     eventually("it leads", leads).await;
-    put_at_last(&cluster.nodes[other], "a", "2").await;
+    put_with_retry(&cluster.nodes[other], "a", "2").await;
 }
 
 #[tokio::test]
 async fn members_have_equal_hashes_and_a_snapshot_is_readable() {
     let cluster = Cluster::steady(3).await;
     for key in ["a", "b", "a"] {
-        put_at_last(&cluster.nodes[0], key, "1").await;
+        put_with_retry(&cluster.nodes[0], key, "1").await;
     }
     let revision =
         cluster.nodes[0].kv().put(put("c", "2")).await.unwrap().into_inner().header.unwrap().revision;
     let mut hashes = BTreeSet::new();
     for node in &cluster.nodes {
         // Use a linearizable read to wait until the node has applied all writes.
-        value_at_last(node, "c").await;
+        value_with_retry(node, "c").await;
         let answer = node.maintenance().hash_kv(pb::HashKvRequest { revision }).await.unwrap().into_inner();
         assert_eq!(answer.hash_revision, revision);
         hashes.insert(answer.hash);
     }
     assert_eq!(hashes.len(), 1);
-    put_at_last(&cluster.nodes[0], "d", "3").await;
+    put_with_retry(&cluster.nodes[0], "d", "3").await;
     let again =
         cluster.nodes[0].maintenance().hash_kv(pb::HashKvRequest { revision }).await.unwrap().into_inner();
     assert!(hashes.contains(&again.hash), "the hash of an old revision must not change");
@@ -410,12 +410,12 @@ async fn members_have_equal_hashes_and_a_snapshot_is_readable() {
 #[tokio::test]
 async fn node_with_data_ignores_initial_cluster() {
     let mut cluster = Cluster::start(3).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     cluster.nodes[0].kill().await;
     let alone = format!("n1={}", cluster.nodes[0].peer_url);
-    cluster.nodes[0].give("--initial-cluster", &alone);
+    cluster.nodes[0].add_flag("--initial-cluster", &alone);
     cluster.nodes[0].start();
     assert_eq!(list(&cluster.nodes[0]).await.len(), 3);
-    put_at_last(&cluster.nodes[0], "a", "2").await;
-    assert_eq!(value_at_last(&cluster.nodes[1], "a").await, b"2");
+    put_with_retry(&cluster.nodes[0], "a", "2").await;
+    assert_eq!(value_with_retry(&cluster.nodes[1], "a").await, b"2");
 }

@@ -7,7 +7,7 @@ use nix::sys::signal::Signal;
 
 use crate::cluster::{Cluster, program};
 use crate::fixtures::wait::eventually;
-use crate::lifecycle::{put_at_last, run, value};
+use crate::lifecycle::{put_with_retry, run, value};
 
 /// Opens `/dev/full`, on which every write fails as if the disk were full.
 fn full() -> File {
@@ -20,16 +20,16 @@ async fn cluster_serves_while_its_logs_cannot_be_written() {
     for node in &mut cluster.nodes {
         node.start_with(node.command(), full());
     }
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     cluster.nodes[1].kill().await;
-    put_at_last(&cluster.nodes[0], "a", "2").await;
+    put_with_retry(&cluster.nodes[0], "a", "2").await;
     let again = cluster.nodes[1].command();
     cluster.nodes[1].start_with(again, full());
     // Use a linearizable read to check that the restarted node's links work in both directions.
     let back = || async { value(&cluster.nodes[1], "a").await.filter(|found| found == b"2") };
     eventually("the killed node takes part again", back).await;
     cluster.nodes[0].kill().await;
-    put_at_last(&cluster.nodes[1], "a", "3").await;
+    put_with_retry(&cluster.nodes[1], "a", "3").await;
     for node in &mut cluster.nodes[1..] {
         node.signal(Signal::SIGTERM);
         assert_eq!(node.exit().await.code(), Some(0));
@@ -37,16 +37,16 @@ async fn cluster_serves_while_its_logs_cannot_be_written() {
 }
 
 #[tokio::test]
-async fn log_goes_on_when_there_is_room_again() {
+async fn logging_resumes_when_disk_space_is_freed() {
     let mut cluster = Cluster::new(3);
-    let logs = cluster.folder.path().join("logs");
+    let logs = cluster.directory.path().join("logs");
     for node in &mut cluster.nodes {
         let script =
             format!(r#"cd {}; head -c 4096 /dev/zero >filler; exec "$0" "$@" 2>log"#, logs.display());
         let Some(command) = node.script_on_small_disk(&logs, "4k", &script) else { return };
         node.start_with(command, Stdio::null());
     }
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     let seen = |file: &str| cluster.nodes[0].seen_at(&logs.join(file));
     let (log, filler) = (seen("log"), seen("filler"));
     assert_eq!(std::fs::read_to_string(&log).unwrap(), "");
@@ -70,7 +70,7 @@ async fn node_serves_after_the_reader_of_its_log_is_gone() {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     node.start_with(node.command(), writer);
-    put_at_last(node, "a", "1").await;
+    put_with_retry(node, "a", "1").await;
     node.signal(Signal::SIGTERM);
     assert_eq!(node.exit().await.code(), Some(0));
 }
@@ -79,12 +79,12 @@ async fn node_serves_after_the_reader_of_its_log_is_gone() {
 async fn node_serves_while_its_log_is_not_read() {
     let mut cluster = Cluster::new(1);
     let node = &mut cluster.nodes[0];
-    node.give("--log-level", "trace");
+    node.add_flag("--log-level", "trace");
     let (_reader, writer) = std::io::pipe().unwrap();
     node.start_with(node.command(), writer);
     // Write until the trace output exceeds the pipe's capacity. The node must not block on its log.
     for _ in 0..200 {
-        put_at_last(node, "a", "1").await;
+        put_with_retry(node, "a", "1").await;
     }
     node.signal(Signal::SIGTERM);
     assert_eq!(node.exit().await.code(), Some(0));
@@ -102,7 +102,7 @@ async fn exit_codes_do_not_depend_on_the_output() {
 #[tokio::test]
 async fn report_of_recover_is_not_lost() {
     let mut cluster = Cluster::start(1).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     cluster.nodes[0].kill().await;
     let mut command = Command::new(program());
     command.args(["recover", "--from"]).arg(cluster.nodes[0].data()).stdout(full()).stderr(Stdio::piped());

@@ -8,14 +8,14 @@ use wire::etcdserverpb as pb;
 
 use crate::cluster::{Cluster, Node};
 use crate::fixtures::wait::eventually;
-use crate::lifecycle::{put, put_at_last, refusal, value, value_at_last};
+use crate::lifecycle::{put, put_with_retry, usage_error, value, value_with_retry};
 
 /// Starts a cluster that takes a snapshot every 50 entries, and keeps the last 10 entries that it covers.
 async fn with_small_snapshots(size: usize) -> Cluster {
     let mut cluster = Cluster::new(size);
     for node in &mut cluster.nodes {
-        node.give("--snapshot-count", "50");
-        node.give("--snapshot-catchup-entries", "10");
+        node.add_flag("--snapshot-count", "50");
+        node.add_flag("--snapshot-catchup-entries", "10");
     }
     cluster.started().await
 }
@@ -28,10 +28,10 @@ async fn number(node: &Node, metric: &str) -> u64 {
 #[tokio::test]
 async fn node_behind_compacted_log_catches_up_by_snapshot() {
     let mut cluster = with_small_snapshots(3).await;
-    put_at_last(&cluster.nodes[0], "before", "1").await;
+    put_with_retry(&cluster.nodes[0], "before", "1").await;
     cluster.nodes[2].kill().await;
     // Write once more, so that `had` is an upper bound on the killed node's last index.
-    put_at_last(&cluster.nodes[0], "away", "2").await;
+    put_with_retry(&cluster.nodes[0], "away", "2").await;
     let had = number(&cluster.nodes[0], "raft_last_index").await;
     // A leader keeps more entries than usual for a follower that has only just become unreachable. So write
     // until no log has the entries that the killed node lacks.
@@ -41,7 +41,7 @@ async fn node_behind_compacted_log_catches_up_by_snapshot() {
     };
     while !gone().await {
         for _ in 0..20 {
-            put_at_last(&cluster.nodes[0], "away", "2").await;
+            put_with_retry(&cluster.nodes[0], "away", "2").await;
         }
     }
     // Restart both live nodes to clear their send queues. The killed node could otherwise catch up from
@@ -54,7 +54,7 @@ async fn node_behind_compacted_log_catches_up_by_snapshot() {
     let back = || async { value(&cluster.nodes[2], "meanwhile").await };
     let writes = async {
         loop {
-            put_at_last(&cluster.nodes[1], "meanwhile", "3").await;
+            put_with_retry(&cluster.nodes[1], "meanwhile", "3").await;
         }
     };
     tokio::select! {
@@ -62,8 +62,8 @@ async fn node_behind_compacted_log_catches_up_by_snapshot() {
         _ = eventually("it is back", back) => {}
     }
     assert!(number(&cluster.nodes[2], "raft_base_index").await > had, "its log begins after a snapshot");
-    assert_eq!(value_at_last(&cluster.nodes[2], "before").await, b"1");
-    assert_eq!(value_at_last(&cluster.nodes[2], "away").await, b"2");
+    assert_eq!(value_with_retry(&cluster.nodes[2], "before").await, b"1");
+    assert_eq!(value_with_retry(&cluster.nodes[2], "away").await, b"2");
 
     // Restart the node to check that it persisted the fetched snapshot.
     cluster.nodes[2].kill().await;
@@ -85,7 +85,7 @@ fn snapshot_of(node: &Node) -> PathBuf {
 async fn damaged_snapshot_is_named_and_node_exits_with_3() {
     let mut cluster = with_small_snapshots(1).await;
     for _ in 0..60 {
-        put_at_last(&cluster.nodes[0], "a", "1").await;
+        put_with_retry(&cluster.nodes[0], "a", "1").await;
     }
     let taken = || async { (number(&cluster.nodes[0], "raft_snapshot_index").await > 0).then_some(()) };
     eventually("there is a snapshot", taken).await;
@@ -123,20 +123,20 @@ async fn cluster_id(node: &Node) -> u64 {
 }
 
 #[tokio::test]
-async fn recovered_cluster_has_the_data_and_refuses_old_members() {
+async fn recovered_cluster_has_the_data_and_rejects_old_members() {
     let mut cluster = with_small_snapshots(3).await;
     for key in ["a", "b", "c"] {
         for _ in 0..30 {
-            put_at_last(&cluster.nodes[0], key, "1").await;
+            put_with_retry(&cluster.nodes[0], key, "1").await;
         }
     }
-    value_at_last(&cluster.nodes[1], "c").await;
+    value_with_retry(&cluster.nodes[1], "c").await;
     let old_id = cluster_id(&cluster.nodes[0]).await;
     let in_use = recover(&[
         ("--from", &cluster.nodes[1].data().display().to_string()),
-        ("--data-dir", &cluster.folder.path().join("new").display().to_string()),
+        ("--data-dir", &cluster.directory.path().join("new").display().to_string()),
     ]);
-    assert!(refusal(&in_use).contains("in use"));
+    assert!(usage_error(&in_use).contains("in use"));
     for node in &mut cluster.nodes {
         node.kill().await;
     }
@@ -146,9 +146,9 @@ async fn recovered_cluster_has_the_data_and_refuses_old_members() {
     // The new node reuses n3's address, so that nodes from the old cluster connect to it.
     let mut alone = cluster.joiner("n9");
     alone.peer_url.clone_from(&cluster.nodes[2].peer_url);
-    alone.give("--listen-peer-urls", &alone.peer_url.clone());
-    alone.give("--initial-cluster", &format!("n9={}", alone.peer_url));
-    alone.give("--initial-cluster-state", "new");
+    alone.add_flag("--listen-peer-urls", &alone.peer_url.clone());
+    alone.add_flag("--initial-cluster", &format!("n9={}", alone.peer_url));
+    alone.add_flag("--initial-cluster-state", "new");
     let new = alone.data().display().to_string();
     let output = recover(&[
         ("--from", &survivor),
@@ -178,12 +178,12 @@ async fn recovered_cluster_has_the_data_and_refuses_old_members() {
     eventually("the log says which node was rejected, and why", said).await;
     let mut second = cluster.joiner("n10");
     let list = format!("n9={},n10={}", alone.peer_url, second.peer_url);
-    second.give("--initial-cluster", &list);
+    second.add_flag("--initial-cluster", &list);
     let request = pb::MemberAddRequest { peer_urls: vec![second.peer_url.clone()], is_learner: false };
     alone.members().member_add(request).await.unwrap();
     second.start();
     eventually("the new member has everything", || async { value(&second, "c").await }).await;
-    put_at_last(&alone, "d", "2").await;
+    put_with_retry(&alone, "d", "2").await;
     assert_eq!(
         cluster.nodes[0].status().await.map_or(0, |status| status.leader),
         0,
@@ -192,9 +192,9 @@ async fn recovered_cluster_has_the_data_and_refuses_old_members() {
 }
 
 #[tokio::test]
-async fn folder_of_an_earlier_cluster_with_the_same_flags_exits() {
+async fn node_with_data_from_an_earlier_cluster_exits() {
     let mut cluster = Cluster::start(3).await;
-    put_at_last(&cluster.nodes[0], "a", "old").await;
+    put_with_retry(&cluster.nodes[0], "a", "old").await;
     let has_id = |node: &Node| std::fs::read(node.data().join("cluster-id")).is_ok_and(|id| !id.is_empty());
     eventually("n1 knows the ID", || async { has_id(&cluster.nodes[0]).then_some(()) }).await;
     for node in &mut cluster.nodes {
@@ -206,18 +206,18 @@ async fn folder_of_an_earlier_cluster_with_the_same_flags_exits() {
         std::fs::remove_dir_all(node.data()).unwrap();
         node.start();
     }
-    put_at_last(&cluster.nodes[1], "a", "new").await;
+    put_with_retry(&cluster.nodes[1], "a", "new").await;
     eventually("they know the ID", || async { cluster.nodes[1..].iter().all(has_id).then_some(()) }).await;
     cluster.nodes[0].start();
     assert_eq!(cluster.nodes[0].exit().await.code(), Some(3));
     assert!(cluster.nodes[0].log().contains("belongs to a different cluster"), "{}", cluster.nodes[0].log());
-    assert_eq!(value_at_last(&cluster.nodes[2], "a").await, b"new");
+    assert_eq!(value_with_retry(&cluster.nodes[2], "a").await, b"new");
 }
 
 #[tokio::test]
 async fn recovery_skips_the_revisions_that_clients_may_hold() {
     let mut cluster = Cluster::start(1).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     cluster.nodes[0].kill().await;
     let mut alone = cluster.joiner("n9");
     let mut command = std::process::Command::new(crate::cluster::program());
@@ -227,7 +227,7 @@ async fn recovery_skips_the_revisions_that_clients_may_hold() {
     assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
 
     alone.start();
-    assert_eq!(value_at_last(&alone, "a").await, b"1");
+    assert_eq!(value_with_retry(&alone, "a").await, b"1");
     let held = pb::RangeRequest { key: "a".into(), revision: 500, ..pb::RangeRequest::default() };
     let refused = alone.kv().range(held).await.unwrap_err();
     assert!(refused.message().contains("compacted"), "{refused}");
@@ -237,16 +237,16 @@ async fn recovery_skips_the_revisions_that_clients_may_hold() {
 #[tokio::test]
 async fn saved_file_is_recovered_into_a_new_cluster() {
     let mut cluster = Cluster::start(1).await;
-    put_at_last(&cluster.nodes[0], "a", "1").await;
+    put_with_retry(&cluster.nodes[0], "a", "1").await;
     let mut pieces =
         cluster.nodes[0].maintenance().snapshot(pb::SnapshotRequest {}).await.unwrap().into_inner();
     let mut saved = Vec::new();
     while let Some(piece) = pieces.message().await.unwrap() {
         saved.extend_from_slice(&piece.blob);
     }
-    let file = cluster.folder.path().join("saved");
+    let file = cluster.directory.path().join("saved");
     std::fs::write(&file, &saved).unwrap();
-    put_at_last(&cluster.nodes[0], "a", "2").await;
+    put_with_retry(&cluster.nodes[0], "a", "2").await;
     cluster.nodes[0].kill().await;
 
     let mut alone = cluster.joiner("n9");
@@ -269,9 +269,9 @@ async fn saved_file_is_recovered_into_a_new_cluster() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("watchers can miss writes"), "{output:?}");
     let again = [flags[0], ("--data-dir", &format!("{new}-again"))];
     assert_eq!(recover(&again).status.code(), Some(0));
-    let cluster_in = |folder: &str| wal::Identity::in_folder(Path::new(folder)).unwrap().unwrap().cluster;
+    let cluster_in = |directory: &str| wal::Identity::in_folder(Path::new(directory)).unwrap().unwrap().cluster;
     assert_ne!(cluster_in(&new), cluster_in(&format!("{new}-again")), "two recoveries, two clusters");
-    assert!(refusal(&recover(&flags)).contains("already exists"), "not twice");
+    assert!(usage_error(&recover(&flags)).contains("already exists"), "not twice");
     alone.start();
     assert_eq!(
         eventually("the node serves", || async { value(&alone, "a").await }).await,
@@ -284,8 +284,8 @@ async fn saved_file_is_recovered_into_a_new_cluster() {
 
 #[tokio::test]
 async fn invalid_source_of_recovery_is_named() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name).display().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).display().to_string();
     let refused = |from: &str| {
         let output = recover(&[("--from", &path(from)), ("--data-dir", &path("new"))]);
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -310,5 +310,5 @@ async fn invalid_source_of_recovery_is_named() {
         .concat();
     std::fs::write(path("cut"), &cut[..cut.len() - 1]).unwrap();
     assert!(refused("cut").contains("damaged"));
-    assert!(!folder.path().join("new").exists(), "nothing was written");
+    assert!(!directory.path().join("new").exists(), "nothing was written");
 }

@@ -10,7 +10,7 @@ use crate::fixtures::wait::eventually;
 #[tokio::test]
 async fn node_without_a_quorum_notifies_systemd_once_it_listens() {
     let mut cluster = Cluster::new(3);
-    let path = cluster.folder.path().join("notify").display().to_string();
+    let path = cluster.directory.path().join("notify").display().to_string();
     let addresses = [
         (path.clone(), SocketAddr::from_pathname(&path).unwrap()),
         (format!("@{path}"), SocketAddr::from_abstract_name(&path).unwrap()),
@@ -36,7 +36,7 @@ async fn node_without_a_quorum_notifies_systemd_once_it_listens() {
 #[tokio::test]
 async fn heartbeat_interval_of_etcd_needs_no_election_timeout() {
     let mut cluster = Cluster::new(1);
-    let file = cluster.folder.path().join("etcd.yml");
+    let file = cluster.directory.path().join("etcd.yml");
     let node = &mut cluster.nodes[0];
     let addresses = format!("listen-client-urls: {}\nlisten-peer-urls: {}", node.client_url, node.peer_url);
     let data = node.data();
@@ -54,5 +54,5 @@ async fn heartbeat_interval_of_etcd_needs_no_election_timeout() {
     let mut command = Command::new(program());
     let output =
         command.arg("--config-file").arg(&file).args(["--election-timeout", "300"]).output().unwrap();
-    assert!(crate::lifecycle::refusal(&output).contains("less than five times"));
+    assert!(crate::lifecycle::usage_error(&output).contains("less than five times"));
 }

@@ -6,7 +6,7 @@ use wire::etcdserverpb as pb;
 
 use crate::cluster::{Cluster, Node};
 use crate::fixtures::wait::eventually;
-use crate::lifecycle::{put_at_last, value_at_last};
+use crate::lifecycle::{put_with_retry, value_with_retry};
 
 const MIB: u64 = 1 << 20;
 
@@ -19,8 +19,8 @@ fn disk_usage(node: &Node) -> u64 {
 #[tokio::test]
 async fn compaction_frees_most_space_and_defragmentation_the_rest() {
     let mut cluster = Cluster::new(1);
-    cluster.nodes[0].give("--wal-segment-size", &MIB.to_string());
-    cluster.nodes[0].give("--snapshot-catchup-entries", "20");
+    cluster.nodes[0].add_flag("--wal-segment-size", &MIB.to_string());
+    cluster.nodes[0].add_flag("--snapshot-catchup-entries", "20");
     let mut cluster = cluster.started().await;
     let node = &mut cluster.nodes[0];
 
@@ -30,7 +30,7 @@ async fn compaction_frees_most_space_and_defragmentation_the_rest() {
     for _ in 0..60 {
         eventually("the write succeeds", || async { node.kv().put(put.clone()).await.ok() }).await;
     }
-    put_at_last(node, "k", "small").await;
+    put_with_retry(node, "k", "small").await;
     assert!(disk_usage(node) > 20 * MIB);
 
     let revision = node.status().await.unwrap().header.unwrap().revision;
@@ -43,5 +43,5 @@ async fn compaction_frees_most_space_and_defragmentation_the_rest() {
 
     node.kill().await;
     node.start();
-    assert_eq!(value_at_last(node, "k").await, b"small");
+    assert_eq!(value_with_retry(node, "k").await, b"small");
 }

@@ -90,7 +90,7 @@ async fn watch_waits_for_the_first_leader_after_a_start() {
 }
 
 #[tokio::test]
-async fn client_that_does_not_read_is_told_of_the_compaction() {
+async fn compaction_cancels_watch_of_stalled_client() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];
     let mut stream = watch(node, of("a", 0)).await;
@@ -132,7 +132,7 @@ async fn long_revision_comes_in_fragments_if_allowed() {
 async fn idle_watch_gets_progress_notes_if_it_wants_them() {
     let mut cluster = Cluster::new(1);
     let node = &mut cluster.nodes[0];
-    node.give("--watch-progress-notify-interval", "50ms");
+    node.add_flag("--watch-progress-notify-interval", "50ms");
     node.start();
     node.leader().await;
     node.kv().put(put("b", "")).await.unwrap();

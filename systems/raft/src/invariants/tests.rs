@@ -70,7 +70,7 @@ fn seen(steps: &[Raft]) -> Result<Invariants, Violation> {
 }
 
 #[track_caller]
-fn refused<T>(verdict: Result<T, Violation>, property: Property, sentence: &str) {
+fn assert_violation<T>(verdict: Result<T, Violation>, property: Property, sentence: &str) {
     let violation = verdict.err().expect("this breaks a property");
     assert_eq!(violation.to_string(), sentence);
     assert_eq!(violation.property(), property);
@@ -79,7 +79,7 @@ fn refused<T>(verdict: Result<T, Violation>, property: Property, sentence: &str)
 #[test]
 fn election_safety() {
     assert!(seen(&[leader(N1, 3, &[]), leader(N2, 4, &[])]).is_ok());
-    refused(
+    assert_violation(
         seen(&[leader(N1, 3, &[]), leader(N2, 3, &[])]),
         Property::ElectionSafety,
         "n1 and n2 both became leader in term 3",
@@ -94,7 +94,7 @@ fn leader_append_only() {
     let mut shorter = longer.clone();
     shorter.log.replace(Suffix::new(EntryId::new(1, 1), Vec::new()).unwrap());
     assert!(seen(&[start.clone(), longer.clone()]).is_ok());
-    refused(
+    assert_violation(
         seen(&[start, longer, shorter]),
         Property::LeaderAppendOnly,
         "n1 deleted entry 2 of term 3 from its own log while it was the leader of term 3",
@@ -104,7 +104,7 @@ fn leader_append_only() {
 #[test]
 fn log_matching() {
     assert!(seen(&[node(N1, 3, &[1, 2]), node(N2, 3, &[1, 3])]).is_ok());
-    refused(
+    assert_violation(
         seen(&[node(N1, 3, &[1, 3]), node(N2, 3, &[2, 3])]),
         Property::LogMatching,
         "entry 2 of term 3 follows entry 1 of term 2 on n2, but entry 1 of term 1 on n1",
@@ -112,7 +112,7 @@ fn log_matching() {
     let mut other = node(N2, 3, &[]);
     let command = Entry { payload: Payload::OpenSession, ..entries(1, &[1])[0].clone() };
     other.log.replace(Suffix::new(EntryId::default(), vec![command]).unwrap());
-    refused(
+    assert_violation(
         seen(&[node(N1, 3, &[1]), other]),
         Property::LogMatching,
         "n2 and n1 have different contents for entry 1 of term 1",
@@ -124,36 +124,36 @@ fn leader_completeness() {
     let committed = || [node(N2, 3, &[3]), commits(leader(N1, 3, &[3]), 1)];
     let then = |last: Raft| seen(&[committed().as_slice(), &[last]].concat());
     let sentence = "n3 became leader in term 4 without entry 1 of term 3, which was committed by term 3";
-    refused(then(leader(N3, 4, &[])), Property::LeaderCompleteness, sentence);
+    assert_violation(then(leader(N3, 4, &[])), Property::LeaderCompleteness, sentence);
     assert!(then(leader(N3, 4, &[3, 4])).is_ok());
     assert!(then(leader(N3, 2, &[])).is_ok(), "an older leader need not have what came later");
     let late = [&[leader(N3, 4, &[])], committed().as_slice()].concat();
-    refused(seen(&late), Property::LeaderCompleteness, sentence);
+    assert_violation(seen(&late), Property::LeaderCompleteness, sentence);
 }
 
 #[test]
 fn state_machine_safety() {
     let committed = [node(N2, 1, &[1]), commits(leader(N1, 1, &[1]), 1)];
-    refused(
+    assert_violation(
         seen(&[committed.as_slice(), &[commits(node(N3, 2, &[2]), 1)]].concat()),
         Property::StateMachineSafety,
         "n3 committed entry 1 of term 2, but n1 had committed entry 1 of term 1",
     );
     let mut overwritten = commits(node(N2, 2, &[1]), 1);
     overwritten.log.replace(Suffix::new(EntryId::default(), entries(1, &[2])).unwrap());
-    refused(
+    assert_violation(
         seen(&[committed.as_slice(), &[commits(node(N2, 1, &[1]), 1), overwritten]].concat()),
         Property::StateMachineSafety,
         "n2 deleted entry 1 of term 1, which was committed",
     );
     let mut invariants = seen(&committed).unwrap();
     assert_eq!(invariants.applied(N1, &entries(1, &[1])[0]), Ok(()));
-    refused(
+    assert_violation(
         invariants.applied(N2, &entries(1, &[2])[0]),
         Property::StateMachineSafety,
         "n2 applied entry 1 of term 2, but a different entry, of term 1, is committed at that index",
     );
-    refused(
+    assert_violation(
         seen(&[node(N1, 1, &[1])]).unwrap().applied(N1, &entries(1, &[1])[0]),
         Property::StateMachineSafety,
         "n1 applied entry 1 of term 1, but that index is not committed",
@@ -162,13 +162,13 @@ fn state_machine_safety() {
 
 #[test]
 fn quorum_holds() {
-    refused(
+    assert_violation(
         seen(&[node(N2, 1, &[]), commits(leader(N1, 1, &[1]), 1)]),
         Property::QuorumHolds,
         "entry 1 of term 1 is committed, but only 1 of the required 2 nodes have it (detected on n1)",
     );
     let mut invariants = seen(&[node(N2, 1, &[1]), commits(leader(N1, 1, &[1]), 1)]).unwrap();
-    refused(
+    assert_violation(
         invariants.restarted(&node(N2, 1, &[])),
         Property::QuorumHolds,
         "entry 1 of term 1 is committed, but only 1 of the required 2 nodes have it (detected on n2)",
@@ -181,7 +181,7 @@ fn quorum_holds_when_unaware_node_deletes_entry() {
     overwritten.log.replace(Suffix::new(EntryId::default(), entries(1, &[2])).unwrap());
     let held = [node(N3, 1, &[1]), node(N2, 1, &[1]), commits(leader(N1, 1, &[1]), 1)];
     assert!(seen(&[held.as_slice(), &[overwritten.clone()]].concat()).is_ok());
-    refused(
+    assert_violation(
         seen(&[&held[..1], &held[2..], &[overwritten]].concat()),
         Property::QuorumHolds,
         "entry 1 of term 1 is committed, but only 1 of the required 2 nodes have it (detected on n3)",
@@ -215,7 +215,7 @@ fn no_way_back() {
             "n1 committed log index 2, but its log ends with entry 1 of term 1",
         ),
     ] {
-        refused(seen(&steps), Property::NoWayBack, sentence);
+        assert_violation(seen(&steps), Property::NoWayBack, sentence);
     }
     assert!(seen(&[voted(N2), node(N1, 4, &[1])]).is_ok(), "a new term has a vote of its own");
 }
@@ -230,7 +230,7 @@ fn applied_in_order() {
     ] {
         let mut invariants = seen(&committed).unwrap();
         let verdict = order.into_iter().try_for_each(|which| invariants.applied(N1, &both[which]));
-        refused(verdict, Property::AppliedInOrder, sentence);
+        assert_violation(verdict, Property::AppliedInOrder, sentence);
     }
     let mut invariants = seen(&committed).unwrap();
     invariants.applied(N1, &both[0]).unwrap();
@@ -240,7 +240,7 @@ fn applied_in_order() {
 
 /// Reports that n1 sends `messages` in term 3, and then restarts in the state `then`. Before the restart, its
 /// log has one entry.
-fn said(messages: &[Message], then: &Raft) -> Result<(), Violation> {
+fn send_then_restart(messages: &[Message], then: &Raft) -> Result<(), Violation> {
     let mut invariants = seen(&[node(N1, 3, &[1])])?;
     for (message, to) in messages.iter().zip([N2, N3]) {
         invariants.sent(&Envelope { from: N1, to, term: Term(3), message: message.clone() })?;
@@ -255,9 +255,9 @@ fn promises_kept() {
     let heard = || Message::HeartbeatReply { round: 1 };
     let mut voted = node(N1, 3, &[1]);
     voted.hard.vote = Some(N2);
-    assert_eq!(said(&[vote()], &voted), Ok(()));
-    assert_eq!(said(&[vote()], &node(N1, 4, &[1])), Ok(()), "its disk may know more");
-    assert_eq!(said(&[acknowledgement(1)], &node(N1, 3, &[1])), Ok(()));
+    assert_eq!(send_then_restart(&[vote()], &voted), Ok(()));
+    assert_eq!(send_then_restart(&[vote()], &node(N1, 4, &[1])), Ok(()), "its disk may know more");
+    assert_eq!(send_then_restart(&[acknowledgement(1)], &node(N1, 3, &[1])), Ok(()));
     for (messages, then, sentence) in [
         (vec![vote(), vote()], node(N1, 3, &[1]), "n1 voted for both n2 and n3 in term 3"),
         (vec![vote()], node(N1, 3, &[1]), "n1 voted for n2 in term 3, but had no vote after a restart"),
@@ -277,7 +277,7 @@ fn promises_kept() {
             "n1 acknowledged log index 2, but its log ends with entry 1 of term 1",
         ),
     ] {
-        refused(said(&messages, &then), Property::PromisesKept, sentence);
+        assert_violation(send_then_restart(&messages, &then), Property::PromisesKept, sentence);
     }
 }
 
@@ -308,7 +308,7 @@ fn reads_are_current() {
     invariants.asked(read(1));
     invariants.asked(read(2));
     assert_eq!(invariants.answered(N1, &Answer::ReadAt { id: read(1), index: Index(1) }), Ok(()));
-    refused(
+    assert_violation(
         invariants.answered(N1, &Answer::ReadAt { id: read(2), index: Index(0) }),
         Property::ReadsAreCurrent,
         "n1 served a read at log index 0 after index 1 was committed",
@@ -330,7 +330,7 @@ fn terms_are_granted() {
     invariants.sent(&consent(3)).unwrap();
     assert_eq!(invariants.observe(&candidate(4)), Ok(()), "n2 said so");
     invariants.sent(&consent(3)).unwrap();
-    refused(
+    assert_violation(
         invariants.observe(&candidate(5)),
         Property::TermsAreGranted,
         "n1 started an election for term 5 with only 1 of the required 2 pre-votes",

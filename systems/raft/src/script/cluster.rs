@@ -301,11 +301,11 @@ impl Cluster {
 
     /// Delivers messages until none is in flight.
     pub fn settle(&mut self) {
-        assert!(self.falls_silent(), "the nodes never stop sending messages");
+        assert!(self.try_settle(), "the nodes never stop sending messages");
     }
 
     /// Delivers messages until none is in flight. False if that does not happen within 10,000 messages.
-    pub(super) fn falls_silent(&mut self) -> bool {
+    pub(super) fn try_settle(&mut self) -> bool {
         for _ in 0..10_000 {
             let Some(envelope) = self.mail.pop_front() else { return true };
             self.deliver(envelope);

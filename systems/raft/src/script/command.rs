@@ -9,7 +9,7 @@ use crate::ids::NodeId;
 use crate::membership::Change;
 
 /// The time that `wait` and `timeout` let pass by default, which is the minimum election timeout.
-const USUAL: Duration = Duration::from_millis(300);
+const DEFAULT_WAIT: Duration = Duration::from_millis(300);
 
 /// One line of a script.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -195,14 +195,14 @@ impl FromStr for Command {
             "timeout" => {
                 let node = words.node()?;
                 match (words.0.next(), words.0.next()) {
-                    (None, _) => Command::Timeout(node, USUAL),
+                    (None, _) => Command::Timeout(node, DEFAULT_WAIT),
                     (Some("at"), Some("once")) => Command::Timeout(node, Duration::ZERO),
                     (Some(word), _) => return Err(Malformed::TooMuch(word.to_owned())),
                 }
             }
             "wait" => {
                 let time = words.count()?.map(|count| Duration::from_millis(count as u64));
-                Command::Wait(time.unwrap_or(USUAL))
+                Command::Wait(time.unwrap_or(DEFAULT_WAIT))
             }
             "heartbeat" => Command::Heartbeat(words.node()?),
             "deliver" => match (words.0.next(), words.0.next()) {
@@ -272,7 +272,7 @@ impl Shape {
                 _ => return Err(wrong("an option of a cluster")),
             }
         }
-        if (1..=MOST_NODES).contains(&shape.nodes) {
+        if (1..=MAX_NODES).contains(&shape.nodes) {
             Ok(shape)
         } else {
             Err(Malformed::Word { word: shape.nodes.to_string(), what: "a number of nodes from 1 to 99" })
@@ -281,7 +281,7 @@ impl Shape {
 }
 
 /// The maximum number of nodes that `cluster` can start.
-const MOST_NODES: u16 = 99;
+const MAX_NODES: u16 = 99;
 
 impl Command {
     /// Returns the nodes that must exist for this command to run.
@@ -351,7 +351,7 @@ impl fmt::Display for Command {
             Command::Cluster(shape) => write!(f, "cluster {shape}"),
             Command::Timeout(node, Duration::ZERO) => write!(f, "timeout {} at once", node.0),
             Command::Timeout(node, _) => write!(f, "timeout {}", node.0),
-            Command::Wait(USUAL) => f.write_str("wait"),
+            Command::Wait(DEFAULT_WAIT) => f.write_str("wait"),
             Command::Wait(time) => write!(f, "wait {}", time.as_millis()),
             Command::Heartbeat(node) => write!(f, "heartbeat {}", node.0),
             Command::Settle => f.write_str("deliver"),
@@ -372,7 +372,7 @@ impl fmt::Display for Command {
             Command::Join(node) => write!(f, "join {}", node.0),
             Command::Change(node, changes) => {
                 write!(f, "change {}", node.0)?;
-                changes.iter().try_for_each(|change| write!(f, " {}", Shown(change)))
+                changes.iter().try_for_each(|change| write!(f, " {}", ChangeSyntax(change)))
             }
             Command::Transfer(node, None) => write!(f, "transfer {}", node.0),
             Command::Transfer(node, Some(to)) => write!(f, "transfer {} {}", node.0, to.0),
@@ -386,9 +386,9 @@ impl fmt::Display for Command {
 }
 
 /// Formats a membership change in script syntax.
-struct Shown<'a>(&'a Change);
+struct ChangeSyntax<'a>(&'a Change);
 
-impl fmt::Display for Shown<'_> {
+impl fmt::Display for ChangeSyntax<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Change::AddVoter { .. } => f.write_str("+voter"),

@@ -76,7 +76,7 @@ pub fn export(
         if !breaks(&replay(shape, &moves, clock)?) {
             continue;
         }
-        minimize(&mut moves, stop, &mut |fewer| Ok(breaks(&replay(shape, fewer, clock)?)))?;
+        reduce(&mut moves, stop, &mut |fewer| Ok(breaks(&replay(shape, fewer, clock)?)))?;
         return replay(shape, &moves, clock).map(|replayed| Some(text(shape, &replayed)));
     }
     Ok(None)
@@ -222,7 +222,7 @@ impl Replayer {
 
 /// Removes events as long as `holds` stays true. Tries halves first, then smaller groups, down to single
 /// events.
-fn minimize(
+fn reduce(
     moves: &mut Vec<Move>,
     stop: &dyn Fn() -> bool,
     holds: &mut dyn FnMut(&[Move]) -> Result<bool, Wrong>,

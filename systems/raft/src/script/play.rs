@@ -178,7 +178,7 @@ impl Cluster {
             }
             Command::Wait(time) => self.advance(*time),
             Command::Heartbeat(node) => self.timeout(*node, Timer::Heartbeat),
-            Command::Settle if !self.falls_silent() => return Err(Wrong::Endless),
+            Command::Settle if !self.try_settle() => return Err(Wrong::Endless),
             Command::Deliver(link) => {
                 let (mine, others): (VecDeque<_>, VecDeque<_>) =
                     std::mem::take(&mut self.mail).into_iter().partition(|mail| link.has(mail));

@@ -31,9 +31,9 @@ fn names(page: &str) -> BTreeSet<String> {
 /// Reads a module's source from its file or directory under `src` or `tests/raft`.
 fn source(module: &str) -> String {
     let mut source = String::new();
-    for folder in ["src", "tests/raft"].map(|folder| root().join(folder)) {
-        source += &fs::read_to_string(folder.join(format!("{module}.rs"))).unwrap_or_default();
-        for file in fs::read_dir(folder.join(module)).into_iter().flatten() {
+    for directory in ["src", "tests/raft"].map(|directory| root().join(directory)) {
+        source += &fs::read_to_string(directory.join(format!("{module}.rs"))).unwrap_or_default();
+        for file in fs::read_dir(directory.join(module)).into_iter().flatten() {
             source += &fs::read_to_string(file.unwrap().path()).unwrap();
         }
     }

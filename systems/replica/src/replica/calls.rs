@@ -28,20 +28,20 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             _ if self.waiting.len() >= self.config.calls => {
                 effects.reply.push((id, Outcome::Failed(Failed::Busy)));
             }
-            Call::Read(query) => self.ask(id, Some(query), deadline),
-            Call::Members => self.ask(id, None, deadline),
+            Call::Read(query) => self.queue_read(id, Some(query), deadline),
+            Call::Members => self.queue_read(id, None, deadline),
             Call::Write { request: Some(request), command } => {
                 if self.waiting.add_write(request, id, deadline) {
                     // Set `floor` to this request, so that the session can discard all earlier replies. This
                     // is safe because a client sends one request at a time.
                     let request = Request { id: request, floor: request.seq };
-                    self.turn.proposals.push(Proposal { request, wanted: raft::Wanted::Command(command) });
+                    self.batch.proposals.push(Proposal { request, wanted: raft::Wanted::Command(command) });
                 }
             }
             Call::Write { request: None, command } => self.park(id, raft::Wanted::Command(command), deadline),
             Call::Change(changes) => self.park(id, raft::Wanted::Change(changes), deadline),
             Call::Transfer(to) => {
-                let request = self.own.mint();
+                let request = self.own.next_request_id();
                 self.waiting.add_transfer(request, id);
                 self.drive(now, Input::Transfer { id: request, to }, effects);
             }
@@ -49,10 +49,10 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     }
 
     /// Queues a linearizable read for the next flush. A `query` of `None` reads the membership.
-    fn ask(&mut self, id: CallId, query: Option<M::Query>, deadline: Mono) {
-        let request = self.own.mint();
+    fn queue_read(&mut self, id: CallId, query: Option<M::Query>, deadline: Mono) {
+        let request = self.own.next_request_id();
         self.waiting.add_read(request, id, query, deadline);
-        self.turn.reads.push(request);
+        self.batch.reads.push(request);
     }
 
     pub(super) fn answer_due_reads(&mut self, effects: &mut Effects<M::Reply>) {

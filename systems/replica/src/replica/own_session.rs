@@ -39,7 +39,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         // Check the session table first, because this node's session may have been evicted since the last
         // write.
         self.own.update(self.sessions.knows(self.own.id));
-        let request = self.own.mint();
+        let request = self.own.next_request_id();
         self.waiting.add_write(request, id, deadline);
         self.own.parked.push((request, wanted));
     }
@@ -53,21 +53,21 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
                     if self.waiting.is_unsent(id) {
                         let floor = self.waiting.floor(self.own.id).unwrap_or(id.seq);
                         let request = Request { id, floor };
-                        self.turn.proposals.push(Proposal { request, wanted });
+                        self.batch.proposals.push(Proposal { request, wanted });
                     }
                 }
             }
             Opening::Closed if self.raft.leader().is_some() => {
                 self.own.requested(now.mono, self.config.patience);
                 let request = Request { id: self.own.opening(), floor: 1 };
-                self.turn.proposals.push(Proposal { request, wanted: raft::Wanted::Session });
+                self.batch.proposals.push(Proposal { request, wanted: raft::Wanted::Session });
             }
             Opening::Closed | Opening::Requested(_) => {}
         }
     }
 
     /// Rejects the writes that are waiting for this node's session to open. Called when there is no leader.
-    pub(super) fn refuse_parked(&mut self, effects: &mut Effects<M::Reply>) {
+    pub(super) fn reject_parked(&mut self, effects: &mut Effects<M::Reply>) {
         for (id, _) in std::mem::take(&mut self.own.parked) {
             self.waiting.refused(id, Refusal::NoLeader, &mut effects.reply);
         }
@@ -84,7 +84,7 @@ impl OwnSession {
         RequestId { session: self.id, seq: 1 }
     }
 
-    pub(super) fn mint(&mut self) -> RequestId {
+    pub(super) fn next_request_id(&mut self) -> RequestId {
         let seq = self.next;
         self.next += 1;
         RequestId { session: self.id, seq }

@@ -20,7 +20,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
 
     pub(super) fn write(&mut self, effects: &mut Effects<M::Reply>) {
         if self.raft.leader().is_none() {
-            self.refuse_parked(effects);
+            self.reject_parked(effects);
         }
         if self.writing.is_some() || self.unwritten.0.is_empty() {
             return;

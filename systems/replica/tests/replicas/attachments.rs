@@ -38,7 +38,7 @@ fn check_snapshot(cluster: &Cluster, id: NodeId) {
 }
 
 #[test]
-fn attachments_are_stored_alike_on_all_nodes() {
+fn attachments_are_identical_on_all_nodes() {
     let mut cluster = cluster();
     cluster.write_lines(N1, 0, 45);
     cluster.heartbeat(N1);

@@ -90,9 +90,9 @@ fn record_panics() {
         let usual = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
             let is_check = info.location().is_some_and(|place| place.file().contains("tests/replicas/"));
-            let said = if is_check { info.payload_as_str().unwrap_or("a failed check") } else { "" };
+            let message = if is_check { info.payload_as_str().unwrap_or("a failed check") } else { "" };
             let is_recording =
-                LAST_PANIC.with_borrow_mut(|last| last.as_mut().map(|last| said.clone_into(last)).is_some());
+                LAST_PANIC.with_borrow_mut(|last| last.as_mut().map(|last| message.clone_into(last)).is_some());
             if !is_recording {
                 usual(info);
             }
@@ -124,12 +124,12 @@ fn run(seed: u64, bug: Option<Bug>) -> Option<String> {
         clients.run_until_served();
         clients.check_acknowledged();
     }));
-    let said = LAST_PANIC.take();
-    ended.err().and(said)
+    let message = LAST_PANIC.take();
+    ended.err().and(message)
 }
 
 fn shows(bug: Bug, seed: u64) -> bool {
-    run(seed, Some(bug)).is_some_and(|said| !said.is_empty())
+    run(seed, Some(bug)).is_some_and(|message| !message.is_empty())
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn repeated_change_adds_one_member() {
 }
 
 #[test]
-fn repeated_change_is_known_when_its_entry_is_compacted() {
+fn duplicate_change_is_detected_after_compaction() {
     let mut cluster = Cluster::with_snapshots(10).led_by(N1);
     let forward = add_learner(&mut cluster);
     let since = cluster.replica(N1).members().since;

@@ -20,7 +20,7 @@ pub(crate) struct Clients {
     sessions: [Session; 3],
     lines: u64,
     /// The calls that are still waiting for an outcome.
-    open: BTreeMap<CallId, Asked>,
+    open: BTreeMap<CallId, PendingCall>,
     done: BTreeSet<CallId>,
     /// All lines in order, as reported by the first node to apply each line.
     expected: Vec<Bytes>,
@@ -47,7 +47,7 @@ struct Session {
 
 /// A pending call. `known` is the length of the longest journal that any client had seen when the call
 /// started.
-struct Asked {
+struct PendingCall {
     node: NodeId,
     /// The line to write; `None` for a read.
     line: Option<Bytes>,
@@ -99,8 +99,8 @@ impl Clients {
             129 => _ = cluster.cut.insert((node, peer)),
             130 => cluster.cut.clear(),
             _ => {
-                if !cluster.end_turn(node) {
-                    cluster.begin_turn(node);
+                if !cluster.end_batch(node) {
+                    cluster.begin_batch(node);
                 }
             }
         }
@@ -112,7 +112,7 @@ impl Clients {
     pub(crate) fn run_until_served(&mut self) {
         self.cluster.cut.clear();
         for id in NODES {
-            self.cluster.end_turn(id);
+            self.cluster.end_batch(id);
         }
         for _ in 0..8 {
             self.run(1);
@@ -178,7 +178,7 @@ impl Clients {
         if let Some(line) = &line {
             *self.pending.entry(line.clone()).or_default() += 1;
         }
-        self.open.insert(call, Asked { node, line, client, known: self.known });
+        self.open.insert(call, PendingCall { node, line, client, known: self.known });
         call
     }
 
@@ -228,7 +228,7 @@ impl Clients {
         self.compared.insert(id, lines.len());
     }
 
-    fn check_outcome(&mut self, asked: &Asked, outcome: &Outcome) {
+    fn check_outcome(&mut self, asked: &PendingCall, outcome: &Outcome) {
         match (outcome, &asked.line) {
             (Outcome::Done(lines), None) => {
                 let (seen, known) = (lines.len(), asked.known);

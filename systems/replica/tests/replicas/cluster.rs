@@ -86,7 +86,7 @@ struct Node {
     replica: Replica<Journal, MemoryDisk>,
     timers: BTreeMap<Timer, Mono>,
     /// The effects of the events since the last flush, or `None` if no batch of events is in progress.
-    turn: Option<Effects<Vec<Bytes>>>,
+    batch: Option<Effects<Vec<Bytes>>>,
 }
 
 impl Cluster {
@@ -142,7 +142,7 @@ impl Cluster {
         let opened = Replica::open(config, journal, self.disks[&id].clone(), self.now, &mut effects);
         let replica = opened.unwrap_or_else(|why| panic!("{id} does not start: {why}"));
         self.check_invariant(|invariants| invariants.restarted(replica.raft()));
-        self.nodes.insert(id, Node { replica, timers: BTreeMap::new(), turn: None });
+        self.nodes.insert(id, Node { replica, timers: BTreeMap::new(), batch: None });
         self.execute(id, effects);
     }
 
@@ -176,15 +176,15 @@ impl Cluster {
         self.disks[&id].image().into_keys().filter(|name| name.contains(kind)).collect()
     }
 
-    /// Passes an event to a node, if it is running. Flushes the replica afterward, unless `begin_turn` has
+    /// Passes an event to a node, if it is running. Flushes the replica afterward, unless `begin_batch` has
     /// started a batch.
     pub(crate) fn step(&mut self, id: NodeId, event: Event<()>) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
-        let is_turn = node.turn.is_some();
-        node.replica.step(self.now, event, node.turn.get_or_insert_default());
+        let is_batching = node.batch.is_some();
+        node.replica.step(self.now, event, node.batch.get_or_insert_default());
         self.observe(id);
-        if !is_turn {
-            self.end_turn(id);
+        if !is_batching {
+            self.end_batch(id);
         }
     }
 
@@ -194,23 +194,23 @@ impl Cluster {
         id: NodeId,
         amount: replica::Reclaim,
     ) -> Option<Result<(), wal::Failure>> {
-        self.begin_turn(id);
+        self.begin_batch(id);
         self.nodes.get_mut(&id).unwrap().replica.reclaim(amount);
-        self.end_turn(id);
+        self.end_batch(id);
         self.settle();
         self.nodes.get_mut(&id).unwrap().replica.take_reclaimed()
     }
 
-    /// Starts a batch of events for a node. The replica isn't flushed until `end_turn` is called.
-    pub(crate) fn begin_turn(&mut self, id: NodeId) {
-        self.nodes.get_mut(&id).unwrap().turn = Some(Effects::default());
+    /// Starts a batch of events for a node. The replica isn't flushed until `end_batch` is called.
+    pub(crate) fn begin_batch(&mut self, id: NodeId) {
+        self.nodes.get_mut(&id).unwrap().batch = Some(Effects::default());
     }
 
     /// Ends a batch of events by flushing the replica and executing its effects. Returns false if no batch
     /// was in progress.
-    pub(crate) fn end_turn(&mut self, id: NodeId) -> bool {
+    pub(crate) fn end_batch(&mut self, id: NodeId) -> bool {
         let node = self.nodes.get_mut(&id).unwrap();
-        let Some(mut effects) = node.turn.take() else { return false };
+        let Some(mut effects) = node.batch.take() else { return false };
         node.replica.flush(self.now, &mut effects);
         self.observe(id);
         self.execute(id, effects);

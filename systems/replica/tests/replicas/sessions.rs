@@ -94,14 +94,14 @@ fn repeated_request_id_gets_the_same_answer() {
 /// A client retries a request, and the rejection of its first attempt arrives before the next flush. If the
 /// retry is reported as failed, it must not be executed.
 #[test]
-fn write_rejected_in_its_turn_is_not_proposed() {
+fn write_rejected_before_flush_is_not_proposed() {
     let mut cluster = Cluster::new().led_by(N1);
     let message = Message::Refused { ids: vec![request(77, 1)], why: raft::Refusal::NotLeader };
     let refusal = Envelope { from: N2, to: N1, term: cluster.replica(N1).status().term, message };
-    cluster.begin_turn(N1);
+    cluster.begin_batch(N1);
     let write = cluster.write_as(N1, request(77, 1), "again");
     cluster.step(N1, Event::Peer(refusal));
-    cluster.end_turn(N1);
+    cluster.end_batch(N1);
     cluster.settle();
     assert_eq!(cluster.outcome(write), Some(&Outcome::Failed(Failed::LeaderChanged)));
     assert!(cluster.journal(N1).is_empty());

@@ -51,7 +51,7 @@ fn follower_behind_compacted_log_gets_a_snapshot() {
 }
 
 #[test]
-fn lost_repeated_and_reordered_pieces_do_no_harm() {
+fn snapshot_fetch_survives_unreliable_network() {
     let mut cluster = Cluster::with_snapshots(10).led_by(N1);
     cluster.isolate(N3);
     cluster.write_lines(N1, 0, 80);

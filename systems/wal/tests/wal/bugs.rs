@@ -82,7 +82,7 @@ fn keep_torn_tail_loses_later_entries() {
 }
 
 #[test]
-fn skip_folder_sync_loses_a_segment() {
+fn skipped_directory_sync_loses_a_segment() {
     let scenario = |bug| after_power_cut(&log(&[&[200], &[200], &[200]], bug).0, bug);
     assert_eq!(scenario(None), "1@t1 2@t1 3@t1");
     assert!(scenario(Some(Bug::SkipFolderSync)).contains("missing"));

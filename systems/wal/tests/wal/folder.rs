@@ -8,7 +8,7 @@ use bytes::Bytes;
 use wal::{Completion, Disk, FolderDisk, FolderError, Wal};
 
 #[test]
-fn folder_in_use_is_refused() {
+fn locked_directory_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let first = FolderDisk::open(folder.path(), |_, _| {}).unwrap();
     let second = FolderDisk::open(folder.path(), |_, _| {}).err().unwrap();
@@ -67,7 +67,7 @@ fn all_changes_fail_after_one_failure() {
 }
 
 #[test]
-fn failed_draft_is_reported_and_the_disk_goes_on() {
+fn failed_draft_write_leaves_disk_usable() {
     let folder = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink("/dev/full", folder.path().join("state.part")).unwrap();
     let mut disk = FolderDisk::open(folder.path(), |_, _| {}).unwrap();

@@ -225,7 +225,7 @@ fn all_changes_fail_after_one_failure() {
 }
 
 #[test]
-fn folder_in_use_is_refused() {
+fn locked_directory_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let _first = open(folder.path());
     let second = LossyDisk::open(folder.path(), Duration::ZERO, |_, _| {}).err().unwrap();

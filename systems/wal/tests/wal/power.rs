@@ -20,7 +20,7 @@ fn three_groups() -> (MemoryDisk, Wal<MemoryDisk>) {
     (disk, wal)
 }
 
-fn refused(disk: &MemoryDisk) -> wal::Corrupt {
+fn expect_corrupt(disk: &MemoryDisk) -> wal::Corrupt {
     let before = disk.image();
     let error = match open(disk) {
         Err(OpenError::Corrupt(corrupt)) => corrupt,
@@ -79,7 +79,7 @@ fn changed_bit_before_a_later_group_is_rejected() {
     for byte in 128..128 + 3 * RECORD {
         let disk = disk.copy();
         disk.flip("00000001.seg", byte * 8 + byte % 8);
-        let corrupt = refused(&disk);
+        let corrupt = expect_corrupt(&disk);
         let place = (byte - 128) / RECORD;
         assert_eq!(corrupt.file, "00000001.seg");
         assert_eq!(corrupt.offset, (128 + place * RECORD) as u64, "bit in byte {byte}: {corrupt}");
@@ -98,10 +98,10 @@ fn damage_to_last_group_is_detected_by_the_mark() {
     wal.settle();
     let marked = disk.copy();
     marked.flip("00000001.seg", last * 8);
-    assert_eq!(refused(&marked).offset, last as u64);
+    assert_eq!(expect_corrupt(&marked).offset, last as u64);
     let blanked = disk.copy();
     blanked.blank("00000001.seg", last..last + RECORD);
-    assert_eq!(refused(&blanked).reason, Reason::Blank);
+    assert_eq!(expect_corrupt(&blanked).reason, Reason::Blank);
 }
 
 /// The last write continues into a new segment, whose header is then corrupted. This can't be a torn write,
@@ -114,7 +114,7 @@ fn damaged_header_before_part_of_last_group_is_rejected() {
     for byte in 0..128 {
         let disk = disk.copy();
         disk.flip("00000002.seg", byte * 8 + byte % 8);
-        let corrupt = refused(&disk);
+        let corrupt = expect_corrupt(&disk);
         assert_eq!((corrupt.file.as_str(), corrupt.offset), ("00000002.seg", 0), "bit in byte {byte}");
     }
 }
@@ -140,14 +140,14 @@ fn damage_after_a_clean_stop_is_detected() {
     let (disk, wal) = three_groups();
     wal.close().unwrap();
     disk.blank("00000001.seg", 128 + 3 * RECORD..128 + 4 * RECORD);
-    assert_eq!(refused(&disk).entry, Some(Index(4)));
+    assert_eq!(expect_corrupt(&disk).entry, Some(Index(4)));
 }
 
 #[test]
 fn missing_page_before_a_later_group_is_rejected() {
     let (disk, _wal) = three_groups();
     disk.blank("00000001.seg", 128 + RECORD..128 + 3 * RECORD);
-    let corrupt = refused(&disk);
+    let corrupt = expect_corrupt(&disk);
     assert_eq!((corrupt.entry, corrupt.reason), (Some(Index(2)), Reason::Blank));
 }
 
@@ -270,13 +270,13 @@ fn missing_segment_is_named() {
     for (gone, file) in [("00000002.seg", "00000002.seg"), ("00000001.seg", "00000001.seg")] {
         let disk = disk.copy();
         disk.put(gone, None);
-        let corrupt = refused(&disk);
+        let corrupt = expect_corrupt(&disk);
         assert_eq!((corrupt.file.as_str(), corrupt.reason), (file, Reason::Missing));
     }
     wal.close().unwrap();
     let last = disk.image().into_keys().rfind(|name| name.contains(".seg")).unwrap();
     disk.put(&last, None);
-    let corrupt = refused(&disk);
+    let corrupt = expect_corrupt(&disk);
     assert_eq!((corrupt.file, corrupt.reason), (last, Reason::Missing));
 }
 
@@ -290,7 +290,7 @@ fn swapped_segments_are_rejected() {
     let image = disk.image();
     disk.put("00000002.seg", Some(&image["00000003.seg"]));
     disk.put("00000003.seg", Some(&image["00000002.seg"]));
-    assert_eq!(refused(&disk).file, "00000001.seg", "its end is where the log does not continue");
+    assert_eq!(expect_corrupt(&disk).file, "00000001.seg", "its end is where the log does not continue");
 }
 
 #[test]
@@ -324,13 +324,13 @@ fn log_without_identity_or_term_is_rejected() {
     drop(wal);
     let without_identity = disk.copy();
     without_identity.put("identity", None);
-    assert_eq!(refused(&without_identity).file, "identity");
+    assert_eq!(expect_corrupt(&without_identity).file, "identity");
     let without_term = disk.copy();
     without_term.put("hard", None);
-    assert_eq!(refused(&without_term).reason, Reason::Missing);
+    assert_eq!(expect_corrupt(&without_term).reason, Reason::Missing);
     let damaged = disk.copy();
     damaged.blank("hard", 0..8192);
-    assert_eq!(refused(&damaged).reason, Reason::HardState);
+    assert_eq!(expect_corrupt(&damaged).reason, Reason::HardState);
 }
 
 #[test]
@@ -341,11 +341,11 @@ fn term_older_than_the_log_is_rejected() {
     let old = disk.contents("hard").unwrap();
     extend(&mut wal, 2, &[10]);
     disk.put("hard", Some(&old));
-    assert_eq!(refused(&disk).reason, Reason::TermBehindLog);
+    assert_eq!(expect_corrupt(&disk).reason, Reason::TermBehindLog);
 }
 
 #[test]
-fn crash_during_the_first_start_does_no_harm() {
+fn crash_during_first_start_is_recoverable() {
     // `open` blocks on the disk, so simulate the crash by failing an operation after `successes` successful
     // calls.
     for operation in

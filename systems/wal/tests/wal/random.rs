@@ -19,7 +19,7 @@ struct Expected {
 
 impl Expected {
     fn acknowledge(&mut self, number: GroupNumber) {
-        if let Some((_, log)) = self.next.take_if(|(under_way, _)| *under_way == number) {
+        if let Some((_, log)) = self.next.take_if(|(in_flight, _)| *in_flight == number) {
             self.acknowledged = log;
         }
     }

@@ -73,7 +73,7 @@ fn snapshot_and_later_entries_are_recovered() {
 }
 
 #[test]
-fn power_failure_while_covered_segments_are_removed_does_no_harm() {
+fn power_failure_during_segment_removal_is_recoverable() {
     let (disk, mut wal) = twelve();
     take(&mut wal, &disk, &checkpoint(10, 1));
     drop(wal);
@@ -92,7 +92,7 @@ fn power_failure_while_covered_segments_are_removed_does_no_harm() {
 }
 
 #[test]
-fn damage_in_a_segment_that_a_snapshot_covers_does_no_harm() {
+fn corruption_in_snapshotted_segment_is_ignored() {
     let (disk, mut wal) = twelve();
     take(&mut wal, &disk, &checkpoint(7, 1));
     drop(wal);

@@ -91,9 +91,9 @@ fn add_default(code: &mut String, request: &str) -> Result<()> {
     Ok(())
 }
 
-fn read(folder: &Path) -> Result<BTreeMap<String, String>> {
+fn read(directory: &Path) -> Result<BTreeMap<String, String>> {
     let mut files = BTreeMap::new();
-    for entry in fs::read_dir(folder).with_context(|| format!("cannot list {}", folder.display()))? {
+    for entry in fs::read_dir(directory).with_context(|| format!("cannot list {}", directory.display()))? {
         let path: PathBuf = entry?.path();
         let name = path.file_name().context("a file has a name")?.to_string_lossy().into_owned();
         files.insert(name, fs::read_to_string(&path)?);

@@ -25,8 +25,8 @@ const TARGETS: [(&str, Option<Format>); 5] = [
 ];
 
 fn corpus(target: &str) -> Vec<Vec<u8>> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../histories/fuzz/corpus").join(target);
-    let mut files: Vec<_> = fs::read_dir(folder).unwrap().map(|file| file.unwrap().path()).collect();
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../histories/fuzz/corpus").join(target);
+    let mut files: Vec<_> = fs::read_dir(directory).unwrap().map(|file| file.unwrap().path()).collect();
     files.sort();
     files.iter().map(|file| fs::read(file).unwrap()).collect()
 }
@@ -112,7 +112,7 @@ fn mutated(random: &mut Random, all: &[Vec<u8>]) -> Vec<u8> {
 }
 
 #[test]
-fn corpora_are_read_or_refused_with_position() {
+fn corpora_are_read_or_rejected_with_position() {
     for (target, format) in TARGETS {
         let files = corpus(target);
         assert!(files.len() >= 3, "{target}");
@@ -135,7 +135,7 @@ fn corpora_contain_valid_and_invalid_files() {
 }
 
 #[test]
-fn mutated_files_are_read_or_refused_with_position() {
+fn mutated_files_are_read_or_rejected_with_position() {
     // Reuse the property tests' seed, which is fixed in CI.
     let first: u64 = std::env::var("PROPTEST_RNG_SEED").map_or(0, |seed| seed.parse().unwrap());
     for (target, format) in TARGETS {
@@ -160,7 +160,7 @@ impl Read for Endless {
 }
 
 #[test]
-fn endless_line_is_refused_within_bounded_memory() {
+fn endless_line_is_rejected_within_bounded_memory() {
     for (format, text) in [
         (Format::JsonLines, "{\"index\":0,"),
         (Format::JepsenLog, "INFO "),

@@ -3,7 +3,7 @@
 use history::{Format, MutexOp, Operation, Plain, Reader, Txn};
 
 /// Returns the error for these lines, if they are rejected. Single quotes are replaced with double quotes.
-fn refusal<O: Operation>(format: Format, text: &str) -> Option<String> {
+fn read_error<O: Operation>(format: Format, text: &str) -> Option<String> {
     let text = text.replace('\'', "\"");
     Reader::<_, O>::of(format, text.as_bytes()).read_all().err().map(|error| error.to_string())
 }
@@ -18,7 +18,7 @@ fn edn(f: &str, invocation: &str, end: &str) -> String {
     format!("{{:process 0 :f :{f} :type :invoke {invocation}}}\n{{:process 0 :f :{f} {end}}}")
 }
 
-fn assert_refusal(found: Option<&str>, expected: Option<&str>, text: &str) {
+fn assert_error(found: Option<&str>, expected: Option<&str>, text: &str) {
     match (found, expected) {
         (Some(found), Some(expected)) => assert!(found.contains(expected), "{text}: {found}"),
         _ => assert_eq!(found, expected, "{text}"),
@@ -26,7 +26,7 @@ fn assert_refusal(found: Option<&str>, expected: Option<&str>, text: &str) {
 }
 
 #[test]
-fn end_of_a_transaction_must_be_understood() {
+fn inconsistent_transaction_completion_is_rejected() {
     for (end, why) in [
         ("'type':'ok','value':[['r',1,null]],'result':[['r',1,9]]", Some("belongs in `value`")),
         ("'type':'ok','result':[['r',1,9]]", Some("belongs in `value`")),
@@ -41,13 +41,13 @@ fn end_of_a_transaction_must_be_understood() {
     ] {
         let text = json("txn", "'value':[['r',1,null]]", end);
         let as_edn = text.replace("':", "' ").replace("null", "nil");
-        assert_refusal(refusal::<Txn>(Format::JsonLines, &text).as_deref(), why, &text);
-        assert_refusal(refusal::<Txn>(Format::JepsenEdn, &as_edn).as_deref(), why, &as_edn);
+        assert_error(read_error::<Txn>(Format::JsonLines, &text).as_deref(), why, &text);
+        assert_error(read_error::<Txn>(Format::JepsenEdn, &as_edn).as_deref(), why, &as_edn);
     }
 }
 
 #[test]
-fn contradictions_in_json_are_refused() {
+fn contradictions_in_json_are_rejected() {
     for (invocation, end, why) in [
         ("'value':1", "'type':'info','value':2", Some("the same as in its invocation")),
         ("'value':['a','b']", "'type':'fail','value':['a','c']", Some("the same as in its invocation")),
@@ -62,12 +62,12 @@ fn contradictions_in_json_are_refused() {
         ("'value':{'to':1}", "'type':'fail','value':{'to':1,'why':2}", None),
     ] {
         let text = json("op", invocation, end);
-        assert_refusal(refusal::<Plain>(Format::JsonLines, &text).as_deref(), why, &text);
+        assert_error(read_error::<Plain>(Format::JsonLines, &text).as_deref(), why, &text);
     }
 }
 
 #[test]
-fn contradictions_in_edn_are_refused() {
+fn contradictions_in_edn_are_rejected() {
     for (text, why) in [
         (edn("read", ":value 3", ":type :ok :value 4"), Some("an argument belongs in :asked")),
         (edn("read", ":value 3", ":type :ok :value nil"), Some("an argument belongs in :asked")),
@@ -79,15 +79,15 @@ fn contradictions_in_edn_are_refused() {
         (edn("read", ":value []", ":type :ok :value [1]"), None),
         (edn("cas", ":key 1 :value [1 2]", ":type :ok :value [1 2]"), None),
     ] {
-        assert_refusal(refusal::<Plain>(Format::JepsenEdn, &text).as_deref(), why, &text);
+        assert_error(read_error::<Plain>(Format::JepsenEdn, &text).as_deref(), why, &text);
     }
 }
 
 #[test]
-fn log_line_with_an_unknown_type_is_refused() {
+fn log_line_with_an_unknown_type_is_rejected() {
     let start = "2024-02-26 23:39:01,300 INFO [worker] jepsen.util: 1";
     let text = format!("{start} :invoke :read nil\n{start} nodes are up\n{start} :okay :read 3\n");
-    let why = refusal::<Plain>(Format::JepsenLog, &text).unwrap();
+    let why = read_error::<Plain>(Format::JepsenLog, &text).unwrap();
     assert!(why.starts_with("line 3") && why.ends_with("found :okay"), "{why}");
 }
 
@@ -101,7 +101,7 @@ fn porcupine_keeps_results_and_reports_unknown_fields() {
 }
 
 #[test]
-fn mutex_refuses_names_and_answers_of_false() {
+fn mutex_rejects_list_values_and_false_results() {
     for (invocation, end, why) in [
         ("'value':null", "'type':'ok','result':false", Some("ends with `fail`")),
         ("'value':null", "'type':'ok','value':false", Some("ends with `fail`")),
@@ -109,12 +109,12 @@ fn mutex_refuses_names_and_answers_of_false() {
         ("'value':'anyone'", "'type':'ok','result':{'lease':7}", None),
     ] {
         let text = json("acquire", invocation, end);
-        assert_refusal(refusal::<MutexOp>(Format::JsonLines, &text).as_deref(), why, &text);
+        assert_error(read_error::<MutexOp>(Format::JsonLines, &text).as_deref(), why, &text);
     }
 }
 
 #[test]
-fn text_in_a_code_page_is_refused_by_name() {
+fn legacy_encoding_is_rejected_with_a_hint() {
     let line = json("op", "'key':'K?ln'", "'type':'ok'");
     for (format, text) in [
         (Format::JsonLines, line.clone()),

@@ -14,7 +14,7 @@ fn read<O: Operation>(text: &str) -> Result<History<O, O::Ret>, ReadError> {
     Reader::of(Format::JepsenEdn, text.as_bytes()).read_all()
 }
 
-fn refusal(text: &str) -> String {
+fn read_error(text: &str) -> String {
     read::<Plain>(text).expect_err("the text is not a history").to_string()
 }
 
@@ -42,7 +42,7 @@ const KNOSSOS: &str = r#"; recorded by hand
 "#;
 
 #[test]
-fn reading_knossos_ignores_refusals_and_nils() {
+fn knossos_semantics_ignore_failed_cas_and_nil_reads() {
     let history = read::<Plain>(KNOSSOS).unwrap();
     assert_eq!(
         ops(&history),
@@ -57,7 +57,7 @@ fn reading_knossos_ignores_refusals_and_nils() {
 }
 
 #[test]
-fn reading_literal_takes_refusals_and_nils_as_answers() {
+fn literal_semantics_keep_failed_cas_and_nil_reads() {
     let reader = Reader::<_, Plain>::of(Format::JepsenEdn, KNOSSOS.as_bytes()).by(Reading::Literal);
     let ops = ops(&reader.read_all().unwrap());
     assert_eq!(ops[0], json!([0, null, "read", null, { "ok": null }]));
@@ -65,7 +65,7 @@ fn reading_literal_takes_refusals_and_nils_as_answers() {
 }
 
 #[test]
-fn failed_cas_is_an_answer_unless_it_names_another_cause() {
+fn failed_cas_is_a_mismatch_unless_it_names_another_cause() {
     let literal = |end: &str| {
         let text = format!("{{:type :invoke :f :cas :value [1 2]}} {{:type :fail :f :cas {end}}}");
         let mut reader = Reader::<_, Plain>::of(Format::JepsenEdn, text.as_bytes()).by(Reading::Literal);
@@ -141,7 +141,7 @@ fn independent_keys_are_split_from_values() {
     );
     let other =
         "{:process 0 :type :invoke :f :read :value [7 nil]} {:process 0 :type :ok :f :read :value [8 3]}";
-    assert_eq!(refusal(other), "line 1, column 52 has key 8, but the op that it ends (index 0) has 7");
+    assert_eq!(read_error(other), "line 1, column 52 has key 8, but the op that it ends (index 0) has 7");
 }
 
 #[test]
@@ -216,7 +216,7 @@ fn node_names_may_be_any_text() {
 #[test]
 fn edn_errors_name_the_problem_and_its_position() {
     let begun = "{:process 0, :type :invoke, :f :write, :value 1}";
-    let after = |map: &str| refusal(&format!("[{begun}\n{map}]"));
+    let after = |map: &str| read_error(&format!("[{begun}\n{map}]"));
     let is = "is not a line of edn:";
     for (map, why) in [
         ("7", "it is not a map"),

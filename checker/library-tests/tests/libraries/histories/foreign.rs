@@ -11,7 +11,7 @@ fn read(format: Format, text: &str) -> Result<Ops, ReadError> {
     Reader::of(format, text.as_bytes()).read_all()
 }
 
-fn refusal(format: Format, text: &str) -> String {
+fn read_error(format: Format, text: &str) -> String {
     read(format, text).expect_err("the text is not a history").to_string()
 }
 
@@ -55,7 +55,7 @@ INFO  jepsen.util - 3\t:invoke\t:write\t1
 ";
 
 #[test]
-fn jepsen_log_takes_failed_cas_as_answer() {
+fn jepsen_log_treats_failed_cas_as_mismatch() {
     let history = read(Format::JepsenLog, LOG).unwrap();
     assert_eq!(
         ends(&history),
@@ -108,7 +108,7 @@ fn jepsen_log_reports_last_line_without_newline() {
 }
 
 #[test]
-fn jepsen_log_and_history_txt_of_today_are_read() {
+fn current_jepsen_log_and_history_txt_are_read() {
     let log = "\
 2021-02-26 23:39:00,839{GMT}\tINFO\t[jepsen test runner] jepsen.core: Relative time begins now
 2021-02-26 23:39:01,300{GMT}\tINFO\t[jepsen worker 1] jepsen.util: 1\t:invoke\t:write\t[0 2]
@@ -141,7 +141,7 @@ java.net.SocketTimeoutException: Read timed out
 #[test]
 fn jepsen_log_errors_name_the_problem() {
     let begun = "INFO  jepsen.util - 0\t:invoke\t:cas\t[0 1]\n";
-    let after = |line: &str| refusal(Format::JepsenLog, &format!("{begun}INFO  jepsen.util - {line}\n"));
+    let after = |line: &str| read_error(Format::JepsenLog, &format!("{begun}INFO  jepsen.util - {line}\n"));
     let is = "line 2 is not a line of jepsen-log: ";
     assert_eq!(
         after("1 :invoke :read nil nil"),
@@ -178,7 +178,7 @@ fn jepsen_log_errors_name_the_problem() {
         "line 3 uses process 0 after its `info` at index 1: the client needs a new process number"
     );
     assert_eq!(
-        refusal(Format::JepsenLog, &format!("{begun}INFO  jepsen.core - Run complete, writing\n")),
+        read_error(Format::JepsenLog, &format!("{begun}INFO  jepsen.core - Run complete, writing\n")),
         format!("{is}it does not begin with `INFO jepsen.util -`")
     );
 }
@@ -234,7 +234,7 @@ fn porcupine_cut_at_any_byte_keeps_its_complete_lines() {
 #[test]
 fn porcupine_errors_name_the_problem() {
     let begun = r#"{:process 0, :type :invoke, :f :append, :key "0", :value "x"}"#;
-    let after = |line: &str| refusal(Format::PorcupineKv, &format!("{begun}\n{line}\n"));
+    let after = |line: &str| read_error(Format::PorcupineKv, &format!("{begun}\n{line}\n"));
     let is = "line 2 is not a line of porcupine-kv: ";
     for (line, why) in [
         (":process 1", "it is not a map"),

@@ -46,7 +46,7 @@ fn read(text: &str) -> Read {
     Reader::new(text.as_bytes()).collect()
 }
 
-fn refusal(text: &str) -> String {
+fn read_error(text: &str) -> String {
     read(text).expect_err("the text is not a history").to_string()
 }
 
@@ -138,20 +138,20 @@ fn ops_are_paired_and_unanswered_ops_stay_open() {
 #[test]
 fn malformed_line_before_the_last_is_an_error() {
     let invoke = r#"{"index":0,"time":5,"process":0,"type":"invoke","f":"bump","value":3}"#;
-    let why = refusal(&format!("{invoke}\n{{\"index\":1,\"ti\n{invoke}\n"));
+    let why = read_error(&format!("{invoke}\n{{\"index\":1,\"ti\n{invoke}\n"));
     // The message must give the position in the file, without serde's own "at line 1 column 14".
     let expected = "line 2, column 14 is not a valid history line: EOF while parsing a string";
     assert_eq!(why, expected);
-    let why = refusal(&format!("{invoke}\n{}\n", invoke.replace("invoke", "okay")));
+    let why = read_error(&format!("{invoke}\n{}\n", invoke.replace("invoke", "okay")));
     let expected = "line 2, column 45 is not a valid history line: unknown variant `okay`, expected one of ";
     assert!(why.starts_with(expected) && !why.contains("at line"), "{why}");
 }
 
 #[test]
-fn reader_refuses_every_breach_of_the_rules() {
+fn reader_rejects_every_rule_violation() {
     let begin =
         r#"{"index":0,"time":5,"process":0,"type":"invoke","f":"bump","key":"x","value":3,"node":"n1"}"#;
-    let after = |line: &str| refusal(&format!("{begin}\n{line}\n"));
+    let after = |line: &str| read_error(&format!("{begin}\n{line}\n"));
     let gap = after(r#"{"index":2,"time":5,"process":1,"type":"invoke","f":"bump","value":3}"#);
     assert_eq!(gap, "line 2 has index 2 instead of 1: lines are missing or out of order");
     let back = after(r#"{"index":1,"time":4,"process":1,"type":"invoke","f":"bump","value":3}"#);
@@ -187,13 +187,13 @@ fn reader_refuses_every_breach_of_the_rules() {
 }
 
 #[test]
-fn misspelt_fields_are_refused_and_unknown_ones_reported() {
+fn misspelt_fields_are_rejected_and_unknown_fields_reported() {
     let line = r#"{"index":0,"time":5,"process":0,"type":"invoke","f":"bump","key":"x","value":3}"#;
     let is = "is not a valid history line: unknown field";
     let misspelt = [("key", "Key"), ("value", "vlaue"), ("type", "Type"), ("process", "proces"), ("f", "F")];
     for (field, misspelt) in misspelt {
         let wrong = line.replace(&format!("\"{field}\""), &format!("\"{misspelt}\""));
-        let why = refusal(&format!("{wrong}\n"));
+        let why = read_error(&format!("{wrong}\n"));
         let expected = format!("{is} `{misspelt}`: did you mean `{field}`?");
         assert!(why.starts_with("line 1") && why.ends_with(&expected), "{why}");
     }
@@ -256,7 +256,7 @@ fn json_array_errors_have_a_position() {
     let mut reader = Reader::<_, Bump>::new(text.as_bytes());
     assert_eq!(reader.by_ref().map_while(Result::ok).count(), 1);
     assert_eq!(reader.torn().map(|torn| torn.line), Some(2));
-    let why = refusal(&format!("[{line},\n {{\"process\":1,\n \"type\":\"okay\"}}]"));
+    let why = read_error(&format!("[{line},\n {{\"process\":1,\n \"type\":\"okay\"}}]"));
     assert!(why.starts_with("line 3, column ") && why.contains("unknown variant `okay`"), "{why}");
 }
 
@@ -268,7 +268,7 @@ fn reader_stops_at_the_first_error() {
 }
 
 #[test]
-fn writer_refuses_what_a_reader_would() {
+fn writer_enforces_the_same_rules_as_the_reader() {
     let mut writer = Writer::<_, Bump>::new(Vec::new());
     writer.invoke(5, P0, None, None, Bump(1)).unwrap();
     let breach = |result: Result<Observation<Bump, Option<u64>>, WriteError>| match result {

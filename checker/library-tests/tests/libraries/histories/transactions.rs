@@ -74,7 +74,7 @@ fn steps_are_read_in_every_spelling() {
 }
 
 #[test]
-fn steps_that_contradict_their_invocation_are_refused() {
+fn steps_that_contradict_their_invocation_are_rejected() {
     for (asked, answered, why) in [
         ("[['r',1,[4]]]", "[['r',1,null]]", "except that a read has its result"),
         ("[['r',1,4]]", "[['r',1,5]]", "except that a read has its result"),
@@ -119,7 +119,7 @@ fn completions_without_a_process_share_no_session() {
 }
 
 #[test]
-fn history_that_lacks_its_start_is_refused() {
+fn history_without_its_first_invocation_is_rejected() {
     let text = "{:process 3 :type :ok :value [[:w 1 1]]}\n{:process 0 :type :invoke :value [[:w 1 2]]}";
     assert_eq!(read(text).unwrap_err().to_string(), "line 1 ends an op of process 3, which has no open op");
 }
@@ -138,13 +138,13 @@ fn step_lines_are_grouped_into_transactions() {
 }
 
 #[test]
-fn sessions_that_are_listed_in_turn_end_side_by_side() {
+fn consecutive_sessions_get_interleaved_completions() {
     let text = "w(1,1,0,1)\nw(1,2,0,2)\nw(1,3,0,3)\nw(1,4,0,4)\nw(2,1,1,5)\nw(2,2,1,6)";
     assert_eq!(intervals(text), [(1, 11), (2, 13), (3, 14), (4, 16), (5, 12), (6, 15)]);
 }
 
 #[test]
-fn step_lines_in_doubt_are_refused() {
+fn ambiguous_or_malformed_step_lines_are_rejected() {
     for (line, why) in [
         ("w(1,0,1,1)", "writes 0"),
         ("w(1,2,1,0)", "transaction 0 belongs to session 0 in line 1"),

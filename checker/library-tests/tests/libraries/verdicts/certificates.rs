@@ -43,7 +43,7 @@ fn right_order_is_accepted_with_or_without_the_open_op() {
 }
 
 #[test]
-fn wrong_order_is_refused_with_a_reason() {
+fn wrong_order_is_rejected_with_a_reason() {
     assert_eq!(verify("y", &[0, 2, 3]), Err(NotALinearization::Keys));
     assert_eq!(verify("x", &[0, 2]), Err(NotALinearization::Missing(3)));
     assert_eq!(verify("x", &[2, 0, 3]), Err(NotALinearization::OutOfOrder(0)));
@@ -116,7 +116,7 @@ fn wheel(ops: &[u8]) -> Verdict {
 }
 
 #[test]
-fn later_answers_decide_between_possible_states() {
+fn later_results_decide_between_possible_states() {
     for number in 1..=3 {
         assert_eq!(wheel(&[0, number, number]).word(), "valid", "{number}");
     }

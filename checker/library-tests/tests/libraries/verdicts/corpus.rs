@@ -9,9 +9,9 @@ use checker::register::{Op, Register, Ret, cas_register, register};
 use checker::{Budget, Checker, Verdict, Witness, verify_linearization};
 use history::{History, Reader};
 
-fn corpus(folder: &str) -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../histories/corpus").join(folder);
-    let mut files: Vec<PathBuf> = folder.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
+fn corpus(directory: &str) -> Vec<PathBuf> {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../histories/corpus").join(directory);
+    let mut files: Vec<PathBuf> = directory.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     files
 }

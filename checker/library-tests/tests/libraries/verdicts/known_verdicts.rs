@@ -46,11 +46,11 @@ impl Known {
     }
 
     /// Checks the file, and describes the mismatch if the result differs from this index entry.
-    fn disagreement(&self, folder: &Path) -> Option<String> {
+    fn disagreement(&self, directory: &Path) -> Option<String> {
         let result = match self.format {
-            Format::PorcupineKv => self.check(folder, &kv::kv(), &Kv::plain()),
-            Format::JepsenEdn if self.mutex => self.check(folder, &mutex::mutex(), &Mutex),
-            Format::JepsenLog | Format::JepsenEdn => self.check(folder, &register::cas_register(), &Register),
+            Format::PorcupineKv => self.check(directory, &kv::kv(), &Kv::plain()),
+            Format::JepsenEdn if self.mutex => self.check(directory, &mutex::mutex(), &Mutex),
+            Format::JepsenLog | Format::JepsenEdn => self.check(directory, &register::cas_register(), &Register),
             Format::JsonLines => unreachable!("no line of the index has this format"),
         };
         result.err().map(|why| format!("{}: {why}", self.file))
@@ -59,11 +59,11 @@ impl Known {
     /// Checks the file, and verifies the linearization if there is one.
     fn check<M: Model>(
         &self,
-        folder: &Path,
+        directory: &Path,
         checker: &dyn Checker<M::Op, RetOf<M>>,
         model: &M,
     ) -> Result<(), String> {
-        let file = BufReader::new(File::open(folder.join(&self.file)).map_err(|error| error.to_string())?);
+        let file = BufReader::new(File::open(directory.join(&self.file)).map_err(|error| error.to_string())?);
         let opening = Opening::read(file, None).map_err(|error| error.to_string())?;
         // Detection fails for an empty file, so fall back to the format in the index.
         let format = opening.format().unwrap_or(self.format);
@@ -104,26 +104,26 @@ impl Known {
 
 /// Returns the corpus directory and its index entries.
 fn known() -> (PathBuf, Vec<Known>) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/histories");
-    let index = fs::read_to_string(folder.join("INDEX.tsv")).expect("../shared/histories has an index");
-    (folder, index.lines().skip(1).filter_map(Known::of_line).collect())
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/histories");
+    let index = fs::read_to_string(directory.join("INDEX.tsv")).expect("../shared/histories has an index");
+    (directory, index.lines().skip(1).filter_map(Known::of_line).collect())
 }
 
 #[test]
 #[ignore = "needs ../shared; CI runs this test if that directory exists"]
 fn shared_verdicts_agree_with_ours() {
-    let (folder, known) = known();
+    let (directory, known) = known();
     assert!(known.len() >= 60, "{} files", known.len());
-    let wrong: Vec<String> = known.iter().filter_map(|known| known.disagreement(&folder)).collect();
+    let wrong: Vec<String> = known.iter().filter_map(|known| known.disagreement(&directory)).collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
 #[ignore = "needs ../shared; CI runs this test if that directory exists"]
 fn shared_files_are_all_in_the_index() {
-    let (folder, known) = known();
+    let (directory, known) = known();
     for part in ["porcupine-etcd", "porcupine-kv"] {
-        for file in folder.join(part).read_dir().unwrap() {
+        for file in directory.join(part).read_dir().unwrap() {
             let name = format!("{part}/{}", file.unwrap().file_name().to_str().unwrap());
             assert!(known.iter().any(|known| known.file == name), "{name}");
         }
@@ -133,13 +133,13 @@ fn shared_files_are_all_in_the_index() {
 #[test]
 #[ignore = "needs ../shared; CI runs this test if that directory exists"]
 fn shared_index_with_wrong_verdicts_is_noticed() {
-    let (folder, known) = known();
+    let (directory, known) = known();
     let kv = known.iter().filter(|known| known.format == Format::PorcupineKv);
     for known in kv.chain(known.iter().take(6)) {
         let verdict = if known.verdict == "valid" { "invalid" } else { "valid" };
-        assert!(Known { verdict, ..known.clone() }.disagreement(&folder).is_some(), "{}", known.file);
+        assert!(Known { verdict, ..known.clone() }.disagreement(&directory).is_some(), "{}", known.file);
         assert!(
-            Known { ops: known.ops + 1, ..known.clone() }.disagreement(&folder).is_some(),
+            Known { ops: known.ops + 1, ..known.clone() }.disagreement(&directory).is_some(),
             "{}",
             known.file
         );
@@ -151,9 +151,9 @@ fn shared_index_with_wrong_verdicts_is_noticed() {
 #[test]
 #[ignore = "needs ../shared; CI runs this test if that directory exists"]
 fn shared_verdicts_depend_on_unanswered_ops() {
-    let (folder, known) = known();
+    let (directory, known) = known();
     let is_wrong_without_them = |known: &&Known| {
-        let file = BufReader::new(File::open(folder.join(&known.file)).unwrap());
+        let file = BufReader::new(File::open(directory.join(&known.file)).unwrap());
         let reader = Opening::read(file, None).unwrap().into_reader(known.format);
         let mut history: History<register::Op, register::Ret> = reader.read_all().unwrap();
         history.attempts.retain(|attempt| !attempt.is_open());

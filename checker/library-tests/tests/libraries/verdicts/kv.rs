@@ -34,7 +34,7 @@ fn get(text: &'static str) -> (u64, &'static str, &'static str, Option<&'static 
 }
 
 #[test]
-fn texts_start_empty_and_change_by_appends_and_puts() {
+fn strings_start_empty_and_reflect_appends_and_puts() {
     let good = ops(&[get(r#""""#), A, B, get(r#""ab""#), PUT_C, get(r#""c""#), A, get(r#""ca""#)]);
     assert_eq!(kv().check(&good, &Budget::default()).word(), "valid");
     let unanswered = (7, "append", r#""b""#, None);
@@ -73,7 +73,7 @@ fn contradictions_are_explained_in_one_sentence() {
 }
 
 #[test]
-fn put_of_another_text_explains_nothing() {
+fn put_of_a_different_string_does_not_explain_a_get() {
     let open = (7, "put", r#""c""#, None);
     assert_eq!(
         sentence(&[A, open, B, get(r#""ab""#), get(r#""a""#)]),
@@ -93,7 +93,7 @@ fn last_of_two_contradicting_ops_is_named() {
 }
 
 #[test]
-fn long_texts_are_shown_without_their_middle() {
+fn long_strings_are_elided_in_the_middle() {
     let long = format!("\"{}\"", "é".repeat(500));
     let put = (0, "put", long.as_str(), Some(long.as_str()));
     let sentence = sentence(&[put, get(r#""""#)]);
@@ -102,7 +102,7 @@ fn long_texts_are_shown_without_their_middle() {
 }
 
 #[test]
-fn texts_count_as_memory() {
+fn strings_count_towards_the_memory_limit() {
     let long = format!("\"{}\"", "a".repeat(1 << 16));
     let history =
         ops(&[(0, "put", long.as_str(), Some(long.as_str())), (1, "get", "nil", Some(long.as_str()))]);

@@ -3,7 +3,7 @@
 use rustc_hash::FxHashMap;
 use serde_json::Value;
 
-use super::{Fate, KeyHistory, Miss, Read, Reads, Sight, Write};
+use super::{Fate, KeyHistory, Miss, Read, Reads, Visibility, Write};
 use crate::evidence::draw::impact::element;
 use crate::shared_sort::SharedSort as _;
 
@@ -139,16 +139,16 @@ impl KeyHistory<'_> {
             let Some((write, proof)) = newest else { continue };
             let write = &self.writes[write];
             if written[position].precedes(write) {
-                let sight = |other: usize| match written[other] {
-                    shown if shown.precedes(write) => Sight::Misses,
-                    shown if shown.is_between(written[position], read.invoked) => Sight::Shows,
-                    _ => Sight::Unclear,
+                let visibility = |other: usize| match written[other] {
+                    shown if shown.precedes(write) => Visibility::Misses,
+                    shown if shown.is_between(written[position], read.invoked) => Visibility::Shows,
+                    _ => Visibility::Unclear,
                 };
-                let mut miss = self.miss(&reads, position, write, proof.op, &sight);
+                let mut miss = self.miss(&reads, position, write, proof.op, &visibility);
                 // The read may have missed several concurrent writes. Report the write that a later read
                 // returned, because that write provably survived.
                 if miss.fate == Fate::Survived
-                    && let Some(later) = self.proof_of_survival(&reads, position, write, &sight)
+                    && let Some(later) = self.proof_of_survival(&reads, position, write, &visibility)
                     && let (Some(survivor), _) = sources[later]
                     && let Some(proof) = proofs[survivor]
                 {
@@ -310,12 +310,12 @@ impl KeyHistory<'_> {
             // lost, and the newest is the most likely to appear in a later read.
             for &(add, proof) in [missing.next(), missing.next_back()].into_iter().flatten() {
                 let is_added_again = repeated_until[add] > read.invoked;
-                let sight = |other: usize| match (shows(other, add), is_added_again) {
-                    (false, _) => Sight::Misses,
-                    (true, false) => Sight::Shows,
-                    (true, true) => Sight::Unclear,
+                let visibility = |other: usize| match (shows(other, add), is_added_again) {
+                    (false, _) => Visibility::Misses,
+                    (true, false) => Visibility::Shows,
+                    (true, true) => Visibility::Unclear,
                 };
-                misses.push(self.miss(&reads, position, self.proven_add(add, proof), proof.op, &sight));
+                misses.push(self.miss(&reads, position, self.proven_add(add, proof), proof.op, &visibility));
             }
         }
         misses
@@ -359,15 +359,15 @@ impl KeyHistory<'_> {
             let (add, proof) = proven[due(position) - 1];
             // If adds worth `deficit` were lost, no later read could exceed `ceiling - deficit`. A higher sum
             // shows that at least some of them survived.
-            let sight = |other: usize| match sums[other] {
-                sum if sum < floor(other) => Sight::Misses,
-                sum if sum + deficit > ceiling(other) => Sight::Shows,
-                _ => Sight::Unclear,
+            let visibility = |other: usize| match sums[other] {
+                sum if sum < floor(other) => Visibility::Misses,
+                sum if sum + deficit > ceiling(other) => Visibility::Shows,
+                _ => Visibility::Unclear,
             };
-            let mut miss = self.miss(&reads, position, &self.writes[add], proof.op, &sight);
+            let mut miss = self.miss(&reads, position, &self.writes[add], proof.op, &visibility);
             // If a later read shows that the sum recovered, this read was only stale. Override the fate,
             // because a low final read must then come from a separate loss.
-            if self.proof_of_survival(&reads, position, &self.writes[add], &sight).is_some() {
+            if self.proof_of_survival(&reads, position, &self.writes[add], &visibility).is_some() {
                 miss.fate = Fate::Survived;
             }
             misses.push(miss);

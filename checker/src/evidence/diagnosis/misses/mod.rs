@@ -90,7 +90,7 @@ struct Write {
 
 /// The evidence that a read gives about a particular write.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Sight {
+enum Visibility {
     Shows,
     Misses,
     /// The read neither confirms nor rules out the write, for example because it returned a newer value.
@@ -235,16 +235,16 @@ impl KeyHistory<'_> {
     }
 
     /// Builds the [`Miss`] for the read at `position`, which missed `write`. Given another read's position,
-    /// `sight` returns whether that read observed the write.
+    /// `visibility` returns whether that read observed the write.
     fn miss(
         &self,
         reads: &Reads,
         position: usize,
         write: &Write,
         proof: usize,
-        sight: &dyn Fn(usize) -> Sight,
+        visibility: &dyn Fn(usize) -> Visibility,
     ) -> Miss {
-        let fate = self.fate(reads, position, write, sight);
+        let fate = self.fate(reads, position, write, visibility);
         Miss {
             place: self.place.clone(),
             read: reads.all[position].op,
@@ -255,19 +255,19 @@ impl KeyHistory<'_> {
         }
     }
 
-    fn fate(&self, reads: &Reads, position: usize, write: &Write, sight: &dyn Fn(usize) -> Sight) -> Fate {
+    fn fate(&self, reads: &Reads, position: usize, write: &Write, visibility: &dyn Fn(usize) -> Visibility) -> Fate {
         // Check the final reads first. The write is lost only if all of them miss it, because a single node
         // may just be lagging.
-        if !reads.finals.is_empty() && reads.finals.iter().all(|&read| sight(read) == Sight::Misses) {
+        if !reads.finals.is_empty() && reads.finals.iter().all(|&read| visibility(read) == Visibility::Misses) {
             return Fate::Lost;
         }
-        if self.proof_of_survival(reads, position, write, sight).is_some() {
+        if self.proof_of_survival(reads, position, write, visibility).is_some() {
             return Fate::Survived;
         }
-        if reads.finals.iter().any(|&read| sight(read) == Sight::Shows) {
+        if reads.finals.iter().any(|&read| visibility(read) == Visibility::Shows) {
             return Fate::ShownEarlier;
         }
-        let is_replaced = sight(reads.all.len() - 1) == Sight::Unclear;
+        let is_replaced = visibility(reads.all.len() - 1) == Visibility::Unclear;
         if is_replaced && !self.spans_fault(write, reads.all[position]) {
             Fate::Overwritten
         } else {
@@ -281,7 +281,7 @@ impl KeyHistory<'_> {
         reads: &Reads,
         position: usize,
         write: &Write,
-        sight: &dyn Fn(usize) -> Sight,
+        visibility: &dyn Fn(usize) -> Visibility,
     ) -> Option<usize> {
         let read = reads.all[position];
         let last = reads.all.len() - 1;
@@ -289,7 +289,7 @@ impl KeyHistory<'_> {
         let following = (position + 1..last).take(MAX_LATER_READS).chain([last]);
         let trusted = following.filter(|&other| reads.all[other].node == read.node || !may_be_split);
         let mut candidates = reads.finals.iter().copied().chain(trusted);
-        candidates.find(|&other| reads.all[other].invoked > read.ended && sight(other) == Sight::Shows)
+        candidates.find(|&other| reads.all[other].invoked > read.ended && visibility(other) == Visibility::Shows)
     }
 
     /// Builds the [`Miss`] for two reads that disagree on the order of concurrent writes: `showing` returned

@@ -44,7 +44,7 @@ fn scene_of(page: &str) -> Value {
 }
 
 #[test]
-fn text_of_a_history_is_escaped() {
+fn history_strings_are_escaped() {
     let name = "</script><script>alert(1)</script>{{sentence}}&\"'";
     let mut history = history(name, 20, Some(11));
     history.nemesis.push(NemesisOp {

@@ -34,23 +34,23 @@ impl Class {
 
 /// The inclusive target range for an account's net gain.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted {
+pub(super) struct Target {
     pub(super) least: i128,
     pub(super) most: i128,
 }
 
-impl Wanted {
+impl Target {
     /// A bound that exceeds any balance, but is small enough that sums don't overflow.
     const FAR: i128 = 1 << 100;
-    pub(super) const ANY: Wanted = Wanted { least: -Wanted::FAR, most: Wanted::FAR };
+    pub(super) const ANY: Target = Target { least: -Target::FAR, most: Target::FAR };
 
-    pub(super) fn exactly(gain: i128) -> Wanted {
-        Wanted { least: gain, most: gain }
+    pub(super) fn exactly(gain: i128) -> Target {
+        Target { least: gain, most: gain }
     }
 
     /// Returns the remaining target after this gain.
-    pub(super) fn after(self, gain: i128) -> Wanted {
-        Wanted { least: self.least - gain, most: self.most - gain }
+    pub(super) fn after(self, gain: i128) -> Target {
+        Target { least: self.least - gain, most: self.most - gain }
     }
 
     /// Returns the minimum amount that must still move into or out of the account.
@@ -88,7 +88,7 @@ pub(super) enum End {
 }
 
 /// The maximum number of transfers in a solution. This bounds the recursion depth.
-pub(super) const MOST: usize = 1000;
+pub(super) const MAX_TRANSFERS: usize = 1000;
 
 /// A callback that receives each solution as class indexes, and returns true to stop the search.
 pub(super) type Accept<'a> = &'a mut dyn FnMut(&[usize]) -> bool;
@@ -108,7 +108,7 @@ pub(super) struct Choice<'a> {
     ///
     /// The next two fields are indexed by account and then by `IN` or `OUT`. `passing` lists the classes of
     /// the account's transfers, and `supply` sums the transfers that can still be chosen.
-    wanted: Vec<Wanted>,
+    wanted: Vec<Target>,
     passing: Vec<[Vec<usize>; 2]>,
     supply: Vec<[i128; 2]>,
     chosen: Vec<usize>,
@@ -116,7 +116,7 @@ pub(super) struct Choice<'a> {
 
 impl<'a> Choice<'a> {
     /// Creates a search over `counts[n]` transfers of each class `n`. `wanted` must cover all their accounts.
-    pub(super) fn new(classes: &'a [Class], counts: Vec<u32>, wanted: Vec<Wanted>) -> Choice<'a> {
+    pub(super) fn new(classes: &'a [Class], counts: Vec<u32>, wanted: Vec<Target>) -> Choice<'a> {
         let mut passing = vec![[Vec::new(), Vec::new()]; wanted.len()];
         let mut supply = vec![[0; 2]; wanted.len()];
         for (number, class) in classes.iter().enumerate().filter(|(number, _)| counts[*number] > 0) {
@@ -151,7 +151,7 @@ impl<'a> Choice<'a> {
         accept: Accept<'_>,
     ) -> Result<ControlFlow<End>, Stop> {
         steps.take()?;
-        if steps.taken > last_step || self.chosen.len() > MOST {
+        if steps.taken > last_step || self.chosen.len() > MAX_TRANSFERS {
             return Ok(ControlFlow::Break(End::GaveUp));
         }
         let unsettled = (0..self.wanted.len()).filter(|&account| self.wanted[account].gap() > 0);

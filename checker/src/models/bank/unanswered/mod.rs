@@ -29,7 +29,7 @@ use crate::span::Span;
 
 /// The minimum number of unanswered transfers for which this module's searches run. With fewer, the general
 /// search is fast enough.
-const MANY: usize = 10;
+const MIN_UNANSWERED: usize = 10;
 
 /// The number of steps that each search may take without progress, per round. Repeating a limit is useful
 /// because each round tries the transfers in a different order.
@@ -62,7 +62,7 @@ fn in_rounds(bank: Bank, initial: &Balances, spans: &[Span<'_, Op>], meter: &Met
 }
 
 fn has_many_unanswered(spans: &[Span<'_, Op>]) -> bool {
-    spans.iter().filter(|span| span.attempt.is_open() && span.attempt.op != Op::Read).count() >= MANY
+    spans.iter().filter(|span| span.attempt.is_open() && span.attempt.op != Op::Read).count() >= MIN_UNANSWERED
 }
 
 /// Tries to prove that no subset of the transfers explains the culprit's balances. Returns `Some(Some(read))`

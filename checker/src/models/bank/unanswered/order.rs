@@ -19,7 +19,7 @@ use rand_chacha::ChaCha8Rng;
 use rustc_hash::FxHashSet;
 use smallvec::SmallVec;
 
-use super::choice::{Choice, Class, Steps, Wanted};
+use super::choice::{Choice, Class, Steps, Target};
 use crate::bank::{Balances, Bank, Gain, Op, Ret};
 use crate::engine::meter::{Meter, Reserved, Stop};
 use crate::evidence::certificate::small;
@@ -340,7 +340,7 @@ impl<'a> Search<'_, 'a> {
 /// The balance changes that inserted unanswered transfers (a *repair*) must produce, and the funds that they
 /// can use.
 struct Goal {
-    wanted: Vec<Wanted>,
+    wanted: Vec<Target>,
     funds: Funds,
 }
 
@@ -378,10 +378,10 @@ impl Goal {
         Some(Goal { wanted, funds: if bank.overdraft { Funds::Unlimited } else { funds } })
     }
 
-    fn in_known_bank(bank: Bank, known: &[i128], span: &Span<'_, Op>, shown: &[i128]) -> Option<Vec<Wanted>> {
+    fn in_known_bank(bank: Bank, known: &[i128], span: &Span<'_, Op>, shown: &[i128]) -> Option<Vec<Target>> {
         let Op::Transfer { from, amount, .. } = span.attempt.op else {
             return Some(
-                shown.iter().zip(known).map(|(shown, known)| Wanted::exactly(shown - known)).collect(),
+                shown.iter().zip(known).map(|(shown, known)| Target::exactly(shown - known)).collect(),
             );
         };
         if bank.overdraft {
@@ -389,8 +389,8 @@ impl Goal {
         }
         // No account may be overdrawn. The payer must have enough money if and only if the transfer
         // succeeded.
-        let mut wanted: Vec<Wanted> =
-            known.iter().map(|known| Wanted { least: -known, ..Wanted::ANY }).collect();
+        let mut wanted: Vec<Target> =
+            known.iter().map(|known| Target { least: -known, ..Target::ANY }).collect();
         let payer = wanted.get_mut(usize::from(from))?;
         if span.ret() == Some(&Ret::Moved(true)) {
             payer.least += i128::from(amount);
@@ -403,12 +403,12 @@ impl Goal {
     /// Returns the range of net gains that unanswered transfers may give each account before the first read,
     /// if the opening balances are unknown. The opening balances that the read then implies must be
     /// consistent with the successful and rejected transfers so far.
-    fn before_first_read(gains: &[Gain], shown: &[i128]) -> Vec<Wanted> {
+    fn before_first_read(gains: &[Gain], shown: &[i128]) -> Vec<Target> {
         let wanted = |(account, shown): (usize, &i128)| {
             let Gain { now, least, below } = gains.get(account).copied().unwrap_or_default();
             let opening = shown - i128::from(now);
-            Wanted {
-                least: below.map_or(Wanted::ANY.least, |below| opening - i128::from(below) + 1),
+            Target {
+                least: below.map_or(Target::ANY.least, |below| opening - i128::from(below) + 1),
                 most: opening + i128::from(least),
             }
         };

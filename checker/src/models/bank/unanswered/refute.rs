@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::choice::{Choice, Class, End, Steps, Wanted, is_plainly_impossible};
+use super::choice::{Choice, Class, End, Steps, Target, is_plainly_impossible};
 use crate::bank::{Balances, Op, Ret};
 use crate::engine::meter::{Meter, Stop};
 use crate::engine::rules::Clash;
@@ -118,7 +118,7 @@ impl Between {
             return Ok(true);
         }
         let (classes, counts): (Vec<Class>, Vec<u32>) = self.possible.iter().unzip();
-        let choice = Choice::new(&classes, counts, gains.into_iter().map(Wanted::exactly).collect());
+        let choice = Choice::new(&classes, counts, gains.into_iter().map(Target::exactly).collect());
         Ok(choice.search(usize::MAX, effort, &mut Steps::new(meter), &mut |_| true)? == End::Exhausted)
     }
 }

@@ -42,7 +42,7 @@ fn values(cases: &[Case], flag: &str) -> Vec<String> {
 }
 
 #[test]
-fn cases_vary_what_no_flag_fixes() {
+fn cases_vary_all_unset_flags() {
     let cases = cases("--chain 3");
     assert_eq!(values(&cases, "--chain"), ["3"]);
     assert_eq!(values(&cases, "--nodes"), ["1", "5"]);

@@ -76,7 +76,7 @@ fn history_is_read_from_standard_input() {
 }
 
 #[test]
-fn invalid_replay_file_is_refused_with_its_line() {
+fn invalid_replay_file_is_rejected_with_its_line() {
     let life = include_str!("../../../../sim/tests/replay.json");
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("life.json");

@@ -145,7 +145,7 @@ fn failing_peer_is_reported() {
 }
 
 #[test]
-fn invalid_flags_are_refused() {
+fn invalid_flags_are_rejected() {
     assert_rejected(&["--only", "nothing"], &["nothing", "cas-1m", "witnesses"]);
     assert_rejected(&["--threads", "0"], &["--threads"]);
     assert_rejected(&["--against", "porcupine"], &["porcupine", "NAME=BINARY"]);

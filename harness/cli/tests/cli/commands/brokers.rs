@@ -65,7 +65,7 @@ fn loss_depends_on_the_time_of_redelivery() {
 }
 
 #[test]
-fn threads_may_share_a_file_but_joined_files_are_refused() {
+fn threads_may_share_a_file_but_joined_files_are_rejected() {
     let line = |time: u64, process: u8, kind: &str| {
         format!(r#"{{"time":{time},"process":{process},"type":"{kind}","f":"enqueue","value":{process}}}"#)
             + "\n"
@@ -77,7 +77,7 @@ fn threads_may_share_a_file_but_joined_files_are_refused() {
 }
 
 #[test]
-fn transactions_of_kafka_are_refused_by_name() {
+fn kafka_transactions_are_reported_as_unsupported() {
     let history = edn(&[(0, "txn", "[[:send 1 7] [:poll]]", "[[:send 1 [0 7]] [:poll {}]]")]);
     assert_checks(&history, "", 254, "Kafka's transactions are not supported");
 }

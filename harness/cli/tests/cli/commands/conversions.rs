@@ -117,17 +117,17 @@ fn ops_of(sample: &str) -> Vec<[Value; 2]> {
 }
 
 /// Descends to a random leaf of `value`. A number there is randomized, and a boolean is flipped.
-fn spoil(value: &mut Value, rng: &mut StdRng) {
+fn mutate(value: &mut Value, rng: &mut StdRng) {
     match value {
         Value::Number(_) => *value = rng.random_range(0..4).into(),
         Value::Bool(flag) => *flag = !*flag,
         Value::Array(all) if !all.is_empty() => {
             let place = rng.random_range(0..all.len());
-            spoil(&mut all[place], rng);
+            mutate(&mut all[place], rng);
         }
         Value::Object(all) => {
             let place = rng.random_range(0..all.len());
-            spoil(all.values_mut().nth(place).unwrap(), rng);
+            mutate(all.values_mut().nth(place).unwrap(), rng);
         }
         _ => {}
     }
@@ -153,7 +153,7 @@ fn variant(sample: &str, rng: &mut StdRng) -> String {
             answer
                 .iter_mut()
                 .filter(|(name, _)| fields.contains(&name.as_str()))
-                .for_each(|(_, field)| spoil(field, rng));
+                .for_each(|(_, field)| mutate(field, rng));
         }
     }
     let form = rng.random_range(0..5);
@@ -250,7 +250,7 @@ fn verdicts_of_copies(model: &str, file: String) -> Vec<String> {
 }
 
 #[test]
-fn copy_keeps_a_time_that_decreases() {
+fn conversion_preserves_decreasing_timestamps() {
     let dir = tempfile::tempdir().unwrap();
     let time = |line: usize| json!([10, 20, 30, 40, 35, 45][line] * 1_000_000);
     let register = r#"[[0,"write",null,1,{}],[0,"write",null,2,{}],[1,"read",null,null,{"value":1}]]"#;
@@ -264,7 +264,7 @@ fn copy_keeps_a_time_that_decreases() {
 }
 
 #[test]
-fn copy_keeps_that_the_first_lines_had_no_time() {
+fn conversion_preserves_missing_timestamps() {
     let dir = tempfile::tempdir().unwrap();
     let queue = r#"[[0,"enqueue",null,1,{}],[1,"dequeue",null,null,{}],[1,"dequeue",null,null,{}]]"#;
     let time = |line: usize| if line < 4 { Value::Null } else { json!(line as u64 * 10_000_000_000) };

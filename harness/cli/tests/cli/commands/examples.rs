@@ -62,7 +62,7 @@ fn commands_that_init_prints_reach_their_verdict() {
 }
 
 #[test]
-fn clients_of_the_catalogue_bring_the_python_package() {
+fn catalog_clients_include_the_python_package() {
     for name in ["mongodb", "zookeeper", "nats", "rabbitmq", "redis-streams"] {
         let dir = tempfile::tempdir().unwrap();
         assert!(harness(&["init", name, dir.path().to_str().unwrap()]).status.success());

@@ -65,7 +65,7 @@ fn contradiction_after_an_unknown_modifier_is_not_invalid() {
 }
 
 #[test]
-fn poll_without_an_answer_may_have_had_any_message() {
+fn poll_without_a_result_may_have_returned_any_message() {
     let sends = ["0 send [[:send 1 7]] -> [[:send 1 [0 7]]]", "0 send [[:send 1 8]] -> [[:send 1 [1 8]]]"];
     let after =
         |poll: &str| edn(&[&sends[..], &[poll, "1 poll [[:poll]] -> [[:poll {1 [[1 8]]}]]"]].concat());
@@ -140,7 +140,7 @@ fn time_of_a_lease_is_named_and_can_be_changed() {
 }
 
 #[test]
-fn error_of_several_lines_hides_no_op() {
+fn multiline_error_hides_no_op() {
     let with = |line: &str| {
         let rest = "1\t:invoke\t:write\t2\n1\t:ok\t:write\t2\n1\t:invoke\t:read\tnil\n1\t:ok\t:read\t2\n";
         format!("0\t:invoke\t:write\t1\n0\t:info\t:write\t1\tbad answer:\n\n{line}\n{rest}").into_bytes()

@@ -88,16 +88,16 @@ fn every_method_has_a_result_for_every_bug() {
 }
 
 /// True if the row is for one of the well-known bugs that any Raft simulator should detect.
-fn is_famous(row: &Value) -> bool {
+fn is_well_known(row: &Value) -> bool {
     let number = row["number"].as_str().and_then(|number| number.strip_prefix('R')?.parse().ok());
     number.is_some_and(|number: u32| number <= 18 || (29..=36).contains(&number))
 }
 
 #[test]
-fn simulator_detects_and_minimizes_well_known_bugs_quickly() {
+fn simulator_detects_and_reduces_well_known_bugs_quickly() {
     let results = results_of("sim").unwrap();
     let rows = results["bugs"].as_array().unwrap();
-    let famous: Vec<&Value> = rows.iter().filter(|row| is_famous(row)).collect();
+    let famous: Vec<&Value> = rows.iter().filter(|row| is_well_known(row)).collect();
     assert!(famous.len() >= 22, "too few of the well-known bugs were searched for: {}", famous.len());
     let found: Vec<&&Value> = famous.iter().filter(|row| !row["found"].is_null()).collect();
     assert!(found.len() * 10 >= famous.len() * 9, "{} of {}", found.len(), famous.len());
@@ -198,7 +198,7 @@ fn single_bug_can_be_updated_in_the_table() {
 }
 
 #[test]
-fn invalid_page_or_method_is_refused() {
+fn invalid_page_or_method_is_rejected() {
     let empty = tempfile::NamedTempFile::new().unwrap();
     for (wrong, said) in [
         (vec!["--table", "/nowhere/page.md"], "--table /nowhere/page.md"),

@@ -33,7 +33,7 @@ fn counterexample_is_always_the_same() {
 }
 
 #[test]
-fn invalid_flags_are_refused() {
+fn invalid_flags_are_rejected() {
     for (wrong, said) in [
         (["--bounds", "endless"], "known: ci, deep"),
         (["--profile", "figur-8"], "did you mean `figure-8`?"),

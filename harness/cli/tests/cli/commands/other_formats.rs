@@ -145,7 +145,7 @@ fn files_without_real_time_keep_only_their_sessions() {
 }
 
 #[test]
-fn texts_in_transactions_are_shown_as_written() {
+fn strings_in_transactions_are_shown_as_written() {
     let text = r#"{:process 0 :type :fail :value [[:w :x "draft"]]} {:process 1 :type :ok :value [[:r :x "draft"] [:w :y 1]]}"#;
     let (code, said) = with_file("check", text);
     let sentence = said.lines().find(|line| line.starts_with("  T2 "));
@@ -153,7 +153,7 @@ fn texts_in_transactions_are_shown_as_written() {
 }
 
 #[test]
-fn unit_of_time_is_asked_for_where_it_decides() {
+fn time_unit_is_required_if_it_affects_the_verdict() {
     // Builds a history of two writes and a read that returns `seen`. `times` holds the start and end of each
     // op.
     let history = |times: [&str; 6], seen: u32| {
@@ -206,7 +206,7 @@ fn joining_and_converting_say_what_they_leave_out() {
 }
 
 #[test]
-fn file_in_utf_32_is_refused_by_name() {
+fn utf_32_file_is_rejected_with_its_encoding() {
     for (mark, bytes) in ["", "\u{feff}"].into_iter().cartesian_product([u32::to_le_bytes, u32::to_be_bytes])
     {
         let text: Vec<u8> =

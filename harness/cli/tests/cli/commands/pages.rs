@@ -139,7 +139,7 @@ fn graph_of_a_proof_by_cases_has_a_cycle_for_each() {
 }
 
 #[test]
-fn page_for_two_histories_is_refused() {
+fn html_report_for_two_histories_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let page = dir.path().join("page.html");
     let output = harness(&["check", BAD, GOOD, "--html", page.to_str().unwrap()]);
@@ -149,7 +149,7 @@ fn page_for_two_histories_is_refused() {
 }
 
 #[test]
-fn unwritable_page_is_refused() {
+fn unwritable_html_path_is_rejected() {
     let output = harness(&["check", BAD, "--html", "/dev/null/page.html"]);
     assert_eq!(output.status.code(), Some(254));
     assert!(String::from_utf8_lossy(&output.stderr).contains("--html /dev/null/page.html"));

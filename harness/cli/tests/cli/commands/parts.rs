@@ -102,7 +102,7 @@ fn simulator_has_one_verdict_alone_and_in_parts() {
 }
 
 #[test]
-fn simulated_failure_has_a_page_also_if_it_is_not_minimized() {
+fn unreduced_simulated_failure_has_an_html_report() {
     let dir = tempdir().unwrap();
     let found = json(dir.path(), "sim --time-limit 1 --bug ack-before-quorum --seeds 0..4 --no-shrink");
     assert!(found["bad"]["shrunk"].is_null(), "{found:#}");
@@ -184,7 +184,7 @@ fn parts_that_do_not_fit_make_the_verdict_unknown() {
 }
 
 #[test]
-fn wrong_part_is_refused() {
+fn wrong_part_is_rejected() {
     assert_rejected(&["sim", "--seeds", "0..9", "--part", "0/4"], &["--part 0/4", "must be between 1 and"]);
     assert_rejected(&["run", "--seeds", "0..9", "--part", "3"], &["such as 3/64"]);
     assert_rejected(&["run", "--part", "1/4"], &["--seeds"]);

@@ -16,7 +16,7 @@ fn object(output: &Output) -> Value {
 }
 
 /// Runs a command that the harness has printed, and returns its JSON.
-fn type_again(command: &Value) -> Value {
+fn run_printed_command(command: &Value) -> Value {
     let words = command.as_str().unwrap().split(' ').skip_while(|word| *word != "sim");
     object(&harness(&words.chain(["--json"]).collect::<Vec<_>>()))
 }
@@ -31,7 +31,7 @@ fn digest_does_not_depend_on_threads() {
     for threads in ["1", "2"] {
         assert_eq!(sweep(&["--threads", threads])["digest"], first["digest"]);
     }
-    assert_eq!(type_again(&first["repeat"])["digest"], first["digest"]);
+    assert_eq!(run_printed_command(&first["repeat"])["digest"], first["digest"]);
     assert_ne!(sweep(&["--nodes", "5"])["digest"], first["digest"], "different runs have different digests");
 }
 
@@ -50,12 +50,12 @@ fn failure_is_reduced_and_repeated_by_printed_commands() {
     let reduced = &found["bad"]["shrunk"];
     assert!(reduced["ops"].as_u64().unwrap() <= 12 && reduced["faults"].as_u64().unwrap() <= 3, "{found}");
 
-    assert_eq!(type_again(&found["bad"]["repeat"])["reason"], found["reason"]);
-    assert_eq!(type_again(&reduced["repeat"])["sentence"], reduced["sentence"]);
+    assert_eq!(run_printed_command(&found["bad"]["repeat"])["reason"], found["reason"]);
+    assert_eq!(run_printed_command(&reduced["repeat"])["sentence"], reduced["sentence"]);
 }
 
 #[test]
-fn folder_of_failure_has_history_trace_and_replay_file() {
+fn failure_directory_has_history_trace_and_replay_file() {
     let out = tempfile::tempdir().unwrap();
     let output = stale(&out, &["--json"]);
     let object: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -158,7 +158,7 @@ fn suite_finds_bugs_and_has_no_false_alarm() {
     assert!(junit.contains("tests=\"3\" failures=\"0\""), "{junit}");
 
     let found = &results["bugs"][0]["found"];
-    assert_eq!(type_again(&found["repeat"])["bad"]["sentence"], found["sentence"]);
+    assert_eq!(run_printed_command(&found["repeat"])["bad"]["sentence"], found["sentence"]);
 }
 
 #[test]
@@ -170,8 +170,8 @@ fn suite_finds_event_store_bug_and_replay_repeats_it() {
     assert_eq!(output.status.code(), Some(0), "{}", words(&output));
     let object: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&object["suite"], &object["killed"]), (&"bugs-event-store".into(), &1.into()));
-    let again = type_again(&object["bugs"][0]["found"]["repeat"]);
-    let reduced = type_again(&again["bad"]["shrunk"]["repeat"]);
+    let again = run_printed_command(&object["bugs"][0]["found"]["repeat"]);
+    let reduced = run_printed_command(&again["bad"]["shrunk"]["repeat"]);
     assert!(reduced["verdict"] == "invalid" && reduced["bugs"][0] == "seal-drops-last", "{reduced}");
 }
 

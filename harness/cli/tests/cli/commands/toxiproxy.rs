@@ -42,7 +42,7 @@ fn server_opens_the_proxies_of_a_file_and_ends_on_a_signal() {
 }
 
 #[test]
-fn what_cannot_be_served_is_refused_in_one_line() {
+fn bad_address_or_config_is_rejected_in_one_line() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port().to_string();
     let dir = tempfile::tempdir().unwrap();

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
-use super::{FILE_SURVIVES, IS_EMPTY, Place, WRITE, assert_contains, has_fuse, of_failures, report};
+use super::{FILE_SURVIVES, IS_EMPTY, Workspace, WRITE, assert_contains, has_fuse, of_failures, report};
 
 #[test]
 fn title_is_the_message_of_a_panic_or_exception() {
@@ -41,10 +41,10 @@ fn title_is_the_message_of_a_panic_or_exception() {
             "key is lost",
         ),
     ] {
-        let place = Place::new();
-        fs::write(place.path("said"), output).unwrap();
+        let workspace = Workspace::new();
+        fs::write(workspace.path("said"), output).unwrap();
         let check = format!("if {IS_EMPTY}; then cat said; exit 1; fi");
-        let report = place.report("invalid", &["--no-shrink"], &check, WRITE);
+        let report = workspace.report("invalid", &["--no-shrink"], &check, WRITE);
         assert_eq!(of_failures(&report, "message"), json!([title]), "{output}");
     }
 }
@@ -59,13 +59,13 @@ fn panics_with_the_same_message_are_grouped_by_location() {
          echo \"thread 'main' panicked at db.rs:$line:5:\"; echo torn; exit 101"
     );
 
-    let report = Place::new().report("invalid", &["--no-shrink"], &check, WRITE);
+    let report = Workspace::new().report("invalid", &["--no-shrink"], &check, WRITE);
 
     assert_eq!(of_failures(&report, "message"), json!(["torn", "torn"]));
 }
 
 #[test]
-fn one_remedy_serves_files_with_any_names() {
+fn one_fix_covers_files_with_different_names() {
     if !has_fuse() {
         return;
     }
@@ -78,7 +78,7 @@ fn one_remedy_serves_files_with_any_names() {
 }
 
 #[test]
-fn remedy_leaves_out_files_that_do_not_matter() {
+fn fix_omits_irrelevant_files() {
     if !has_fuse() {
         return;
     }
@@ -94,13 +94,13 @@ fn failures_with_one_cause_share_a_trace_and_an_fsync() {
     // Losing the write leaves either an empty file or zeros.
     let check = "! test -e {data}/file || grep -q new {data}/file || \
                  { test -s {data}/file && echo zeros || echo empty; exit 1; }";
-    let place = Place::new();
+    let workspace = Workspace::new();
 
-    let report = place.report("invalid", &[], check, "echo new > {data}/next; mv {data}/next {data}/file");
+    let report = workspace.report("invalid", &[], check, "echo new > {data}/next; mv {data}/next {data}/file");
 
     assert_eq!(of_failures(&report, "same_as"), json!([null, 1]));
     assert_eq!(report["missing_syncs"], json!([{ "sync": "sync next", "after_op": 2 }]));
-    let page = fs::read_to_string(place.path("runs/latest/report.html")).unwrap();
+    let page = fs::read_to_string(workspace.path("runs/latest/report.html")).unwrap();
     assert_eq!(page.matches("<table").count(), 1, "{page}");
     assert!(page.contains("<pre>zeros</pre>") && page.contains("<pre>empty</pre>"), "{page}");
 }
@@ -113,11 +113,11 @@ fn report_starts_with_the_lost_op_of_a_long_trace() {
     let others = "for i in $(seq 40); do : > $i; rm $i; done";
     let script = format!("cd {{data}}; {others}; echo new > next; {others}; mv next file; {others}; sync .");
     let check = "! test -e {data}/file || grep -q new {data}/file";
-    let place = Place::new();
+    let workspace = Workspace::new();
 
-    place.report("invalid", &["--max-states", "20", "--seed", "1"], check, &script);
+    workspace.report("invalid", &["--max-states", "20", "--seed", "1"], check, &script);
 
-    let page = fs::read_to_string(place.path("runs/latest/report.html")).unwrap();
+    let page = fs::read_to_string(workspace.path("runs/latest/report.html")).unwrap();
     let first_trace = page.split("</table>").next().unwrap();
     assert!(first_trace.matches("<tr").count() <= 15, "{first_trace}");
     for row in ["<tr class=\"lost\"><td>op 82<", "rename next to file", "fsync next"] {
@@ -147,7 +147,7 @@ fn failure_is_printed_first_and_explained_within_a_budget() {
     if !has_fuse() {
         return;
     }
-    let output = Place::new().output(&["--no-shrink"], FILE_SURVIVES, WRITE);
+    let output = Workspace::new().output(&["--no-shrink"], FILE_SURVIVES, WRITE);
     assert!(String::from_utf8_lossy(&output.stderr).contains("found a failure after op 2: "), "{output:?}");
     assert!(!String::from_utf8_lossy(&output.stdout).contains("fix:"), "{output:?}");
 

@@ -5,7 +5,7 @@ use std::fs;
 
 use serde_json::json;
 
-use super::{FILE_SURVIVES, Place, assert_contains, has_python, of_failures, python, report};
+use super::{FILE_SURVIVES, Workspace, assert_contains, has_python, of_failures, python, report};
 
 /// Flags that create `file` and `other`, each two 4 KiB pages long.
 const SETUP: [&str; 2] = ["--setup", "yes old | head -c 8192 | tee {data}/file > {data}/other"];
@@ -41,7 +41,7 @@ fn store_can_reach_the_disk_before_another_file() {
 }
 
 #[test]
-fn lost_store_is_not_said_to_be_beyond_syncs() {
+fn lost_mmap_store_suggests_syncing_the_mapping() {
     if !has_python() {
         return;
     }
@@ -113,9 +113,9 @@ for _ in range(2): os.write(file, bytes(4096))
 ctypes.CDLL(None).sync_file_range(file, ctypes.c_long(0), ctypes.c_long(0), 7)
 if os.fork() == 0: os.fdatasync(file)
 else: os.wait()";
-    let place = Place::new();
-    place.report("valid", &[&SETUP[..], &["--max-states", "2"]].concat(), "test -d {data}", &python(script));
-    let ops = fs::read_to_string(place.path("runs/latest/ops.txt")).unwrap();
+    let workspace = Workspace::new();
+    workspace.report("valid", &[&SETUP[..], &["--max-states", "2"]].concat(), "test -d {data}", &python(script));
+    let ops = fs::read_to_string(workspace.path("runs/latest/ops.txt")).unwrap();
     let expected = [
         "2 write 8092 bytes to file at 100  (python3: write)",
         "3 write 4096 bytes to file at 8192  (python3: write)",

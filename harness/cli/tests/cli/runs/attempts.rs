@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use super::processes::{await_clients, listeners};
 use super::{Run, command, run, test_dir_with_step};
 
-const REPETITIONS: usize = 2;
+const MAX_RETRIES: usize = 2;
 
 /// Asserts that the system is valid under faults, and that the faults with these names have taken effect.
 #[track_caller]
@@ -39,10 +39,10 @@ pub(super) fn assert_survives_until(
     assert!(!faults.is_empty(), "a run without faults survives nothing: use `decided`");
     let run = repeat_until(command, |run| {
         run.assert_harmless();
-        !run.is_unknown() && run.lacks_effects(faults).is_empty() && has_evidence()
+        !run.is_unknown() && run.ineffective_faults(faults).is_empty() && has_evidence()
     });
     run.assert_verdict("valid");
-    assert_eq!(run.lacks_effects(faults), [""; 0], "these faults had no effect: {run}");
+    assert_eq!(run.ineffective_faults(faults), [""; 0], "these faults had no effect: {run}");
     run
 }
 
@@ -74,7 +74,7 @@ pub(super) fn repeat_until(command: &mut Command, shows_enough: impl Fn(&Run) ->
     let dir = command.get_current_dir().expect("the command has a working directory").to_owned();
     let prepared = entries(&dir);
     let mut run = attempt(command, &dir);
-    for _ in 0..REPETITIONS {
+    for _ in 0..MAX_RETRIES {
         if shows_enough(&run) {
             break;
         }

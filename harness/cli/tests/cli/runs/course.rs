@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use super::machine::PYTHON_PATH;
 use super::virtual_time::is_skipped;
-use super::{Run, is_long_night, is_night, test_dir};
+use super::{Run, is_long_nightly, is_nightly, test_dir};
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
 const SECOND: u64 = 1_000_000_000;
@@ -69,7 +69,7 @@ fn assert_step(step: &str, rules: &[&str]) {
     }
     let course = course();
     let stored = format!("--seed {SEED}");
-    let [for_mistake, for_solution] = if is_night() { [SEARCH, ""] } else { [stored.as_str(); 2] };
+    let [for_mistake, for_solution] = if is_nightly() { [SEARCH, ""] } else { [stored.as_str(); 2] };
     assert_breaks(&grade_mistake(&course, step, &format!("{step}_mistake"), for_mistake), rules);
     grade(&course, &format!("{step} --bin solutions/{step}.py {for_solution}")).assert_verdict("valid");
 }
@@ -77,7 +77,7 @@ fn assert_step(step: &str, rules: &[&str]) {
 /// Like `assert_step`, for the more expensive Raft steps. Regular CI uses fixed faults that expose the
 /// mistake quickly.
 fn assert_raft_step(step: &str, rules: &[&str], seconds: u64, faults: &Value) {
-    if is_night() {
+    if is_nightly() {
         return assert_step(step, rules);
     }
     if is_skipped() {
@@ -229,7 +229,7 @@ fn copy_may_not_forward_a_read() {
 }
 
 #[test]
-fn copy_may_not_refuse_every_read() {
+fn copy_may_not_reject_every_read() {
     let code = "from copies import Copies
 own = Copies.on_read
 refuse = lambda self, client, read: self.reply(client, read, type='error', code=11)
@@ -279,7 +279,7 @@ fn slow_raft_passes_and_planted_bugs_are_found() {
                 .current_dir(course.path().join("course")),
         )
     };
-    let control = if is_long_night() { SEARCH } else { "--seeds 0..100" };
+    let control = if is_long_nightly() { SEARCH } else { "--seeds 0..100" };
     search("solutions/reads.py", control).assert_verdict("valid");
     let bugs = "VoteTwice OldReply EarlyConfirmation KeepConflict ForwardTwice ReplyOfReplacement TimersDie NoThirdElection";
     for bug in bugs.split(' ') {

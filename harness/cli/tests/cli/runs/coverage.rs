@@ -55,7 +55,7 @@ fn check_in_a_client_decides_the_verdict() {
 
 #[test]
 #[ignore = "night: real run"]
-fn errors_that_come_anyway_are_no_effect_of_a_fault() {
+fn background_errors_do_not_count_as_fault_effects() {
     let dir = answering(&[r#"{"type":"ok"}"#, r#"{"type":"info"}"#]);
     let run = run(&dir, "--system system.toml --nemesis idle --interval 1,1 --time-limit 4");
     assert!(run.reason().contains("none had an effect"), "{run}");
@@ -63,7 +63,7 @@ fn errors_that_come_anyway_are_no_effect_of_a_fault() {
 
 #[test]
 #[ignore = "night: real run"]
-fn invariant_that_a_policy_would_blind_is_refused() {
+fn invariant_subject_to_row_level_security_is_rejected() {
     const GUARDED: &str = r#"
         protocol = "postgres"
         user = "clerk"

@@ -8,7 +8,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{
-    Run, check_again, decided, detects, has_namespaces, is_installed, is_night, record, survives, test_dir,
+    Run, check_again, decided, detects, has_namespaces, is_installed, is_nightly, record, survives, test_dir,
     test_dir_with_step,
 };
 
@@ -33,7 +33,7 @@ fn detected(step: &str, flags: &str) -> Run {
     check_again(&dir, 1);
 
     // In nightly CI, confirm that the bug is the cause: a short run without `--bug` must be valid.
-    if is_night()
+    if is_nightly()
         && let Some((flags, _)) = flags.split_once(" --bug ")
     {
         let control = format!("--schedule schedule.toml --time-limit 8 {flags}");

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{evidence, is_night, survives, test_dir};
+use super::{evidence, is_nightly, survives, test_dir};
 
 /// Stalls the leader's disk, then fills the next leader's disk, and then fails a sync.
 const SCHEDULE: &str = r#"
@@ -28,7 +28,7 @@ nodes = "leader"
 
 /// Asserts that the system is valid under the disk faults of [`SCHEDULE`], and that the history records the
 /// effect of each fault.
-fn survives_sick_disks(system: &str, flags: &str) {
+fn survives_disk_faults(system: &str, flags: &str) {
     let dir = test_dir(&[("schedule.toml", SCHEDULE)]);
     let plan = "--schedule schedule.toml --time-limit 12 --rate 100";
     survives(&dir, &format!("--system {system} {plan} {flags}"), &["slow-disk", "full-disk", "failed-sync"]);
@@ -42,7 +42,7 @@ fn survives_sick_disks(system: &str, flags: &str) {
         assert!(only(&halted)["errors"].as_u64() > Some(0), "{halted}");
         // Only nightly CI asserts the restart, because a slow node may not have exited yet when its disk is
         // healed.
-        if is_night() {
+        if is_nightly() {
             assert_eq!(halted["births"].as_array().map(Vec::len), Some(1), "the node had halted: {halted}");
         }
     }
@@ -53,19 +53,19 @@ fn survives_sick_disks(system: &str, flags: &str) {
 }
 
 #[test]
-fn raft_node_survives_sick_disks() {
-    survives_sick_disks("raft", "--workload lease --disk lossy");
+fn raft_node_survives_disk_faults() {
+    survives_disk_faults("raft", "--workload lease --disk lossy");
 }
 
 #[test]
 #[ignore = "night: real run"]
-fn event_store_survives_sick_disks() {
-    survives_sick_disks("event-store", "");
+fn event_store_survives_disk_faults() {
+    survives_disk_faults("event-store", "");
 }
 
 /// The cache keeps its data in memory and logs only its consensus state, so a node restarts empty.
 #[test]
 #[ignore = "night: real run"]
-fn cache_server_survives_sick_disks() {
-    survives_sick_disks("cache", "");
+fn cache_server_survives_disk_faults() {
+    survives_disk_faults("cache", "");
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use super::links::Toxiproxy;
-use super::{decided, evidence, is_installed, is_night, record, survives, test_dir, test_dir_with_step};
+use super::{decided, evidence, is_installed, is_nightly, record, survives, test_dir, test_dir_with_step};
 
 /// A short run with frequent faults.
 const FAULTS: &str = "--interval 2,1 --time-limit 8 --rate 200 --seed 1";
@@ -122,7 +122,7 @@ fn assert_isolates_the_leader(flags: &str) {
     let evidence = &evidence(&dir, "heal-partition")[0];
     let links = evidence["links"].as_object().unwrap();
     assert_eq!(links.keys().cloned().collect::<BTreeSet<_>>(), expected);
-    if is_night() {
+    if is_nightly() {
         assert!(links.values().all(|link| link["held"].as_u64() > Some(0)), "{evidence:#}");
         assert!(links.values().any(|link| link["bytes"].as_u64() > Some(0)), "{evidence:#}");
         assert!(run.report["figures"]["leader_changes"].as_u64() > Some(0), "{run}");

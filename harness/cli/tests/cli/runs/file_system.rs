@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 use super::machine::PYTHON_PATH;
 use super::processes::becomes_true;
-use super::{has_fuse, is_night};
+use super::{has_fuse, is_nightly};
 
 /// A faulty disk mounted over the `data` directory.
 struct Machine {
@@ -85,11 +85,11 @@ fn await_line(child: &mut Child) {
 }
 
 #[test]
-fn random_calls_have_the_results_of_a_plain_folder() {
+fn random_calls_behave_as_in_a_plain_directory() {
     let Some(machine) = Machine::new() else { return };
     let plain = machine.dir.path().join("plain");
     fs::create_dir(&plain).unwrap();
-    let count = if is_night() { "1000000" } else { "20000" };
+    let count = if is_nightly() { "1000000" } else { "20000" };
     let arguments = [".", plain.to_str().unwrap(), count];
     assert!(machine.start(include_str!("random_calls.py"), &arguments).wait().unwrap().success());
 
@@ -227,7 +227,7 @@ except OSError as error: print(written, errno.errorcode[error.errno])";
 }
 
 #[test]
-fn full_disk_refuses_growth_but_not_overwriting() {
+fn full_disk_rejects_growth_but_not_overwriting() {
     let Some(machine) = Machine::new() else { return };
     machine.run("open('f', 'w').write('x' * 4096)");
     machine.disk.set_full(true);

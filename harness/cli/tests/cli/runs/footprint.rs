@@ -7,7 +7,7 @@ use std::process::{Child, Stdio};
 
 use tempfile::TempDir;
 
-use super::processes::{await_clients, becomes_true, family, listeners, runs};
+use super::processes::{await_clients, becomes_true, process_tree, listeners, runs};
 use super::{command, has_namespaces, has_postgres, is_installed, test_dir};
 
 /// A run whose clients have begun. It is killed when it is dropped.
@@ -30,7 +30,7 @@ impl LongRun {
 
 impl Drop for LongRun {
     fn drop(&mut self) {
-        let processes = family(self.harness.id());
+        let processes = process_tree(self.harness.id());
         let _ = self.harness.kill().and_then(|()| self.harness.wait());
         becomes_true(|| !processes.iter().any(|pid| runs(*pid)));
     }

@@ -12,7 +12,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use super::processes::{becomes_true, family, runs};
+use super::processes::{becomes_true, process_tree, runs};
 use super::running::heal;
 use super::{Run, command, has_fuse, has_namespaces, run, test_dir};
 
@@ -82,7 +82,7 @@ impl HeldRun {
         let mut run = HeldRun { harness: Some(harness), processes: BTreeSet::new(), stderr };
         assert!(becomes_true(|| is_marked(project) || !runs(pid)), "hold.sh never started");
         assert!(is_marked(project), "{}", run.finish());
-        run.processes = family(pid);
+        run.processes = process_tree(pid);
         assert!(run.processes.len() >= 3, "expected the harness, its node and hold.sh");
         run
     }

@@ -100,7 +100,7 @@ fn private_network_plays_the_same_schedule() {
 
 #[test]
 #[ignore = "night: real run"]
-fn toxiproxy_server_carries_out_the_faults_of_links() {
+fn toxiproxy_server_injects_link_faults() {
     let server = Toxiproxy::start();
     survives_bad_links(&format!("--toxiproxy {}", server.url));
 }

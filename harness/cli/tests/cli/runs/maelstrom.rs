@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use super::attempts::repeat_until;
 use super::machine::PYTHON_PATH;
-use super::{Run, is_night, test_dir};
+use super::{Run, is_nightly, test_dir};
 use crate::commands::json_keys::assert_keys;
 use crate::http_client::Request;
 
@@ -58,7 +58,7 @@ fn assert_reason(run: &Run, rule: &str, words: &str) {
 
 #[test]
 fn correct_node_passes_every_workload() {
-    let seeds = if is_night() { 3 } else { 1 };
+    let seeds = if is_nightly() { 3 } else { 1 };
     let workloads =
         "echo unique-ids broadcast g-set g-counter pn-counter lin-kv kafka txn-list-append txn-rw-register";
     for workload in workloads.split(' ') {
@@ -218,7 +218,7 @@ fn paused_and_killed_nodes_come_back() {
 }
 
 #[test]
-fn under_its_name_it_leaves_what_scripts_expect() {
+fn maelstrom_alias_writes_compatible_output() {
     let dir = test_dir(&[]);
     let maelstrom = dir.path().join("maelstrom");
     std::os::unix::fs::symlink(HARNESS, &maelstrom).unwrap();
@@ -270,7 +270,7 @@ fn under_its_name_it_leaves_what_scripts_expect() {
 }
 
 #[test]
-fn wrong_arguments_are_refused_with_a_remedy() {
+fn wrong_arguments_are_rejected_with_a_hint() {
     let dir = test_dir(&[("node.py", "print()")]);
     for (words, remedy) in [
         ("maelstrom test -w echo", "--bin is missing"),

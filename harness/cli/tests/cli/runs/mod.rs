@@ -69,12 +69,12 @@ mod virtual_time;
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples");
 
 /// True under `.ci/nightly`, where tests try more cases and may make timing-dependent assertions.
-fn is_night() -> bool {
+fn is_nightly() -> bool {
     env::var_os("HARNESS_NIGHT").is_some()
 }
 
 /// True under `.ci/nightly --long`, which has time for wide seed sweeps.
-fn is_long_night() -> bool {
+fn is_long_nightly() -> bool {
     env::var_os("HARNESS_NIGHT").is_some_and(|value| value == "long")
 }
 

@@ -109,7 +109,7 @@ impl Run {
     }
 
     /// Returns the named faults that didn't take effect. A name that is listed twice must take effect twice.
-    pub(super) fn lacks_effects<'a>(&self, names: &[&'a str]) -> Vec<&'a str> {
+    pub(super) fn ineffective_faults<'a>(&self, names: &[&'a str]) -> Vec<&'a str> {
         let mut lacking = names.to_vec();
         for fault in self.faults().iter().filter(|fault| fault["took_effect"] == true) {
             if let Some(position) = lacking.iter().position(|name| fault["fault"] == *name) {

@@ -113,7 +113,7 @@ fn last_line_says_what_could_not_be_healed() {
 }
 
 #[test]
-fn fault_that_cannot_work_is_refused() {
+fn fault_that_cannot_work_is_rejected() {
     for (table, why) in [
         ("[fault.kill]\nbegin = ['true']\nheal = ['true']", "line 6: the name `kill` is reserved"),
         ("[fault.cut]\nbegin = ['true']", "missing field `heal`"),

@@ -73,7 +73,7 @@ fn postgres_survives_a_power_failure() {
 
 #[test]
 #[ignore = "night: real run"]
-fn etcd_survives_sick_disks() {
+fn etcd_survives_disk_faults() {
     if has_fuse() && is_installed("etcd") {
         let faults = "--nemesis slow-disk,full-disk,failed-sync --interval 1,2 --seed 1";
         let flags = format!("--system etcd {faults} --rate 200 --time-limit 10");
@@ -201,7 +201,7 @@ fn node_that_does_not_start_after_a_kill_is_unknown() {
 }
 
 #[test]
-fn node_may_refuse_to_start_with_a_flipped_bit() {
+fn node_may_fail_to_start_with_a_flipped_bit() {
     if !has_fuse() {
         return;
     }
@@ -231,7 +231,7 @@ fn node_can_be_paused_and_killed_during_a_stuck_sync() {
 
 /// Blocks `/dev/fuse` inside a private mount namespace, so that the rest of the machine is unaffected.
 #[test]
-fn machine_without_fuse_gets_the_remedy() {
+fn machine_without_fuse_gets_a_hint() {
     if !has_fuse() || !has_namespaces() {
         return;
     }
@@ -247,7 +247,7 @@ fn machine_without_fuse_gets_the_remedy() {
 }
 
 #[test]
-fn command_that_needs_the_data_folder_is_refused() {
+fn command_that_needs_the_data_directory_is_rejected() {
     let system = "protocol = 'redis'\nstart = ['true']\nready = ['test', '-e', '{data}/up']\n";
     let run = run(&test_dir(&[("system.toml", system)]), "--system system.toml --nemesis power");
     assert_eq!(run.code, Some(254), "{run}");

@@ -95,13 +95,13 @@ fn wrong_address_and_missing_program_are_named() {
 /// `unshare` creates.
 const FORBID_NAMESPACES: &str =
     "unshare --map-root-user sh -c 'echo 0 >/proc/sys/user/max_user_namespaces; exec \"$@\"' -";
-const REMEDY: &str = "sysctl user.max_user_namespaces=";
+const SYSCTL_HINT: &str = "sysctl user.max_user_namespaces=";
 
 #[test]
-fn without_namespaces_a_capture_is_refused() {
+fn without_namespaces_a_capture_is_rejected() {
     if has_namespaces() {
         let said = Run::of(&mut command_in(FORBID_NAMESPACES, &test_dir(&[]), "--capture")).stderr;
-        assert!(said.contains("--capture needs a private network") && said.contains(REMEDY), "{said}");
+        assert!(said.contains("--capture needs a private network") && said.contains(SYSCTL_HINT), "{said}");
         assert_eq!(said.lines().count(), 1);
     }
 }
@@ -111,7 +111,7 @@ fn without_namespaces_a_capture_is_refused() {
 fn without_namespaces_virtual_time_names_the_setting() {
     if has_namespaces() {
         let error = Run::of(&mut command_in(FORBID_NAMESPACES, &test_dir(&[]), "--virtual-time")).stderr;
-        assert!(error.contains("cannot create namespaces") && error.contains(REMEDY), "{error}");
+        assert!(error.contains("cannot create namespaces") && error.contains(SYSCTL_HINT), "{error}");
     }
 }
 
@@ -122,7 +122,7 @@ fn without_namespaces_proxies_serve_where_they_can() {
         let flags = "--nemesis packets --interval 2,1 --time-limit 5";
         let run = assert_survives(&mut command_in(FORBID_NAMESPACES, &test_dir(&[]), flags), &["packets"]);
         assert!(
-            run.stderr.starts_with("note: using proxies instead") && run.stderr.contains(REMEDY),
+            run.stderr.starts_with("note: using proxies instead") && run.stderr.contains(SYSCTL_HINT),
             "{run}"
         );
     }

@@ -39,7 +39,7 @@ pub(super) fn children(parent: u32) -> Vec<u32> {
 }
 
 /// A process and its descendants.
-pub(super) fn family(ancestor: u32) -> BTreeSet<u32> {
+pub(super) fn process_tree(ancestor: u32) -> BTreeSet<u32> {
     let mut all = BTreeSet::new();
     let mut next = vec![ancestor];
     while let Some(pid) = next.pop() {
@@ -59,7 +59,7 @@ pub(super) fn await_clients(harness: u32, dir: &Path) -> bool {
 /// Returns the TCP and UDP addresses on which a process and its descendants listen. Empty if `ss` isn't
 /// installed.
 pub(super) fn listeners(ancestor: u32) -> Vec<String> {
-    let owners: Vec<String> = family(ancestor).iter().map(|pid| format!("pid={pid},")).collect();
+    let owners: Vec<String> = process_tree(ancestor).iter().map(|pid| format!("pid={pid},")).collect();
     let mut ss = Command::new("ss");
     ss.args(["--no-header", "--listening", "--numeric", "--processes", "--tcp", "--udp"]);
     let Ok(output) = ss.output() else { return Vec::new() };

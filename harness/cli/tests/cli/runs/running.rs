@@ -87,7 +87,7 @@ impl Server {
 
     /// Executes a run with these environment variables, and retries if it is inconclusive.
     fn run_with(&self, variables: &[(&str, &str)], flags: &str) -> Run {
-        self.keeping_the_password(decide(self.command(flags).envs(variables.iter().copied())))
+        self.assert_password_hidden(decide(self.command(flags).envs(variables.iter().copied())))
     }
 
     fn command(&self, flags: &str) -> Command {
@@ -97,7 +97,7 @@ impl Server {
     }
 
     /// Asserts that the password appears in neither the run's output nor its files.
-    fn keeping_the_password(&self, run: Run) -> Run {
+    fn assert_password_hidden(&self, run: Run) -> Run {
         assert!(!run.to_string().contains("s3cr"), "{run}");
         assert_eq!(self.shell("! [ -e latest ] || grep -rl s3cr latest/ || true"), "");
         run
@@ -115,7 +115,7 @@ impl Server {
     }
 
     #[track_caller]
-    fn assert_refuses(&self, url: &str, why: &str) {
+    fn assert_rejects(&self, url: &str, why: &str) {
         let run = self.run(&format!("--system {url} --time-limit 1"));
         let sentence = run.stderr.lines().last().unwrap_or_default();
         assert!(
@@ -178,20 +178,20 @@ fn postgres_is_left_as_it_was_found() {
     // tables.
     let fault = "--nemesis partition:clients->node --interval 1,1 --time-limit 4 --rate 100";
     let mut cut = server.command(&format!("--system postgres://tester@{flags} {fault}"));
-    let cut = server.keeping_the_password(assert_survives(&mut cut, &["partition"]));
+    let cut = server.assert_password_hidden(assert_survives(&mut cut, &["partition"]));
     assert_eq!((cut.faults().len(), dump()), (1, before), "{cut}");
 
-    server.assert_refuses(
+    server.assert_rejects(
         "postgres://tester:s3cr-wrong@HOST/scratch?ca=ca.pem",
         "password authentication failed",
     );
-    server.assert_refuses("postgres://tester@HOST/scratch?ca=other.pem", "not signed by a trusted CA");
-    server.assert_refuses("postgres://tester@127.0.0.1:PORT/scratch?ca=ca.pem", "not valid for name");
+    server.assert_rejects("postgres://tester@HOST/scratch?ca=other.pem", "not signed by a trusted CA");
+    server.assert_rejects("postgres://tester@127.0.0.1:PORT/scratch?ca=ca.pem", "not valid for name");
     let any_name = "postgres://tester:s3cr-wrong@127.0.0.1:PORT/scratch?ca=ca.pem&sslmode=verify-ca";
-    server.assert_refuses(any_name, "password authentication failed");
-    server.assert_refuses(&any_name.replace("ca.pem", "other.pem"), "not signed by a trusted CA");
-    server.assert_refuses("postgres://tester@HOST/postgres?ca=ca.pem", "no password was found");
-    server.assert_refuses("postgres://tester@HOST/scratch?ca=missing.pem", "missing.pem");
+    server.assert_rejects(any_name, "password authentication failed");
+    server.assert_rejects(&any_name.replace("ca.pem", "other.pem"), "not signed by a trusted CA");
+    server.assert_rejects("postgres://tester@HOST/postgres?ca=ca.pem", "no password was found");
+    server.assert_rejects("postgres://tester@HOST/scratch?ca=missing.pem", "missing.pem");
 
     // The harness must reject a database whose publications, replication slots or event triggers would react
     // to the test tables. This run connects to the Unix socket through the `PG*` variables.
@@ -211,7 +211,7 @@ fn postgres_is_left_as_it_was_found() {
 /// The harness starts the application, and only the database is external.
 #[test]
 #[ignore = "night: real run"]
-fn invariant_asks_a_database_that_already_runs() {
+fn invariant_queries_an_external_database() {
     if !has_postgres() || !has_namespaces() {
         return;
     }
@@ -268,13 +268,13 @@ fn mariadb_is_left_as_it_was_found() {
     assert!(broken.reason().contains("violated before the run began, by (id = 7)"), "{broken}");
     assert_eq!(server.shell(tables), "lists\n");
 
-    server.assert_refuses("mysql://tester:s3cr-wrong@HOST/scratch?ca=ca.pem", "Access denied");
-    server.assert_refuses("mysql://HOST/scratch?ca=other.pem", "not signed by a trusted CA");
+    server.assert_rejects("mysql://tester:s3cr-wrong@HOST/scratch?ca=ca.pem", "Access denied");
+    server.assert_rejects("mysql://HOST/scratch?ca=other.pem", "not signed by a trusted CA");
 
     // Configure the server as a replica, which the harness must reject. Its source need not be reachable.
     server.shell(r#"mariadb --no-defaults -S socket -u root -e "CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT=$SECOND_PORT""#);
     fs::write(server.dir.path().join(".my.cnf"), "[client]\nuser=root\nsocket=socket\n").unwrap();
-    server.assert_refuses("mysql://localhost/scratch", "it is a replica that accepts writes");
+    server.assert_rejects("mysql://localhost/scratch", "it is a replica that accepts writes");
 }
 
 /// Starts Redis with a self-signed certificate. The user can only access `harness_*` keys, which shows that
@@ -304,8 +304,8 @@ fn redis_keeps_its_other_keys() {
         assert!(!run.to_string().contains("NOPERM"), "{run}");
         assert_eq!(keys(), before, "{workload}");
     }
-    server.assert_refuses("rediss://tester:s3cr-wrong@HOST?ca=other.pem", "WRONGPASS");
-    server.assert_refuses("rediss://tester:@HOST?ca=ca.pem", "self-signed certificate");
+    server.assert_rejects("rediss://tester:s3cr-wrong@HOST?ca=other.pem", "WRONGPASS");
+    server.assert_rejects("rediss://tester:@HOST?ca=ca.pem", "self-signed certificate");
 
     // The harness must write no keys if the user couldn't delete them, or if the cache is full.
     let with_password = format!("rediss://tester:{IN_URL}@HOST/2?ca=other.pem");
@@ -318,7 +318,7 @@ fn redis_keeps_its_other_keys() {
         ),
     ] {
         server.shell(&format!("{REDIS_CLI} {change}"));
-        server.assert_refuses(&with_password, why);
+        server.assert_rejects(&with_password, why);
         server.shell(&format!("{REDIS_CLI} {undo}"));
     }
 
@@ -327,7 +327,7 @@ fn redis_keeps_its_other_keys() {
     let mut listener = TcpStream::connect(server.ports[1].address()).unwrap();
     listener.write_all(b"SUBSCRIBE __keyevent@2__:set\r\n").unwrap();
     listener.read_exact(&mut [0]).unwrap();
-    server.assert_refuses(&with_password, "the subscribers of `__keyevent@2__:set`");
+    server.assert_rejects(&with_password, "the subscribers of `__keyevent@2__:set`");
     drop(listener);
     server.shell(&format!("{REDIS_CLI} config set notify-keyspace-events ''"));
 
@@ -341,7 +341,7 @@ fn redis_keeps_its_other_keys() {
     let killed = fs::canonicalize(server.dir.path().join("latest")).unwrap();
     let next = Run::of(&mut server.command(&format!("--system {with_password} --time-limit 0.1")));
     assert!(next.stderr.contains(&format!("heal {}\n", killed.display())), "{next}");
-    let next = server.keeping_the_password(next);
+    let next = server.assert_password_hidden(next);
     assert_eq!(super::record(&server.dir, "case.json")["password_variable"], "SECRET_URL_PASSWORD", "{next}");
     let refused = heal(&killed, "wrong");
     assert!(
@@ -388,13 +388,13 @@ fn etcd_keeps_its_other_keys_leases_and_old_revisions() {
         assert!(!run.to_string().contains("permission denied"), "{run}");
         assert_eq!(content(), "k0\nnew\nk0\nold\n", "{workload}");
     }
-    server.assert_refuses(&format!("{url} --workload watch"), "compacts the history of the whole store");
-    server.assert_refuses("etcds://tester:s3cr-wrong@HOST?ca=ca.pem", "invalid user ID or password");
-    server.assert_refuses(&url.replace("ca.pem", "other.pem"), "not signed by a trusted CA");
+    server.assert_rejects(&format!("{url} --workload watch"), "compacts the history of the whole store");
+    server.assert_rejects("etcds://tester:s3cr-wrong@HOST?ca=ca.pem", "invalid user ID or password");
+    server.assert_rejects(&url.replace("ca.pem", "other.pem"), "not signed by a trusted CA");
 }
 
 #[test]
-fn what_needs_control_of_the_nodes_is_refused_before_any_connection() {
+fn flags_that_need_node_control_are_rejected_before_connecting() {
     let schedule = "[[step]]\nat = '1s'\nlasting = '1s'\nfault = 'partition'\nblocks = [['n1'], ['n2']]";
     let dir = test_dir(&[
         ("schedule.toml", schedule),

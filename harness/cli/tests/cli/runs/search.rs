@@ -51,7 +51,7 @@ fn one_valid_run_is_too_few() {
 }
 
 #[test]
-fn wrong_input_is_refused_before_any_run() {
+fn wrong_input_is_rejected_before_any_run() {
     let dir =
         test_dir(&[("system.toml", &format!("vary = [{{ nodes = [1, 99] }}]{SYSTEM}")), ("node.sh", NODE)]);
     for (words, why) in [
@@ -81,7 +81,7 @@ fn parts_have_the_verdict_of_all_their_runs() {
 
 #[test]
 #[ignore = "night: real run"]
-fn node_that_ends_is_one_finding_and_can_be_set_aside() {
+fn repeated_crash_is_one_finding_and_can_be_ignored() {
     let flags = format!("{SHORT} --seeds 0..2 --set mode=brittle --no-shrink");
     let search = harness(&system(), &flags);
     search.assert_verdict("invalid");

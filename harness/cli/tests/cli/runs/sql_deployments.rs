@@ -6,7 +6,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::{Run, has_namespaces, has_postgres, is_installed, is_night, run, test_dir};
+use super::{Run, has_namespaces, has_postgres, is_installed, is_nightly, run, test_dir};
 
 /// Runs `init.sql` once, and then starts PostgreSQL in the directory `$1` with the other arguments as flags.
 const POSTGRES: &str = r#"set -e
@@ -46,7 +46,7 @@ exec mariadbd "$@" --socket=/tmp/socket --init-file=/tmp/init.sql --innodb-lock-
 
 const SHORT_RUN: &str = "--system system.toml --time-limit 2 --rate 200";
 /// A short run with timeouts that only a hang reaches.
-const PATIENT_RUN: &str =
+const RUN_WITH_LONG_TIMEOUTS: &str =
     "--system system.toml --time-limit 1 --rate 200 --start-timeout 600 --op-timeout 60";
 
 /// Creates a directory with the scripts above, an `init.sql`, and a `system.toml` with these keys. Returns
@@ -68,7 +68,7 @@ fn read(dir: &TempDir, file: &str) -> String {
 }
 
 #[track_caller]
-fn assert_refused(run: &Run, cause: &str) {
+fn assert_rejected(run: &Run, cause: &str) {
     assert!(run.code == Some(254) && run.stderr.contains(cause), "{run}");
 }
 
@@ -92,7 +92,7 @@ fn level_holds_behind_a_pooler() {
 
 #[test]
 #[ignore = "night: real run"]
-fn pooler_without_transactions_is_refused() {
+fn pooler_without_transactions_is_rejected() {
     let Some(dir) = deployment("postgres", r#"start = ["sh", "pooler.sh", "statement"]"#, "") else {
         return;
     };
@@ -100,13 +100,13 @@ fn pooler_without_transactions_is_refused() {
         return;
     }
     let run = run(&dir, SHORT_RUN);
-    assert_refused(&run, "n1 does not allow transactions");
-    assert_refused(&run, "statement pooling mode");
+    assert_rejected(&run, "n1 does not allow transactions");
+    assert_rejected(&run, "statement pooling mode");
 }
 
 #[test]
 #[ignore = "night: real run"]
-fn database_that_refuses_every_write_is_unknown() {
+fn database_that_rejects_every_write_is_unknown() {
     let reader = "CREATE USER reader\nGRANT CREATE ON SCHEMA public TO reader\n\
          ALTER DEFAULT PRIVILEGES FOR ROLE reader REVOKE INSERT, UPDATE ON TABLES FROM reader\n";
     let keys = "user = \"reader\"\nstart = [\"sh\", \"postgres.sh\", \"{data}\"]";
@@ -149,10 +149,10 @@ fn database_of_the_user_stays_as_it_was() {
     let start =
         r#"start = ["sh", "-c", 'exec sh mariadb.sh "$PWD/db" --autocommit=0 --completion-type=CHAIN']"#;
     let Some(dir) = deployment("mysql", start, own_table) else { return };
-    let run = run(&dir, &format!("{PATIENT_RUN} --isolation read-committed"));
+    let run = run(&dir, &format!("{RUN_WITH_LONG_TIMEOUTS} --isolation read-committed"));
     // A busy machine may execute too few operations for a verdict, but the run has still created its tables.
     run.assert_harmless();
-    if is_night() {
+    if is_nightly() {
         run.assert_verdict("valid");
     }
 
@@ -164,7 +164,7 @@ fn database_of_the_user_stays_as_it_was() {
 }
 
 #[test]
-fn user_who_may_write_to_a_replica_is_refused() {
+fn user_who_may_write_to_a_replica_is_rejected() {
     let keys = r#"nodes = 2
 start = ["sh", "-c", """
     [ {node} = n1 ] && exec sh mariadb.sh "$0" --server-id=1 --log-bin=log
@@ -174,7 +174,7 @@ start = ["sh", "-c", """
     let Some(dir) = deployment("mysql", keys, "") else { return };
     let follow = "CHANGE MASTER TO MASTER_HOST = 'n1', MASTER_USER = 'root', MASTER_CONNECT_RETRY = 1;\nSTART SLAVE;\n";
     fs::write(dir.path().join("follow.sql"), follow).unwrap();
-    assert_refused(&run(&dir, PATIENT_RUN), "n2 is read-only, but the user `root` may write to it");
+    assert_rejected(&run(&dir, RUN_WITH_LONG_TIMEOUTS), "n2 is read-only, but the user `root` may write to it");
 }
 
 #[test]

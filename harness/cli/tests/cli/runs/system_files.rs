@@ -110,9 +110,9 @@ fn kill_hits_a_recovery_and_broken_maintenance_is_reported() {
 fn run_without_the_promised_failover_is_unknown() {
     let Some(dir) = system(ELECTION) else { return };
     let flags = "--system system.toml --nemesis kill --set takeover=1000 --failover-timeout 1 --time-limit 7";
-    let run = repeat_until(&mut command(dir.path(), flags), |run| run.lacks_effects(&["kill"]).is_empty());
+    let run = repeat_until(&mut command(dir.path(), flags), |run| run.ineffective_faults(&["kill"]).is_empty());
 
-    assert_eq!(run.lacks_effects(&["kill"]), [""; 0], "{run}");
+    assert_eq!(run.ineffective_faults(&["kill"]), [""; 0], "{run}");
     run.assert_verdict("unknown");
     assert!(run.reason().contains("no other node took over from"), "{run}");
 }
@@ -158,7 +158,7 @@ fn clock_starts_when_the_clients_have_answered() {
 
 #[test]
 #[ignore = "night: real run"]
-fn client_that_never_answers_ends_the_run_at_once() {
+fn unresponsive_client_ends_the_run_early() {
     let Some(dir) = system(&format!("{ONE_NODE}options.delay.default = 1000\ntimeouts.client = '100ms'"))
     else {
         return;
@@ -219,7 +219,7 @@ fn roles_start_in_order_and_take_their_own_faults() {
 
 #[test]
 #[ignore = "night: real run"]
-fn system_of_the_program_can_be_a_role() {
+fn built_in_system_can_be_a_role() {
     let file = "protocol = 'etcd'\nconnect-to = 'store'\n[role.other]\nsystem = 'raft'\nnodes = 2\n[role.store]\nsystem = 'raft'\nnodes = 1";
     if has_namespaces() {
         let run = decided(
@@ -234,7 +234,7 @@ fn system_of_the_program_can_be_a_role() {
 const WITHOUT_READY: &str = "nodes = 1\nstart = ['sleep', '1000']\n";
 
 #[track_caller]
-fn assert_refused(text: &str, flags: &str, expected: &str) {
+fn assert_rejected(text: &str, flags: &str, expected: &str) {
     let Some(dir) = system(text) else { return };
     let run = run(&dir, &format!("--system system.toml {flags}"));
     assert!(run.code == Some(254) && run.stderr.contains(expected), "{text}: {run}");
@@ -248,7 +248,7 @@ fn mistake_in_the_file_or_flags_gets_one_sentence() {
         ("", "--nodes etcd=1", "there is no role `etcd`"),
         ("", "--nemesis kill:db.leader", "--nemesis: unknown role `db`"),
     ] {
-        assert_refused(&format!("{WITHOUT_READY}{keys}"), flags, expected);
+        assert_rejected(&format!("{WITHOUT_READY}{keys}"), flags, expected);
     }
 }
 
@@ -256,11 +256,11 @@ fn mistake_in_the_file_or_flags_gets_one_sentence() {
 #[ignore = "night: real run"]
 fn node_that_does_not_come_up_gets_one_sentence() {
     let prepare = format!("{WITHOUT_READY}prepare = ['sh', '-c', 'echo no licence; exit 7']");
-    assert_refused(&prepare, "", "`prepare` failed on n1 (exit 7); its output:\n  no licence");
-    assert_refused("start = ['sh', '-c', 'echo only on stdout; exit 3']", "", "only on stdout");
-    assert_refused(WITHOUT_READY, "--start-timeout 1", "within 1 s: n1");
+    assert_rejected(&prepare, "", "`prepare` failed on n1 (exit 7); its output:\n  no licence");
+    assert_rejected("start = ['sh', '-c', 'echo only on stdout; exit 3']", "", "only on stdout");
+    assert_rejected(WITHOUT_READY, "--start-timeout 1", "within 1 s: n1");
     let without_leader = format!("{ONE_NODE}leader = ['false']");
-    assert_refused(&without_leader, "--start-timeout 5", "none of n1 reports that it is the leader");
+    assert_rejected(&without_leader, "--start-timeout 5", "none of n1 reports that it is the leader");
 }
 
 #[test]

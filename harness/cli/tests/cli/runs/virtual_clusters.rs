@@ -6,8 +6,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::machine::PYTHON_PATH;
-use super::processes::{becomes_true, family, runs};
-use super::{Run, command, has_namespaces, is_installed, is_long_night, record, run, test_dir};
+use super::processes::{becomes_true, process_tree, runs};
+use super::{Run, command, has_namespaces, is_installed, is_long_nightly, record, run, test_dir};
 use crate::commands::json_keys::{assert_keys_of_a_case, assert_keys_of_a_finding};
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
@@ -38,7 +38,7 @@ fn trial(dir: &TempDir) -> (Option<i32>, String) {
 }
 
 #[test]
-fn failure_repeats_in_another_folder_and_shell() {
+fn failure_repeats_in_another_directory_and_shell() {
     if is_skipped() {
         return;
     }
@@ -118,7 +118,7 @@ fn trial_says_where_a_second_run_differs() {
 }
 
 #[test]
-fn what_the_tracer_lacks_is_named() {
+fn unsupported_tracer_features_are_named() {
     if is_skipped() {
         return;
     }
@@ -140,7 +140,7 @@ fn what_the_tracer_lacks_is_named() {
 }
 
 #[test]
-fn unsupported_call_excuses_only_a_failure_right_after_it() {
+fn unsupported_call_explains_only_a_failure_right_after_it() {
     if is_skipped() || !is_installed("redis-server") {
         return;
     }
@@ -193,8 +193,8 @@ fn nothing_outlives_a_killed_harness() {
     let mut harness = command(dir.path(), "--virtual-time --time-limit 3000");
     let mut harness = harness.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     // Wait for seven processes: the harness, two virtual time helpers, the traced run, and three nodes.
-    assert!(becomes_true(|| family(harness.id()).len() >= 7));
-    let processes = family(harness.id());
+    assert!(becomes_true(|| process_tree(harness.id()).len() >= 7));
+    let processes = process_tree(harness.id());
     harness.kill().unwrap();
     harness.wait().unwrap();
     assert!(becomes_true(|| !processes.iter().copied().any(runs)));
@@ -206,7 +206,7 @@ fn correct_clusters_are_valid_and_repeat() {
     if is_skipped() || !is_installed("etcd") {
         return;
     }
-    let seeds = if is_long_night() { 20 } else { 3 };
+    let seeds = if is_long_nightly() { 20 } else { 3 };
     for (system, seed) in itertools::iproduct!(["raft", "etcd"], 0..seeds) {
         let flags = format!(
             "--virtual-time --system {system} --nemesis partition,kill --time-limit 20 --seed {seed}"
@@ -275,7 +275,7 @@ fn kill_and_restart_also_end_the_daemon_of_a_node() {
 }
 
 #[test]
-fn restart_waits_for_a_slow_daemon_and_kills_a_deaf_one() {
+fn restart_waits_for_a_slow_daemon_and_kills_one_that_ignores_sigterm() {
     if is_skipped() || !is_installed("redis-server") {
         return;
     }

@@ -33,15 +33,15 @@ done
 /// True if this machine doesn't allow tracing, in which case the test is skipped with a message.
 #[expect(clippy::print_stdout, reason = "a test that is skipped says why")]
 pub(super) fn is_skipped() -> bool {
-    static REFUSAL: LazyLock<Option<String>> = LazyLock::new(|| {
+    static SKIP_REASON: LazyLock<Option<String>> = LazyLock::new(|| {
         let (_folder, mut harness) = echo(":", "--seed 0");
         let run = Run::of(&mut harness);
         run.stderr.lines().find(|line| line.contains("runs are in real time")).map(str::to_owned)
     });
-    if let Some(why) = &*REFUSAL {
+    if let Some(why) = &*SKIP_REASON {
         println!("skipped: {why}");
     }
-    REFUSAL.is_some()
+    SKIP_REASON.is_some()
 }
 
 fn raft(dir: &TempDir, flags: &str, bug: &str) -> Run {
@@ -93,7 +93,7 @@ fn seeds_give_the_same_messages_however_they_are_divided() {
 
 #[test]
 #[ignore = "night: takes long"]
-fn failure_is_repeated_minimized_and_replayed() {
+fn failure_is_repeated_reduced_and_replayed() {
     if is_skipped() {
         return;
     }
@@ -130,7 +130,7 @@ fn storm_is_cut_short_and_the_search_goes_on() {
 
 #[test]
 #[ignore = "night: real run"]
-fn real_time_has_the_same_case_and_its_failure_is_minimized() {
+fn real_time_has_the_same_case_and_its_failure_is_reduced() {
     if is_skipped() {
         return;
     }
@@ -183,7 +183,7 @@ fn failure_that_does_not_repeat_is_reported_as_such() {
 }
 
 #[test]
-fn call_that_lets_real_time_in_is_named() {
+fn nondeterministic_call_is_named() {
     if is_skipped() {
         return;
     }
@@ -209,7 +209,7 @@ fn endless_computation_names_the_node_and_its_message() {
 }
 
 #[test]
-fn wait_without_a_virtual_form_is_unknown() {
+fn unsupported_blocking_call_is_unknown() {
     if is_skipped() {
         return;
     }
@@ -239,7 +239,7 @@ fn lack_of_descriptors_is_not_blamed_on_the_node() {
 }
 
 #[test]
-fn minimizing_does_not_trade_one_crash_for_another() {
+fn reducing_does_not_trade_one_crash_for_another() {
     if is_skipped() {
         return;
     }

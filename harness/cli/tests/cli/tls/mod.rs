@@ -43,6 +43,6 @@ fn event_store_admits_only_certified_callers() {
 }
 
 #[test]
-fn flags_and_files_work_or_are_refused() {
+fn flags_and_files_work_or_are_rejected() {
     unittest("flags");
 }

@@ -2,7 +2,7 @@
 
 use super::super::milestone::Milestone;
 use super::setups::{
-    AWAY, CLOCKS, ESTABLISHED, FIGURE_8, FORSAKEN, OFFERED, RIVAL_CHANGES, SWAP, SWAP_ITSELF,
+    AWAY, CLOCKS, ESTABLISHED, FIGURE_8, UNREPLICATED_WRITE, OFFERED, RIVAL_CHANGES, SWAP, SWAP_ITSELF,
 };
 use super::{Budget, NONE, PLAIN, Profile};
 
@@ -88,7 +88,7 @@ pub const CI: &[Profile] = &[
     Profile {
         name: "rivals",
         description: "an old leader with entries of its own returns while another leads",
-        setup: FORSAKEN,
+        setup: UNREPLICATED_WRITE,
         in_order: true,
         budget: Budget { elections: 2, writes: 1, ..NONE },
         must_reach: &[Milestone::TwoLeaders, Milestone::Overwritten, Milestone::OldEntryCommitted],

@@ -1,7 +1,7 @@
 //! The `deep` profiles, for occasional longer searches.
 
 use super::super::milestone::Milestone;
-use super::setups::{CLOCKS, ESTABLISHED, FORSAKEN, OFFERED, SWAP};
+use super::setups::{CLOCKS, ESTABLISHED, UNREPLICATED_WRITE, OFFERED, SWAP};
 use super::{Budget, NONE, PLAIN, Profile};
 
 /// Scenarios like those of `ci`, with larger budgets. They need about 15 minutes and 5 GB of memory.
@@ -64,7 +64,7 @@ pub const DEEP: &[Profile] = &[
     Profile {
         name: "three-rivals",
         description: "an old leader with entries of its own returns, and three leaders follow each other",
-        setup: FORSAKEN,
+        setup: UNREPLICATED_WRITE,
         in_order: true,
         small_appends: true,
         budget: Budget { elections: 3, ..NONE },

@@ -13,7 +13,7 @@ pub(super) const CLOCKS: Clocks = Clocks { election_min: 300, drift: 100, rates:
 pub(super) const ESTABLISHED: &str = "timeout 1\ndeliver";
 
 /// n1 was elected with the vote of n2, took a write, and crashed before it had sent the write to any node.
-pub(super) const FORSAKEN: &str =
+pub(super) const UNREPLICATED_WRITE: &str =
     "timeout 1\ndeliver 1→2\ndeliver 2→1\ndeliver 1→2\ndeliver 2→1\npropose 1\ndrop 1\ncrash 1";
 
 /// The first half of Figure 8 in the Raft paper: n1 led term 1 and n3 led term 2, each with an entry that no

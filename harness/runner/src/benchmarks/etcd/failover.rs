@@ -32,13 +32,13 @@ use crate::report::figures::median;
 use crate::settings::plan::Plan;
 
 /// The time to wait for a response before retrying on the same node.
-const ANSWER: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay before retrying a failed write.
-const AGAIN: Duration = Duration::from_millis(2);
+const RETRY_DELAY: Duration = Duration::from_millis(2);
 /// The benchmark fails if an outage or the following recovery takes longer than this.
-const LONGEST: Duration = Duration::from_secs(30);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause between a recovery and the next kill.
-const PEACE: Duration = Duration::from_millis(500);
+const SETTLE_TIME: Duration = Duration::from_millis(500);
 
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
@@ -73,10 +73,10 @@ pub struct Outage {
     pub max_ms: f64,
 }
 
-/// Runs the benchmark, reporting progress to `tell` after each kill.
+/// Runs the benchmark, reporting progress to `progress` after each kill.
 pub fn failover<'a>(
     asked: &'a Failover,
-    tell: impl Fn(&str) + Send + Sync + 'a,
+    progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Outages, Error>> {
     Box::pin(async move {
         let mut subjects = Vec::new();
@@ -90,7 +90,7 @@ pub fn failover<'a>(
                 out: asked.out.clone(),
                 ..Plan::default()
             };
-            tell(&format!("starting {}", plan.system));
+            progress(&format!("starting {}", plan.system));
             subjects.push((start(&plan).await?, Vec::new()));
         }
         for round in 0..asked.kills {
@@ -99,7 +99,7 @@ pub fn failover<'a>(
                 let (cluster, times) = &mut subjects[at];
                 let millis = once(cluster, system).await?.as_secs_f64() * 1e3;
                 times.push(millis);
-                tell(&format!("{system}: kill {} of {}: {millis:.0} ms", round + 1, asked.kills));
+                progress(&format!("{system}: kill {} of {}: {millis:.0} ms", round + 1, asked.kills));
             }
         }
         let mut systems = Vec::new();
@@ -123,35 +123,35 @@ async fn once(cluster: &mut Cluster, system: &str) -> Result<Duration, Error> {
     // Connect before the kill, as a real client would already be connected.
     let clients: Vec<Channel> = others.into_iter().map(etcd::channel).collect();
     for client in &clients {
-        let _ = timeout(ANSWER, PUT.call(client, put())).await;
+        let _ = timeout(REQUEST_TIMEOUT, PUT.call(client, put())).await;
     }
     let fault = |source| Error::Fault { fault: format!("kill {leader}"), source };
     let began = Instant::now();
     block_in_place(|| cluster.kill(&[leader].into())).map_err(fault)?;
     let mut trying: FuturesUnordered<_> = clients.iter().map(write).collect();
-    let served = timeout(LONGEST, trying.next()).await.is_ok();
+    let served = timeout(RECOVERY_TIMEOUT, trying.next()).await.is_ok();
     let outage = began.elapsed();
     drop(trying);
     block_in_place(|| cluster.restart(&[leader].into())).map_err(fault)?;
-    let missing = |missing| Error::NotReady { seconds: LONGEST.as_secs(), missing };
+    let missing = |missing| Error::NotReady { seconds: RECOVERY_TIMEOUT.as_secs(), missing };
     if !served {
         return Err(missing(format!("{system} without {leader}")));
     }
-    let unhealthy = cluster.await_health(LONGEST).await;
+    let unhealthy = cluster.await_health(RECOVERY_TIMEOUT).await;
     if !unhealthy.is_empty() {
         let who = itertools::join(unhealthy, " ");
         return Err(missing(format!("{who} of {system}")));
     }
-    tokio::time::sleep(PEACE).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     Ok(outage)
 }
 
 /// Repeats a write until it is acknowledged.
 async fn write(client: &Channel) {
     loop {
-        match timeout(ANSWER, PUT.call(client, put())).await {
+        match timeout(REQUEST_TIMEOUT, PUT.call(client, put())).await {
             Ok(Ok(_)) => return,
-            Ok(Err(_)) => tokio::time::sleep(AGAIN).await,
+            Ok(Err(_)) => tokio::time::sleep(RETRY_DELAY).await,
             Err(_elapsed) => {}
         }
     }

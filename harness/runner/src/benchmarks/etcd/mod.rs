@@ -35,7 +35,7 @@ use tokio::task::block_in_place;
 pub use watches::{WatchFigures, watches};
 
 use crate::benchmarks::usage::Usage;
-use crate::benchmarks::{Tell, order};
+use crate::benchmarks::{Progress, order};
 use crate::cluster::Cluster;
 use crate::cluster::interface::system::System;
 use crate::cluster::probe::TermLeader;
@@ -120,18 +120,18 @@ impl Bench {
     }
 }
 
-/// Runs the benchmark, reporting progress to `tell` before each row.
+/// Runs the benchmark, reporting progress to `progress` before each row.
 pub fn bench<'a>(
     bench: &'a Bench,
-    tell: impl Fn(&str) + Send + Sync + 'a,
+    progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Table, Error>> {
     Box::pin(async move {
         let mut subjects = Vec::new();
         for (system, plan) in bench.plans()? {
-            tell(&format!("starting {}", plan.system));
+            progress(&format!("starting {}", plan.system));
             subjects.push(Subject::start(system, plan, bench.keys).await?);
         }
-        let rows = measure(bench, &mut subjects, &tell).await;
+        let rows = measure(bench, &mut subjects, &progress).await;
         let contender = |subject: &Subject| Contender {
             system: subject.plan.system.clone(),
             bin: subject.plan.bin.clone(),
@@ -145,18 +145,18 @@ pub fn bench<'a>(
     })
 }
 
-async fn measure(bench: &Bench, subjects: &mut [Subject], tell: Tell<'_>) -> Result<Vec<Row>, Error> {
+async fn measure(bench: &Bench, subjects: &mut [Subject], progress: Progress<'_>) -> Result<Vec<Row>, Error> {
     let mut rows = Vec::new();
     for kind in &bench.kinds {
         for clients in &bench.clients {
-            tell(&format!("{kind} with {}", count(*clients as u64, "client")));
+            progress(&format!("{kind} with {}", count(*clients as u64, "client")));
             let (mut turns, mut discarded) = (vec![Vec::new(); subjects.len()], Vec::new());
             for round in 0..bench.rounds {
                 for at in order(round, subjects.len()) {
                     let subject = &mut subjects[at];
                     let system = subject.plan.system.clone();
                     let note = |why: String| {
-                        tell(&format!("{system}: a turn was discarded: {why}"));
+                        progress(&format!("{system}: a turn was discarded: {why}"));
                         discarded.push(DiscardedTurn { system: system.clone(), round: round + 1, why });
                     };
                     turns[at].push(subject.counted_turn(*kind, *clients, bench, note).await?);

@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn table_says_why_turns_do_not_count() {
+    fn table_explains_discarded_measurements() {
         let discarded =
             vec![DiscardedTurn { system: "raft".to_owned(), round: 1, why: "nobody answered".to_owned() }];
         let contender = |system: &str| Contender {

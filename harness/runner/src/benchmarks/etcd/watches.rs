@@ -94,12 +94,12 @@ impl fmt::Display for WatchFigures {
 /// `bench.turn * bench.rounds`.
 pub fn watches<'a>(
     bench: &'a Bench,
-    tell: impl Fn(&str) + Send + Sync + 'a,
+    progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Vec<WatchFigures>, Error>> {
     Box::pin(async move {
         let mut all = Vec::new();
         for (system, plan) in bench.plans()? {
-            tell(&format!("measuring the watches of {}", plan.system));
+            progress(&format!("measuring the watches of {}", plan.system));
             let mut subject = Subject::start(system, plan, 0).await?;
             let figures = measure(&mut subject, bench).await;
             block_in_place(|| subject.cluster.stop());

@@ -37,15 +37,15 @@ const KEYS: u32 = 24;
 /// The pause after an acknowledged write.
 const PAUSE: Duration = Duration::from_millis(5);
 /// The delay before retrying a failed write.
-const AGAIN: Duration = Duration::from_millis(2);
+const RETRY_DELAY: Duration = Duration::from_millis(2);
 /// The time to wait for a response before trying the next node.
-const ANSWER: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The benchmark fails if an outage or re-replication takes longer than this.
-const LONGEST: Duration = Duration::from_secs(30);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The polling interval while waiting for recovery.
 const POLL: Duration = Duration::from_millis(20);
 /// The pause between a recovery and the next kill.
-const PEACE: Duration = Duration::from_millis(500);
+const SETTLE_TIME: Duration = Duration::from_millis(500);
 
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
@@ -80,13 +80,13 @@ pub struct Outage {
     pub max_ms: Option<f64>,
 }
 
-/// Runs the benchmark, reporting progress to `tell` after each kill.
+/// Runs the benchmark, reporting progress to `progress` after each kill.
 pub fn failover<'a>(
     asked: &'a Failover,
-    tell: impl Fn(&str) + Send + Sync + 'a,
+    progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Outages, Error>> {
     Box::pin(async move {
-        tell("starting 3 nodes");
+        progress("starting 3 nodes");
         let plan = Plan { nodes: NODES, ..System::Cache.plan(asked.out.clone(), None) };
         let mut subject = Subject::start(System::Cache, &plan).await?;
         let addresses = subject.cluster().addresses();
@@ -108,7 +108,7 @@ pub fn failover<'a>(
             };
             let (own, foreign) = (millis(own), millis(foreign));
             let longest = own.iter().copied().fold(0.0, f64::max);
-            tell(&format!(
+            progress(&format!(
                 "kill {} of {}: {node}, whose keys were unavailable for up to {longest:.0} ms",
                 number + 1,
                 asked.kills
@@ -123,18 +123,18 @@ pub fn failover<'a>(
 
 /// Waits until each node has a copy of every key.
 async fn await_copies(subject: &mut Subject) -> Result<(), Error> {
-    let deadline = Instant::now() + LONGEST;
+    let deadline = Instant::now() + RECOVERY_TIMEOUT;
     loop {
         let address = *subject.cluster().addresses().values().next().expect("a cluster has a node");
-        let silent = subject.cluster().await_health(LONGEST).await;
+        let silent = subject.cluster().await_health(RECOVERY_TIMEOUT).await;
         if silent.is_empty() && cache::fewest_copies(address).await == Some(NODES.into()) {
-            sleep(PEACE).await;
+            sleep(SETTLE_TIME).await;
             return Ok(());
         }
         subject.all_alive()?;
         if Instant::now() >= deadline {
             let missing = format!("{NODES} copies of every key of cache-server");
-            return Err(Error::NotReady { seconds: LONGEST.as_secs(), missing });
+            return Err(Error::NotReady { seconds: RECOVERY_TIMEOUT.as_secs(), missing });
         }
         sleep(POLL).await;
     }
@@ -155,12 +155,12 @@ async fn once(cluster: &mut Cluster, node: NodeId, watched: &Watched) -> Result<
             sleep(POLL).await;
         }
     };
-    let served = timeout(LONGEST, all).await.is_ok();
+    let served = timeout(RECOVERY_TIMEOUT, all).await.is_ok();
     let again = watched.lock().again.take().map(|(_, again)| again).unwrap_or_default();
     block_in_place(|| cluster.restart(&[node].into())).map_err(fault)?;
     if !served {
         let missing = format!("{} of {} keys without {node}", before.len() - again.len(), before.len());
-        return Err(Error::NotReady { seconds: LONGEST.as_secs(), missing });
+        return Err(Error::NotReady { seconds: RECOVERY_TIMEOUT.as_secs(), missing });
     }
     Ok(again.iter().map(|(key, at)| (before[key], *at - began)).collect())
 }
@@ -208,7 +208,7 @@ impl Client {
         let mut address = self.nodes[asked];
         loop {
             let sent = Instant::now();
-            match timeout(ANSWER, self.ask(address, &words)).await {
+            match timeout(REQUEST_TIMEOUT, self.ask(address, &words)).await {
                 Ok(Ok(Answer::Reply(_))) => {
                     watched.acknowledged(self.number, address, sent);
                     sleep(PAUSE).await;
@@ -224,7 +224,7 @@ impl Client {
             }
             asked = (asked + 1) % self.nodes.len();
             address = self.nodes[asked];
-            sleep(AGAIN).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 

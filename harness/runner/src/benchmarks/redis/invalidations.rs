@@ -22,7 +22,7 @@ use crate::settings::plan::Plan;
 /// The number of nodes.
 const NODES: u16 = 3;
 /// How long one invalidation may take.
-const LONGEST: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
@@ -58,14 +58,14 @@ pub struct Delay {
 /// Runs the benchmark.
 pub fn invalidations<'a>(
     asked: &'a Invalidations,
-    tell: impl Fn(&str) + Send + Sync + 'a,
+    progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Delays, Error>> {
     Box::pin(async move {
-        tell("starting 3 nodes");
+        progress("starting 3 nodes");
         let plan = Plan { nodes: NODES, ..System::Cache.plan(asked.out.clone(), None) };
         let mut subject = Subject::start(System::Cache, &plan).await?;
         let addresses: Vec<_> = subject.cluster().addresses().into_values().collect();
-        tell(&format!("changing {} values", asked.changes));
+        progress(&format!("changing {} values", asked.changes));
         let lost = |source| Error::Machine { what: "a connection to cache-server", source };
         let (mut invalidations, mut replies) = (Vec::new(), Vec::new());
         let mut pairs = Vec::new();
@@ -91,7 +91,7 @@ pub fn invalidations<'a>(
             let at = change % pairs.len();
             let (words, reader, writer) = &mut pairs[at];
             let sent = Instant::now();
-            let told = async {
+            let invalidated = async {
                 reader.pushed().await?;
                 Ok(sent.elapsed())
             };
@@ -99,9 +99,9 @@ pub fn invalidations<'a>(
                 writer.call(words).await?;
                 Ok(sent.elapsed())
             };
-            let both = timeout(LONGEST, async { tokio::try_join!(told, answered) });
-            let (told, answered) = both.await.map_err(|late| lost(late.into()))?.map_err(lost)?;
-            invalidations.push(told);
+            let both = timeout(TIMEOUT, async { tokio::try_join!(invalidated, answered) });
+            let (invalidated, answered) = both.await.map_err(|late| lost(late.into()))?.map_err(lost)?;
+            invalidations.push(invalidated);
             replies.push(answered);
             reader.call_tracking(&["GET".into(), words[1].clone()]).await.map_err(lost)?;
         }

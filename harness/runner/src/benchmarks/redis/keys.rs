@@ -15,7 +15,7 @@ use crate::clients::redis::{Connection, resp};
 pub(super) type Routes = BTreeMap<SocketAddr, Vec<u32>>;
 
 /// The number of writes per pipelined batch.
-const PART: usize = 500;
+const BATCH_SIZE: usize = 500;
 /// The limit on redirections per key, which may repeat while shards are moving.
 const REDIRECTIONS: usize = 20;
 
@@ -34,7 +34,7 @@ pub(super) async fn fill(address: SocketAddr, count: u32, value: usize) -> io::R
         for (address, keys) in left {
             let mut stream = TcpStream::connect(address).await?;
             let mut read = BytesMut::new();
-            for part in keys.chunks(PART) {
+            for part in keys.chunks(BATCH_SIZE) {
                 write(&mut stream, part, value).await?;
                 for key in part {
                     match resp::receive(&mut stream, &mut read).await? {

@@ -28,9 +28,9 @@ use crate::execution::latency::Latencies;
 /// The time before the measurement, in which connections and caches warm up.
 const WARM: Duration = Duration::from_millis(100);
 /// The time to wait for outstanding replies after the measurement.
-const SILENCE: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time to wait for the rest of an error message.
-const REST: Duration = Duration::from_secs(1);
+const ERROR_READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// The limit on client threads. One thread on a dedicated core can already saturate a single-core server.
 const MAX_THREADS: usize = 4;
 
@@ -241,7 +241,7 @@ impl Load {
             Ok(())
         };
         let silent = || io::Error::other(format!("{} did not respond in time", requests.address));
-        timeout(WARM + self.turn + SILENCE, work).await.unwrap_or_else(|_elapsed| Err(silent()))
+        timeout(WARM + self.turn + DRAIN_TIMEOUT, work).await.unwrap_or_else(|_elapsed| Err(silent()))
     }
 }
 
@@ -303,7 +303,7 @@ impl Connection {
             while !seen.contains(&b'\n') && self.stream.read_buf(&mut seen).await.is_ok_and(|more| more > 0) {
             }
         };
-        let _ = timeout(REST, rest).await;
+        let _ = timeout(ERROR_READ_TIMEOUT, rest).await;
         let line = seen.split(|byte| *byte == b'\r').next().unwrap_or_default();
         io::Error::other(format!("a command returned `{}`", String::from_utf8_lossy(line)))
     }

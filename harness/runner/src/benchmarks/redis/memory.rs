@@ -14,7 +14,7 @@ use crate::error::Error;
 /// The size of a value in bytes.
 const VALUE: usize = 8;
 /// The delay before measuring, which lets the server free temporary buffers.
-const REST: Duration = Duration::from_secs(1);
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
@@ -47,10 +47,10 @@ pub struct Resident {
     pub bytes_per_key: f64,
 }
 
-/// Runs the benchmark, reporting progress to `tell` before each system.
+/// Runs the benchmark, reporting progress to `progress` before each system.
 pub fn memory<'a>(
     asked: &'a Memory,
-    tell: impl Fn(&str) + Send + Sync + 'a,
+    progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Memories, Error>> {
     Box::pin(async move {
         let both =
@@ -60,7 +60,7 @@ pub fn memory<'a>(
         }
         let mut systems = Vec::new();
         for (system, plan) in both {
-            tell(&format!("{}: writing {} keys", system.name(), asked.keys));
+            progress(&format!("{}: writing {} keys", system.name(), asked.keys));
             let mut subject = Subject::start(system, &plan).await?;
             let used = |subject: &Subject| {
                 let what = "the memory of a node";
@@ -68,7 +68,7 @@ pub fn memory<'a>(
             };
             let before = used(&subject)?.memory;
             subject.fill(asked.keys, VALUE).await?;
-            tokio::time::sleep(REST).await;
+            tokio::time::sleep(SETTLE_TIME).await;
             let after = used(&subject)?.memory;
             subject.stop();
             systems.push(Resident::new(system.name(), before, after, asked.keys));

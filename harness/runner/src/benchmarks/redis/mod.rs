@@ -51,29 +51,29 @@ pub struct Bench {
     pub out: PathBuf,
 }
 
-/// Runs the benchmark, reporting progress to `tell` before each row.
+/// Runs the benchmark, reporting progress to `progress` before each row.
 pub fn bench<'a>(
     bench: &'a Bench,
-    tell: impl Fn(&str) + Send + Sync + 'a,
+    progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Table, Error>> {
     let systems: &[System] =
         if bench.with_redis { &[System::Cache, System::Redis] } else { &[System::Cache] };
-    compare(systems, bench, tell)
+    compare(systems, bench, progress)
 }
 
 /// Compares three `cache-server` setups: a sharded cluster, an unsharded cluster with clients on the primary,
 /// and an unsharded cluster with clients on a replica that relays their commands. Redis isn't measured.
 pub fn unsharded<'a>(
     bench: &'a Bench,
-    tell: impl Fn(&str) + Send + Sync + 'a,
+    progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Table, Error>> {
-    compare(&[System::Unsharded, System::Sharded, System::Relayed], bench, tell)
+    compare(&[System::Unsharded, System::Sharded, System::Relayed], bench, progress)
 }
 
 fn compare<'a>(
     systems: &'static [System],
     bench: &'a Bench,
-    tell: impl Fn(&str) + Send + Sync + 'a,
+    progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Table, Error>> {
     Box::pin(async move {
         let (servers, clients) = cores()?;
@@ -87,7 +87,7 @@ fn compare<'a>(
         }
         let mut subjects = Vec::new();
         for (system, plan) in systems.iter().zip(plans) {
-            tell(&format!("starting {}", system.name()));
+            progress(&format!("starting {}", system.name()));
             let mut subject = match system {
                 System::Redis if bench.nodes > 1 => Subject::start_redis_pair(&plan).await?,
                 _ => Subject::start(*system, &plan).await?,
@@ -102,7 +102,7 @@ fn compare<'a>(
         let mut rows = Vec::new();
         for pipeline in &bench.pipelines {
             for command in commands {
-                tell(&table::load(*command, *pipeline));
+                progress(&table::load(*command, *pipeline));
                 let load = Load {
                     command: *command,
                     pipeline: *pipeline,
@@ -114,7 +114,7 @@ fn compare<'a>(
                 let mut turns = vec![Vec::new(); subjects.len()];
                 for round in 0..bench.rounds {
                     for at in order(round, subjects.len()) {
-                        turns[at].push(subjects[at].turn(load, &tell).await?);
+                        turns[at].push(subjects[at].turn(load, &progress).await?);
                     }
                 }
                 let names = systems.iter().map(|system| system.name());

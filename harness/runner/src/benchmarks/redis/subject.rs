@@ -11,14 +11,14 @@ use tokio::task::block_in_place;
 use super::keys::{self, Routes};
 use super::load::Load;
 use super::table::{Sample, VALUE};
-use crate::benchmarks::{Tell, start};
+use crate::benchmarks::{Progress, start};
 use crate::clients::redis::cache;
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::settings::plan::Plan;
 
 /// The timeout for a Redis replica to connect, or for a `cache-server` cluster to assign all its shards.
-const CONNECTED: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The polling interval while waiting for replicas or shards.
 const POLL: Duration = Duration::from_millis(50);
 /// The maximum number of attempts at a measurement that is interrupted because keys moved to another node.
@@ -88,11 +88,11 @@ impl Subject {
         let primary = subject.address();
         let replica = with("replicaof", format!("{} {}", primary.ip(), primary.port()));
         subject.replica = Some(start(&replica).await?);
-        let deadline = Instant::now() + CONNECTED;
+        let deadline = Instant::now() + READY_TIMEOUT;
         while keys::replicas(primary).await.map_err(|error| subject.failed(&error))? == 0 {
             if Instant::now() >= deadline {
                 let missing = "the replica of redis".to_owned();
-                return Err(Error::NotReady { seconds: CONNECTED.as_secs(), missing });
+                return Err(Error::NotReady { seconds: READY_TIMEOUT.as_secs(), missing });
             }
             tokio::time::sleep(POLL).await;
         }
@@ -112,7 +112,7 @@ impl Subject {
             return Ok(first);
         }
         let wants_primary = self.system != System::Relayed;
-        let deadline = Instant::now() + CONNECTED;
+        let deadline = Instant::now() + READY_TIMEOUT;
         while Instant::now() < deadline {
             if let Some(primaries) = cache::settled_primaries(first).await {
                 let mut addresses = self.cluster.addresses().into_values();
@@ -124,7 +124,7 @@ impl Subject {
             tokio::time::sleep(POLL).await;
         }
         let missing = format!("the replicas of the {} cluster", self.system.name());
-        Err(Error::NotReady { seconds: CONNECTED.as_secs(), missing })
+        Err(Error::NotReady { seconds: READY_TIMEOUT.as_secs(), missing })
     }
 
     pub(super) fn cluster(&mut self) -> &mut Cluster {
@@ -144,8 +144,8 @@ impl Subject {
     }
 
     /// Takes one measurement. The clients don't follow redirections, so if keys move, this refreshes the
-    /// routes, reports the move to `tell` and retries.
-    pub(super) async fn turn(&mut self, load: Load, tell: Tell<'_>) -> Result<Sample, Error> {
+    /// routes, reports the move to `progress` and retries.
+    pub(super) async fn turn(&mut self, load: Load, progress: Progress<'_>) -> Result<Sample, Error> {
         let load = Load { wait: self.replica.is_some(), ..load };
         let mut left = ATTEMPTS;
         loop {
@@ -161,7 +161,7 @@ impl Subject {
             match block_in_place(|| load.run(&self.routes, &self.pids())) {
                 Ok(sample) => return Ok(sample),
                 Err(error) if left > 0 && error.to_string().contains("`-MOVED ") => {
-                    tell(&format!("{}: repeating a turn, because keys have moved", self.system.name()));
+                    progress(&format!("{}: repeating a turn, because keys have moved", self.system.name()));
                     let keys = self.routes.values().map(Vec::len).sum::<usize>();
                     self.fill(u32::try_from(keys).expect("keys have numbers of 32 bits"), VALUE).await?;
                 }

@@ -46,9 +46,9 @@ use crate::settings::plan::Reads;
 use crate::settings::secrets::Secrets;
 
 /// The size in bytes above which the clients' stderr log is truncated.
-const MOST_OUTPUT: u64 = 64 << 20;
+const MAX_STDERR_BYTES: u64 = 64 << 20;
 /// The maximum response size in bytes.
-const LONGEST: u64 = 64 << 20;
+const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 /// The polling interval while waiting for a new program to read its first op.
 const START_POLL: Duration = Duration::from_millis(10);
 
@@ -199,7 +199,7 @@ enum Kind {
 
 impl protocol::Client for Client {
     fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
-        self.carry_out(pending).boxed()
+        self.execute(pending).boxed()
     }
 
     /// Simulates a stalled client by pausing its process, so that it can't renew a lease in the background.
@@ -212,7 +212,7 @@ impl protocol::Client for Client {
 }
 
 impl Client {
-    async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
+    async fn execute(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
         let secrets = &self.program.secrets;
         let (key, asked) = pending.asked();
         let sent = line(key, &asked);
@@ -227,7 +227,7 @@ impl Client {
             // Ignore the error. Resuming fails if the process has exited, which sending the op will detect.
             drop(block_in_place(|| process.resume()));
         }
-        if let Some(line) = running.unasked() {
+        if let Some(line) = running.unsolicited_output() {
             return Err(ClientError::Program(format!(
                 "it printed `{:.200}` without being sent an op; it must print one line for each op",
                 secrets.concealed_body(&line)
@@ -249,14 +249,14 @@ impl Client {
                 let answer = String::from_utf8_lossy(&answer);
                 return record_outcome(pending, &sent, &answer, asked.value.is_null(), secrets);
             }
-            Some(Ok(answer)) if answer.len() as u64 == LONGEST => {
+            Some(Ok(answer)) if answer.len() as u64 == MAX_RESPONSE_BYTES => {
                 return Err(ClientError::Program(format!(
                     "it responded to {} with a line of more than {} MiB",
                     secrets.concealed_body(&sent),
-                    LONGEST >> 20
+                    MAX_RESPONSE_BYTES >> 20
                 )));
             }
-            Some(_) => running.last_words(&self.launch, Arc::clone(secrets)).await,
+            Some(_) => running.describe_exit(&self.launch, Arc::clone(secrets)).await,
             // Record a timeout as an unknown outcome. Don't abort the run even if the program has never
             // responded, because the machine may just be busy.
             None => {
@@ -312,13 +312,13 @@ fn record_outcome(
     value_is_asked_for: bool,
     secrets: &Secrets,
 ) -> Result<(), ClientError> {
-    let strange = |why: &dyn std::fmt::Display| {
+    let malformed = |why: &dyn std::fmt::Display| {
         let sent = secrets.concealed_body(sent);
         let answer = secrets.concealed_body(answer.trim_end());
         ClientError::Program(format!("it responded to {sent} with `{answer:.200}`: {why}"))
     };
     let line: Line = serde_json::from_str(answer)
-        .map_err(|error| strange(&format!("expected a JSON line such as {{\"type\":\"ok\"}} ({error})")))?;
+        .map_err(|error| malformed(&format!("expected a JSON line such as {{\"type\":\"ok\"}} ({error})")))?;
     let error = || match &line.error {
         Some(Value::String(text)) => secrets.concealed(text),
         Some(other) => secrets.concealed(&other.to_string()),
@@ -338,16 +338,16 @@ fn record_outcome(
     }
     match line.kind {
         Kind::Ok if line.value.is_none() && value_is_asked_for => {
-            return Err(strange(&"the `value` is missing; it must be null if there is none"));
+            return Err(malformed(&"the `value` is missing; it must be null if there is none"));
         }
         Kind::Ok => {
             let details =
                 [("offset", line.offset), ("redelivered", line.redelivered), ("confirmed", line.confirmed)];
             let details = details.into_iter().filter_map(|(name, value)| Some((name, value?)));
-            let result = history::with_details(line.result, details).map_err(|why| strange(&why))?;
+            let result = history::with_details(line.result, details).map_err(|why| malformed(&why))?;
             let answered = Answered { value: line.value.unwrap_or_default(), result };
             return pending.answered(&answered).map_err(|error| match error {
-                ClientError::Program(why) => strange(&why),
+                ClientError::Program(why) => malformed(&why),
                 of_the_system @ ClientError::InvalidResponse(_) => of_the_system,
             });
         }
@@ -403,12 +403,12 @@ impl Running {
 
     async fn receive(&mut self) -> std::io::Result<Vec<u8>> {
         let mut answer = Vec::new();
-        (&mut self.output).take(LONGEST).read_until(b'\n', &mut answer).await?;
+        (&mut self.output).take(MAX_RESPONSE_BYTES).read_until(b'\n', &mut answer).await?;
         Ok(answer)
     }
 
     /// Returns any unsolicited output, which would otherwise be mistaken for the next op's response.
-    fn unasked(&mut self) -> Option<String> {
+    fn unsolicited_output(&mut self) -> Option<String> {
         let mut said = self.output.buffer().to_vec();
         if said.is_empty() {
             let mut bytes = [0; 4096];
@@ -421,7 +421,7 @@ impl Running {
 
     /// Describes the exit of a program that closed its stdout. Quotes a fatal error from its stderr, or else
     /// the last line.
-    async fn last_words(mut self, launch: &Launch, secrets: Arc<Secrets>) -> String {
+    async fn describe_exit(mut self, launch: &Launch, secrets: Arc<Secrets>) -> String {
         let mut process = self.process.take().expect("it is taken at the end");
         // Stop the process to get its exit status. It closed its stdout, so it has probably exited already.
         let stop = move || process.stop(PATIENCE);
@@ -449,7 +449,7 @@ impl Drop for Running {
 
 /// Truncates the log if it is too large. Programs write in append mode, so they continue at the new end.
 fn limit_output(path: &Path) {
-    if std::fs::metadata(path).is_ok_and(|file| file.len() > MOST_OUTPUT) {
+    if std::fs::metadata(path).is_ok_and(|file| file.len() > MAX_STDERR_BYTES) {
         // Ignore errors, since truncation only saves disk space.
         drop(File::options().write(true).open(path).and_then(|file| file.set_len(0)));
     }

@@ -234,7 +234,7 @@ async fn paused_program_resumes_for_its_next_op() {
 #[test]
 fn output_of_clients_is_limited() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    for (length, kept) in [(MOST_OUTPUT, MOST_OUTPUT), (MOST_OUTPUT + 1, 0)] {
+    for (length, kept) in [(MAX_STDERR_BYTES, MAX_STDERR_BYTES), (MAX_STDERR_BYTES + 1, 0)] {
         file.as_file().set_len(length).unwrap();
         limit_output(file.path());
         assert_eq!(file.as_file().metadata().unwrap().len(), kept);

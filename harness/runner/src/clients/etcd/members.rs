@@ -24,7 +24,7 @@ use super::channel;
 use crate::clients::grpc::{MEMBER_ADD, MEMBER_LIST, MEMBER_PROMOTE, MEMBER_REMOVE, RANGE};
 
 /// The timeout per request. Without a quorum, etcd itself takes seven seconds to reject a change.
-const ANSWER: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause between attempts.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -165,10 +165,10 @@ impl MembershipClient {
     async fn ask<T>(&mut self, request: impl AsyncFn(Channel) -> Result<T, Status>) -> Option<T> {
         let node = self.nodes.get(self.turn)?.clone();
         self.turn = (self.turn + 1) % self.nodes.len();
-        match timeout(ANSWER, request(node)).await {
+        match timeout(REQUEST_TIMEOUT, request(node)).await {
             Ok(Ok(answer)) => return Some(answer),
             Ok(Err(status)) => status.message().clone_into(&mut self.last),
-            Err(_elapsed) => self.last = format!("no response within {ANSWER:?}"),
+            Err(_elapsed) => self.last = format!("no response within {REQUEST_TIMEOUT:?}"),
         }
         None
     }

@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 use wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use wire::etcdserverpb::request_op::Request as Ask;
-use wire::etcdserverpb::response_op::Response as Said;
+use wire::etcdserverpb::request_op::Request as StepRequest;
+use wire::etcdserverpb::response_op::Response as StepResponse;
 use wire::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp,
     ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
@@ -30,11 +30,11 @@ pub(super) fn put_request(Put { key, value }: Put) -> PutRequest {
 
 pub(super) fn txn_request(Txn { conditions, steps }: Txn) -> TxnRequest {
     let step = |step| match step {
-        Step::Range(keys) => Ask::RequestRange(range_request(keys)),
-        Step::Put(put) => Ask::RequestPut(put_request(put)),
-        Step::PutWith(put, lease) => Ask::RequestPut(PutRequest { lease: lease.0, ..put_request(put) }),
+        Step::Range(keys) => StepRequest::RequestRange(range_request(keys)),
+        Step::Put(put) => StepRequest::RequestPut(put_request(put)),
+        Step::PutWith(put, lease) => StepRequest::RequestPut(PutRequest { lease: lease.0, ..put_request(put) }),
         Step::Delete(key) => {
-            Ask::RequestDeleteRange(DeleteRangeRequest { key, ..DeleteRangeRequest::default() })
+            StepRequest::RequestDeleteRange(DeleteRangeRequest { key, ..DeleteRangeRequest::default() })
         }
     };
     TxnRequest {
@@ -74,9 +74,9 @@ pub(super) fn txn_reply(response: TxnResponse) -> Result<Reply, InvalidResponse>
 
 fn answer(step: ResponseOp) -> Result<Answer, InvalidResponse> {
     match step.response {
-        Some(Said::ResponseRange(response)) => Ok(found(response)),
-        Some(Said::ResponsePut(_)) => Ok(Answer::Put),
-        Some(Said::ResponseDeleteRange(response)) => Ok(Answer::Deleted(response.deleted)),
+        Some(StepResponse::ResponseRange(response)) => Ok(found(response)),
+        Some(StepResponse::ResponsePut(_)) => Ok(Answer::Put),
+        Some(StepResponse::ResponseDeleteRange(response)) => Ok(Answer::Deleted(response.deleted)),
         other => Err(InvalidResponse(format!("a response to a step that was not requested: {other:?}"))),
     }
 }
@@ -125,9 +125,9 @@ mod tests {
         }
         let [put, look] = sent.success.try_into().unwrap();
         let put_sent = PutRequest { key: bytes("k1"), value: bytes("4"), ..PutRequest::default() };
-        assert_eq!(put.request, Some(Ask::RequestPut(put_sent)));
+        assert_eq!(put.request, Some(StepRequest::RequestPut(put_sent)));
         let look_sent = RangeRequest { key: bytes("k2"), ..RangeRequest::default() };
-        assert_eq!(look.request, Some(Ask::RequestRange(look_sent)));
+        assert_eq!(look.request, Some(StepRequest::RequestRange(look_sent)));
         assert!(sent.failure.is_empty());
     }
 
@@ -151,8 +151,8 @@ mod tests {
         let kv = KeyValue { key: bytes("k1/3"), value: bytes("4"), modified: Revision(7), version: 5 };
         let answers = vec![Answer::Range(vec![kv])];
         let answer = Answer::Txn(TxnAnswer { succeeded: true, answers });
-        assert_eq!(txn_reply(txn(Said::ResponseRange(found))), Ok(Reply { revision: Revision(9), answer }));
-        let strange = txn(Said::ResponseTxn(TxnResponse::default()));
+        assert_eq!(txn_reply(txn(StepResponse::ResponseRange(found))), Ok(Reply { revision: Revision(9), answer }));
+        let strange = txn(StepResponse::ResponseTxn(TxnResponse::default()));
         assert!(txn_reply(strange).is_err());
         assert_eq!(put_reply(&PutResponse::default()).revision, Revision(0));
     }

@@ -170,12 +170,12 @@ pub(crate) fn channel(address: SocketAddr) -> Channel {
 
 impl protocol::Client for Client {
     fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
-        self.carry_out(pending).boxed()
+        self.execute(pending).boxed()
     }
 }
 
 impl Client {
-    async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
+    async fn execute(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
         let limit = pending.timeout();
         let deadline = Instant::now() + limit;
         // Only `read` ops may use local reads. A write must be based on a linearizable read, or the client

@@ -56,7 +56,7 @@ async fn classified(changes: bool, code: Code, text: &str) -> Outcome<Ret> {
 }
 
 #[tokio::test]
-async fn only_errors_of_the_table_mean_fail() {
+async fn only_definite_errors_mean_fail() {
     for changes in [false, true] {
         for (code, text) in DEFINITE {
             let outcome = classified(changes, code, text).await;
@@ -83,7 +83,7 @@ async fn only_errors_of_the_table_mean_fail() {
 }
 
 #[tokio::test]
-async fn refused_connection_means_fail() {
+async fn connection_refused_means_fail() {
     let _clock = stop_clock();
     let port = Port::reserve().unwrap();
     for op in OPS {
@@ -132,25 +132,25 @@ async fn timeout_means_info_for_writes_and_fail_for_reads() {
 }
 
 /// How the mock node responds to a transaction.
-enum Said {
-    This(TxnResponse),
-    That(Status),
+enum MockResponse {
+    Success(TxnResponse),
+    Failure(Status),
     Nothing,
 }
 
-/// A mock node with no keys, which responds to its first transaction with `says`. If `looks` is false, reads
+/// A mock node with no keys, which responds to its first transaction with `txn_response`. If `serves_reads` is false, reads
 /// time out.
 struct Node {
-    looks: bool,
-    says: Mutex<Option<Said>>,
+    serves_reads: bool,
+    txn_response: Mutex<Option<MockResponse>>,
 }
 
 impl Node {
-    /// Starts the node and returns its address. If `looks` is false, reads time out.
-    async fn start(looks: bool, says: Said) -> SocketAddr {
+    /// Starts the node and returns its address. If `serves_reads` is false, reads time out.
+    async fn start(serves_reads: bool, txn_response: MockResponse) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let node = KvServer::new(Node { looks, says: Mutex::new(Some(says)) });
+        let node = KvServer::new(Node { serves_reads, txn_response: Mutex::new(Some(txn_response)) });
         tokio::spawn(Server::builder().add_service(node).serve_with_incoming(TcpIncoming::from(listener)));
         address
     }
@@ -164,7 +164,7 @@ async fn never_answer<T>() -> T {
 #[tonic::async_trait]
 impl Kv for Node {
     async fn range(&self, _: Incoming<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
-        if !self.looks {
+        if !self.serves_reads {
             never_answer::<()>().await;
         }
         Ok(Response::new(RangeResponse::default()))
@@ -175,11 +175,11 @@ impl Kv for Node {
     }
 
     async fn txn(&self, _: Incoming<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        let says = self.says.lock().unwrap().take();
-        match says.expect("there is only one transaction") {
-            Said::This(response) => Ok(Response::new(response)),
-            Said::That(status) => Err(status),
-            Said::Nothing => never_answer().await,
+        let txn_response = self.txn_response.lock().unwrap().take();
+        match txn_response.expect("there is only one transaction") {
+            MockResponse::Success(response) => Ok(Response::new(response)),
+            MockResponse::Failure(status) => Err(status),
+            MockResponse::Nothing => never_answer().await,
         }
     }
 
@@ -196,8 +196,8 @@ impl Kv for Node {
 }
 
 /// Runs a transfer, which makes one call to read the accounts and one to update them.
-async fn transfer(looks: bool, says: Said) -> Result<Outcome<bank::Ret>, ClientError> {
-    let address = Node::start(looks, says).await;
+async fn transfer(serves_reads: bool, txn_response: MockResponse) -> Result<Outcome<bank::Ret>, ClientError> {
+    let address = Node::start(serves_reads, txn_response).await;
     invoke(&Banks::default(), address, &bank::Op::Transfer { from: 0, to: 1, amount: 4 }).await
 }
 
@@ -205,8 +205,8 @@ async fn transfer(looks: bool, says: Said) -> Result<Outcome<bank::Ret>, ClientE
 async fn timeout_of_the_second_call_means_info() {
     let _clock = stop_clock();
     let silence = || "no response within 1s".to_owned();
-    let look = transfer(false, Said::Nothing).await;
-    let change = transfer(true, Said::Nothing).await;
+    let look = transfer(false, MockResponse::Nothing).await;
+    let change = transfer(true, MockResponse::Nothing).await;
     assert_eq!(look.unwrap(), Outcome::Fail(silence()), "the first call only reads");
     assert_eq!(change.unwrap(), Outcome::Info(silence()), "the second call may have taken effect");
 }
@@ -214,23 +214,23 @@ async fn timeout_of_the_second_call_means_info() {
 #[tokio::test]
 async fn response_to_the_second_call_decides_the_outcome() {
     let _clock = stop_clock();
-    let succeeded = |succeeded| Said::This(TxnResponse { succeeded, ..TxnResponse::default() });
+    let succeeded = |succeeded| MockResponse::Success(TxnResponse { succeeded, ..TxnResponse::default() });
     let outcome = transfer(true, succeeded(true)).await.unwrap();
     assert_eq!(outcome, Outcome::Ok(bank::Ret::Moved(true)));
     let outcome = transfer(true, succeeded(false)).await.unwrap();
     assert_eq!(outcome, Outcome::Fail(workload::store::OVERTAKEN.to_owned()));
     let refused = Status::unavailable("etcdserver: no leader");
-    let outcome = transfer(true, Said::That(refused)).await.unwrap();
+    let outcome = transfer(true, MockResponse::Failure(refused)).await.unwrap();
     assert_eq!(outcome, Outcome::Fail("etcdserver: no leader".to_owned()));
     let doubtful = Status::unavailable("etcdserver: leader changed");
-    let outcome = transfer(true, Said::That(doubtful)).await.unwrap();
+    let outcome = transfer(true, MockResponse::Failure(doubtful)).await.unwrap();
     assert_eq!(outcome, Outcome::Info("Unavailable: etcdserver: leader changed".to_owned()));
 }
 
 #[tokio::test]
 async fn response_without_a_revision_is_invalid() {
     let _clock = stop_clock();
-    let address = Node::start(true, Said::Nothing).await;
+    let address = Node::start(true, MockResponse::Nothing).await;
     let error = invoke(&workload::UniqueIds, address, &checker::unique_ids::Generate).await.unwrap_err();
     assert_eq!(
         error.to_string(),

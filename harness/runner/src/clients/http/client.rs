@@ -78,7 +78,7 @@ impl protocol::Client for Client {
     fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         let ask = async move {
             let (_, Asked { f, value }) = pending.asked();
-            match self.carry_out(&f, &value, pending.timeout()).await {
+            match self.execute(&f, &value, pending.timeout()).await {
                 Ok(answer) => return pending.answered(&Answered { value, result: Some(answer) }),
                 Err(Failure { cause: Cause::NoEffect, why }) => pending.failed(why),
                 Err(Failure { cause: Cause::Refusal, why }) => pending.refused(why),
@@ -104,7 +104,7 @@ impl Client {
         }
     }
 
-    pub(super) async fn carry_out(
+    pub(super) async fn execute(
         &mut self,
         f: &str,
         arguments: &Value,
@@ -364,7 +364,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_working_service_refuses() {
+    fn only_data_errors_count_as_rejections() {
         let is_refusal = |status| is_about_data(StatusCode::from_u16(status).unwrap());
         assert!([404, 409, 412, 422].into_iter().all(is_refusal));
         assert!(![302, 401, 429, 500, 503].into_iter().any(is_refusal));

@@ -63,7 +63,7 @@ impl Session {
 
     /// Executes an op. Returns its result as JSON, or the cause and message of its failure.
     async fn execute(&mut self, op: &str) -> String {
-        let outcome = self.client.carry_out(op, &json!({}), DEADLINE).await;
+        let outcome = self.client.execute(op, &json!({}), DEADLINE).await;
         outcome
             .as_ref()
             .map_or_else(|failure| format!("{:?}: {}", failure.cause, failure.why), Value::to_string)

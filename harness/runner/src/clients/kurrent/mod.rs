@@ -53,7 +53,7 @@ use crate::settings::layout::Ports;
 use crate::settings::plan::Reads;
 
 /// How long a read of all events may take.
-const LONG: std::time::Duration = std::time::Duration::from_secs(20);
+const READ_ALL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
 /// How long a `follow` op may keep its subscription open.
 const SUBSCRIPTION_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
 const MAX_SUBSCRIPTION_EVENTS: usize = 2000;
@@ -147,17 +147,17 @@ struct Client {
 }
 
 /// The outcome of an op.
-enum Heard<R = Ret> {
+enum OpOutcome<R = Ret> {
     Answer(R),
     /// The op definitely did not happen.
-    Refusal(String),
+    Failed(String),
     /// The op may have happened.
-    Doubt(String),
+    Indeterminate(String),
 }
 
 impl protocol::Client for Client {
     fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
-        self.carry_out(pending).boxed()
+        self.execute(pending).boxed()
     }
 }
 
@@ -176,15 +176,15 @@ impl Client {
         }
     }
 
-    async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
+    async fn execute(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
         let limit = pending.timeout();
         let (key, asked) = pending.asked();
         if matches!(asked.f.as_str(), "enqueue" | "dequeue" | "ack") {
-            return self.carry_out_on_queue(&asked, pending).await;
+            return self.execute_queue_op(&asked, pending).await;
         }
         let stream = key.cloned().ok_or_else(|| ClientError::Program("an op without a stream".to_owned()))?;
         if matches!(asked.f.as_str(), "send" | "poll" | "assign") {
-            return self.carry_out_on_topic(&stream, &asked, pending).await;
+            return self.execute_topic_op(&stream, &asked, pending).await;
         }
         if let Ok(op) = projection::Op::read_ask(&asked) {
             let heard = self.transfer_or_query(&stream, &op, limit).await?;
@@ -193,42 +193,42 @@ impl Client {
         let op = Op::read_ask(&asked).map_err(|why| ClientError::Program(why.to_string()))?;
         let heard = match &op {
             Op::Follow { after, prefix } => match self.follow(&stream, *after, prefix.as_deref()).await {
-                Ok(ret) => Heard::Answer(ret?),
-                Err(status) => Heard::Refusal(told(&status)),
+                Ok(ret) => OpOutcome::Answer(ret?),
+                Err(status) => OpOutcome::Failed(error_message(&status)),
             },
             Op::Append { expected, events } => {
                 let request = append(&stream, *expected, events);
                 match timeout(limit, self.append(request)).await {
                     Ok(heard) => heard?,
-                    Err(_elapsed) => Heard::Doubt(format!("no response within {limit:?}")),
+                    Err(_elapsed) => OpOutcome::Indeterminate(format!("no response within {limit:?}")),
                 }
             }
             Op::Delete { .. } | Op::SetMetadata { .. } => {
                 return Err(ClientError::Program("only simulated clients delete streams".to_owned()));
             }
             Op::Read { last } => {
-                let patience = if stream.as_str() == ALL { LONG.max(limit) } else { limit };
+                let patience = if stream.as_str() == ALL { READ_ALL_TIMEOUT.max(limit) } else { limit };
                 match timeout(patience, self.read(&stream, read(&stream, *last))).await {
-                    Ok(Ok(events)) => Heard::Answer(Ret::Events(Arc::new(events?))),
+                    Ok(Ok(events)) => OpOutcome::Answer(Ret::Events(Arc::new(events?))),
                     // A read changes nothing, so any error is a definite failure.
-                    Ok(Err(status)) => Heard::Refusal(told(&status)),
-                    Err(_elapsed) => Heard::Refusal(format!("no response within {patience:?}")),
+                    Ok(Err(status)) => OpOutcome::Failed(error_message(&status)),
+                    Err(_elapsed) => OpOutcome::Failed(format!("no response within {patience:?}")),
                 }
             }
         };
         record(&op, heard, pending)
     }
 
-    async fn append(&mut self, request: BatchAppendReq) -> Result<Heard, InvalidResponse> {
+    async fn append(&mut self, request: BatchAppendReq) -> Result<OpOutcome, InvalidResponse> {
         let sent = futures_util::stream::iter([request]);
         let answer = async { self.streams.batch_append(sent).await?.into_inner().message().await };
         let answer = match answer.await {
             Ok(Some(answer)) => answer,
-            Ok(None) => return Ok(Heard::Doubt("the call ended without a response".to_owned())),
-            Err(status) if !was_sent(&status) => return Ok(Heard::Refusal(told(&status))),
+            Ok(None) => return Ok(OpOutcome::Indeterminate("the call ended without a response".to_owned())),
+            Err(status) if !was_sent(&status) => return Ok(OpOutcome::Failed(error_message(&status))),
             // The batch holds only this append, so a rejected call wrote nothing.
-            Err(status) if is_refusal(&status) => return Ok(Heard::Refusal(told(&status))),
-            Err(status) => return Ok(Heard::Doubt(told(&status))),
+            Err(status) if is_rejection(&status) => return Ok(OpOutcome::Failed(error_message(&status))),
+            Err(status) => return Ok(OpOutcome::Indeterminate(error_message(&status))),
         };
         match answer.result {
             Some(batch_append_resp::Result::Success(done)) => {
@@ -240,7 +240,7 @@ impl Client {
                 let success::PositionOption::Position(position) = position else {
                     return Err(InvalidResponse("an append without a position".to_owned()));
                 };
-                Ok(Heard::Answer(Ret::Appended { revision, position: position.commit_position }))
+                Ok(OpOutcome::Answer(Ret::Appended { revision, position: position.commit_position }))
             }
             Some(batch_append_resp::Result::Error(error)) => {
                 let code = Code::from(error.code);
@@ -253,12 +253,12 @@ impl Client {
                             Some(CurrentStreamRevisionOption::CurrentStreamRevision(last)) => Some(last),
                             _ => None,
                         };
-                        Heard::Answer(Ret::Refused { last })
+                        OpOutcome::Answer(Ret::Refused { last })
                     }
                     Code::InvalidArgument | Code::NotFound | Code::PermissionDenied | Code::Unavailable => {
-                        Heard::Refusal(error.message)
+                        OpOutcome::Failed(error.message)
                     }
-                    _ => Heard::Doubt(format!("{code:?}: {}", error.message)),
+                    _ => OpOutcome::Indeterminate(format!("{code:?}: {}", error.message)),
                 })
             }
             None => Err(InvalidResponse("a response to an append without a result".to_owned())),
@@ -341,24 +341,24 @@ impl Client {
 /// Records the outcome of an op.
 fn record<O: Operation>(
     op: &O,
-    heard: Heard<O::Ret>,
+    heard: OpOutcome<O::Ret>,
     pending: &mut dyn PendingOp,
 ) -> Result<(), ClientError> {
     match heard {
-        Heard::Answer(ret) => pending.answered(&op.answer(&ret))?,
-        Heard::Refusal(why) => pending.failed(why),
-        Heard::Doubt(why) => pending.unknown(why),
+        OpOutcome::Answer(ret) => pending.answered(&op.answer(&ret))?,
+        OpOutcome::Failed(why) => pending.failed(why),
+        OpOutcome::Indeterminate(why) => pending.unknown(why),
     }
     Ok(())
 }
 
 /// True if the node rejected the call without executing it, because it isn't the leader or knows no leader.
-fn is_refusal(status: &Status) -> bool {
+fn is_rejection(status: &Status) -> bool {
     let names_leader = status.metadata().get("exception").is_some_and(|name| name == "not-leader");
     names_leader || (status.code() == Code::Unavailable && status.message() == "no leader")
 }
 
-fn told(status: &Status) -> String {
+fn error_message(status: &Status) -> String {
     if status.metadata().get("exception").is_some_and(|name| name == "not-leader") {
         "the node is not the leader".to_owned()
     } else if was_sent(status) {

@@ -27,7 +27,7 @@ use wire::event_store::client::{Empty, StreamIdentifier, Uuid};
 use workload::store::InvalidResponse;
 
 use super::login::AuthorizedChannel;
-use super::{Client, Heard, is_refusal, read, told};
+use super::{Client, OpOutcome, is_rejection, read, error_message};
 use crate::clients::etcd::was_sent;
 use crate::cluster::interface::protocol::{ClientError, PendingOp};
 
@@ -83,7 +83,7 @@ impl Queue {
         Queue { appends, groups, consumer: None, arrived: rand::random_range(0..CYCLE) }
     }
 
-    async fn enqueue(&mut self, message: u64) -> Heard<Value> {
+    async fn enqueue(&mut self, message: u64) -> OpOutcome<Value> {
         let record = |category: &str| AppendRecord {
             schema: Some(append_record::Schema { format: 1, name: category.to_owned(), id: None }),
             data: message.to_string().into(),
@@ -95,9 +95,9 @@ impl Queue {
             checks: Vec::new(),
         };
         match self.appends.append_records(request).await {
-            Ok(_) => Heard::Answer(message.into()),
-            Err(status) if !was_sent(&status) || is_refusal(&status) => Heard::Refusal(told(&status)),
-            Err(status) => Heard::Doubt(told(&status)),
+            Ok(_) => OpOutcome::Answer(message.into()),
+            Err(status) if !was_sent(&status) || is_rejection(&status) => OpOutcome::Failed(error_message(&status)),
+            Err(status) => OpOutcome::Indeterminate(error_message(&status)),
         }
     }
 
@@ -208,21 +208,21 @@ impl Queue {
 
     /// Acknowledges a dequeued message. The server doesn't confirm acks, so the op succeeds as soon as the
     /// ack is queued for sending.
-    fn acknowledge(&mut self, message: u64) -> Heard<Value> {
+    fn acknowledge(&mut self, message: u64) -> OpOutcome<Value> {
         let sent = self.consumer.as_mut().and_then(|consumer| {
             let ids = vec![consumer.taken.remove(&message)?];
             consumer.answer(Content::Ack(Ack { ids })).ok()
         });
         sent.map_or_else(
-            || Heard::Refusal("the subscription has ended".to_owned()),
-            |()| Heard::Answer(message.into()),
+            || OpOutcome::Failed("the subscription has ended".to_owned()),
+            |()| OpOutcome::Answer(message.into()),
         )
     }
 }
 
 impl Client {
     /// Executes an `enqueue`, `dequeue` or `ack`.
-    pub(super) async fn carry_out_on_queue(
+    pub(super) async fn execute_queue_op(
         &mut self,
         Asked { f, value }: &Asked,
         pending: &mut dyn PendingOp,
@@ -236,33 +236,33 @@ impl Client {
             }
         };
         match timeout(limit, op).await {
-            Ok(Ok(Heard::Answer(value))) => pending.answered(&Answered { value, result: None })?,
-            Ok(Ok(Heard::Refusal(why))) => pending.failed(why),
-            Ok(Ok(Heard::Doubt(why))) => pending.unknown(why),
+            Ok(Ok(OpOutcome::Answer(value))) => pending.answered(&Answered { value, result: None })?,
+            Ok(Ok(OpOutcome::Failed(why))) => pending.failed(why),
+            Ok(Ok(OpOutcome::Indeterminate(why))) => pending.unknown(why),
             Ok(Err(invalid)) => return Err(invalid.into()),
             Err(_elapsed) => pending.unknown(format!("no response within {limit:?}")),
         }
         Ok(())
     }
 
-    async fn dequeue_paid_order(&mut self) -> Result<Heard<Value>, InvalidResponse> {
+    async fn dequeue_paid_order(&mut self) -> Result<OpOutcome<Value>, InvalidResponse> {
         // An error is a definite failure, because it closes the subscription, and the server then redelivers
         // all unacknowledged messages.
         let message = match self.queue.dequeue().await {
             Ok(message) => message?,
-            Err(status) => return Ok(Heard::Refusal(told(&status))),
+            Err(status) => return Ok(OpOutcome::Failed(error_message(&status))),
         };
-        let Some(message) = message else { return Ok(Heard::Answer(Value::Null)) };
+        let Some(message) = message else { return Ok(OpOutcome::Answer(Value::Null)) };
 
         let payment = Key::new(format!("payment-{message}"));
         match self.read(&payment, read(&payment, Some(1))).await {
             Ok(events) if events.as_ref().is_ok_and(Vec::is_empty) => Err(InvalidResponse(format!(
                 "order-{message}, although {payment} of the same append is missing"
             ))),
-            Ok(events) => events.map(|_| Heard::Answer(message.into())),
+            Ok(events) => events.map(|_| OpOutcome::Answer(message.into())),
             Err(status) => {
                 self.queue.consumer = None;
-                Ok(Heard::Refusal(told(&status)))
+                Ok(OpOutcome::Failed(error_message(&status)))
             }
         }
     }

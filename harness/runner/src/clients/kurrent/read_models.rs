@@ -15,7 +15,7 @@ use wire::read_models::queries_client::QueriesClient;
 use wire::read_models::{CreateRequest, GetRequest, ReplaceRequest, Wanted};
 use workload::store::InvalidResponse;
 
-use super::{Client, Heard, LONG, append_of, read, told};
+use super::{Client, OpOutcome, READ_ALL_TIMEOUT, append_of, read, error_message};
 use crate::clients::grpc::{CREATE, REPLACE};
 use crate::settings::plan::Reads;
 
@@ -104,13 +104,13 @@ impl Client {
         key: &Key,
         op: &Op,
         limit: Duration,
-    ) -> Result<Heard<Ret>, InvalidResponse> {
+    ) -> Result<OpOutcome<Ret>, InvalidResponse> {
         match op {
             Op::Transfer(transfer) => self.transfer(key, transfer, limit).await,
-            Op::Query { .. } if key.as_str() == ALL => match timeout(LONG, self.transfers()).await {
-                Ok(Ok(all)) => Ok(Heard::Answer(Ret::Transfers(Arc::new(all?)))),
-                Ok(Err(status)) => Ok(Heard::Refusal(told(&status))),
-                Err(_elapsed) => Ok(Heard::Refusal(format!("no response within {LONG:?}"))),
+            Op::Query { .. } if key.as_str() == ALL => match timeout(READ_ALL_TIMEOUT, self.transfers()).await {
+                Ok(Ok(all)) => Ok(OpOutcome::Answer(Ret::Transfers(Arc::new(all?)))),
+                Ok(Err(status)) => Ok(OpOutcome::Failed(error_message(&status))),
+                Err(_elapsed) => Ok(OpOutcome::Failed(format!("no response within {READ_ALL_TIMEOUT:?}"))),
             },
             Op::Query { after } => match timeout(limit, self.read_models.balance(key, *after)).await {
                 Ok(Ok((record, position))) => {
@@ -119,10 +119,10 @@ impl Client {
                     // An account without transfers has no record.
                     let balance = record.map_or(Some(0), |record| record["balance"].as_i64());
                     let balance = balance.ok_or_else(|| invalid("a record without a balance"))?;
-                    Ok(Heard::Answer(Ret::Balance { balance, position }))
+                    Ok(OpOutcome::Answer(Ret::Balance { balance, position }))
                 }
-                Ok(Err(status)) => Ok(Heard::Refusal(told(&status))),
-                Err(_elapsed) => Ok(Heard::Refusal(format!("no response within {limit:?}"))),
+                Ok(Err(status)) => Ok(OpOutcome::Failed(error_message(&status))),
+                Err(_elapsed) => Ok(OpOutcome::Failed(format!("no response within {limit:?}"))),
             },
         }
     }
@@ -132,20 +132,20 @@ impl Client {
         stream: &Key,
         transfer: &Transfer,
         limit: Duration,
-    ) -> Result<Heard<Ret>, InvalidResponse> {
+    ) -> Result<OpOutcome<Ret>, InvalidResponse> {
         use checker::events::{Expected, Ret as Event};
         let Transfer { event, from, to, amount } = transfer;
         let data = json!({ "from": from, "to": to, "amount": amount }).to_string();
         let request = append_of("transferred", stream, Expected::Any, vec![(*event, data)]);
         let heard = match timeout(limit, self.append(request)).await {
             Ok(heard) => heard?,
-            Err(_elapsed) => Heard::Doubt(format!("no response within {limit:?}")),
+            Err(_elapsed) => OpOutcome::Indeterminate(format!("no response within {limit:?}")),
         };
         match heard {
-            Heard::Answer(Event::Appended { position, .. }) => Ok(Heard::Answer(Ret::Appended { position })),
-            Heard::Answer(_) => Err(invalid("an unconditional append was rejected")),
-            Heard::Refusal(why) => Ok(Heard::Refusal(why)),
-            Heard::Doubt(why) => Ok(Heard::Doubt(why)),
+            OpOutcome::Answer(Event::Appended { position, .. }) => Ok(OpOutcome::Answer(Ret::Appended { position })),
+            OpOutcome::Answer(_) => Err(invalid("an unconditional append was rejected")),
+            OpOutcome::Failed(why) => Ok(OpOutcome::Failed(why)),
+            OpOutcome::Indeterminate(why) => Ok(OpOutcome::Indeterminate(why)),
         }
     }
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use wire::event_store::client::streams::read_req::{options, stream_options};
 
-use super::{Client, Heard, append, read, told};
+use super::{Client, OpOutcome, append, read, error_message};
 use crate::cluster::interface::protocol::{ClientError, PendingOp};
 
 /// The maximum number of events that a poll returns.
@@ -20,7 +20,7 @@ pub(super) type Positions = BTreeMap<Key, u64>;
 
 impl Client {
     /// Executes a `send`, `poll` or `assign`.
-    pub(super) async fn carry_out_on_topic(
+    pub(super) async fn execute_topic_op(
         &mut self,
         stream: &Key,
         Asked { f, value }: &Asked,
@@ -32,19 +32,19 @@ impl Client {
             "send" => {
                 let message = value.as_u64().expect("the workload sends numbers");
                 match timeout(limit, self.append(append(stream, Expected::Any, &[message]))).await {
-                    Ok(Ok(Heard::Answer(Ret::Appended { revision, .. }))) => {
-                        Heard::Answer((value.clone(), Some(json!({ "offset": revision }))))
+                    Ok(Ok(OpOutcome::Answer(Ret::Appended { revision, .. }))) => {
+                        OpOutcome::Answer((value.clone(), Some(json!({ "offset": revision }))))
                     }
-                    Ok(Ok(Heard::Answer(_))) => Heard::Refusal("wrong expected version".to_owned()),
-                    Ok(Ok(Heard::Refusal(why))) => Heard::Refusal(why),
-                    Ok(Ok(Heard::Doubt(why))) => Heard::Doubt(why),
+                    Ok(Ok(OpOutcome::Answer(_))) => OpOutcome::Failed("wrong expected version".to_owned()),
+                    Ok(Ok(OpOutcome::Failed(why))) => OpOutcome::Failed(why),
+                    Ok(Ok(OpOutcome::Indeterminate(why))) => OpOutcome::Indeterminate(why),
                     Ok(Err(invalid)) => return Err(invalid.into()),
-                    Err(_elapsed) => Heard::Doubt(late()),
+                    Err(_elapsed) => OpOutcome::Indeterminate(late()),
                 }
             }
             "assign" => {
                 self.positions.insert(stream.clone(), value["from"].as_u64().unwrap_or(0));
-                Heard::Answer((Value::Null, None))
+                OpOutcome::Answer((Value::Null, None))
             }
             _ => {
                 let mut request = read(stream, None);
@@ -58,20 +58,20 @@ impl Client {
                     Ok(Ok(events)) => {
                         let events = events?;
                         self.positions.extend(events.last().map(|last| (stream.clone(), last.revision + 1)));
-                        Heard::Answer((
+                        OpOutcome::Answer((
                             events.iter().map(|event| json!([event.revision, event.event])).collect(),
                             None,
                         ))
                     }
-                    Ok(Err(status)) => Heard::Refusal(told(&status)),
-                    Err(_elapsed) => Heard::Refusal(late()),
+                    Ok(Err(status)) => OpOutcome::Failed(error_message(&status)),
+                    Err(_elapsed) => OpOutcome::Failed(late()),
                 }
             }
         };
         match heard {
-            Heard::Answer((value, result)) => pending.answered(&Answered { value, result })?,
-            Heard::Refusal(why) => pending.failed(why),
-            Heard::Doubt(why) => pending.unknown(why),
+            OpOutcome::Answer((value, result)) => pending.answered(&Answered { value, result })?,
+            OpOutcome::Failed(why) => pending.failed(why),
+            OpOutcome::Indeterminate(why) => pending.unknown(why),
         }
         Ok(())
     }

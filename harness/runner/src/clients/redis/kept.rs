@@ -17,7 +17,7 @@ use super::{Connection, resp};
 
 /// The cached values by key, each with the server that it came from.
 #[derive(Default)]
-pub(super) struct Kept {
+pub(super) struct ClientCache {
     values: HashMap<Bytes, (SocketAddr, Reply)>,
 }
 
@@ -29,7 +29,7 @@ pub(crate) enum Push {
     Everything,
 }
 
-impl Kept {
+impl ClientCache {
     /// Processes pending invalidations, then returns the cached reply to `command`, if any.
     pub(super) fn reply_to(
         &mut self,

@@ -59,6 +59,6 @@ impl Protocol for LoggedIn {
         &'a self,
         nodes: &'a BTreeMap<NodeId, SocketAddr>,
     ) -> BoxFuture<'a, Result<(), NoAgreement>> {
-        async { replicas::agreement(nodes, &self.0, &replicas::Marks::default()).await }.boxed()
+        async { replicas::agreement(nodes, &self.0, &replicas::TargetOffsets::default()).await }.boxed()
     }
 }

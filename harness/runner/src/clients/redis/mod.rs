@@ -23,7 +23,7 @@ use bytes::{Bytes, BytesMut};
 use connection::{Login, Stream};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use kept::Kept;
+use kept::ClientCache;
 use nemesis::NodeId;
 use tokio::time::{Instant, timeout_at};
 pub use workload::redis::DEFINITE;
@@ -108,7 +108,7 @@ impl Protocol for Redis {
         &'a self,
         nodes: &'a BTreeMap<NodeId, SocketAddr>,
     ) -> BoxFuture<'a, Result<(), NoAgreement>> {
-        async { replicas::agreement(nodes, &Login::default(), &replicas::Marks::default()).await }.boxed()
+        async { replicas::agreement(nodes, &Login::default(), &replicas::TargetOffsets::default()).await }.boxed()
     }
 }
 
@@ -129,7 +129,7 @@ struct Client {
     /// The open connections by address. Redirects can lead the client to several nodes.
     connections: BTreeMap<SocketAddr, Connection>,
     /// The client-side cache, for workloads that use one.
-    kept: Kept,
+    kept: ClientCache,
     login: Login,
     /// The prefix for all keys, if the server is external and holds other keys too.
     prefix: Option<String>,
@@ -137,7 +137,7 @@ struct Client {
 
 impl protocol::Client for Client {
     fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
-        self.carry_out(pending).boxed()
+        self.execute(pending).boxed()
     }
 }
 
@@ -149,7 +149,7 @@ impl Client {
             reads,
             is_standalone: false,
             connections: BTreeMap::new(),
-            kept: Kept::default(),
+            kept: ClientCache::default(),
             login: Login::default(),
             prefix: None,
         }
@@ -163,7 +163,7 @@ impl Client {
     }
 
     /// Sends the op to the client's node, and follows redirects.
-    async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
+    async fn execute(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
         let command = self.on_own_keys(pending.command(self.dialect));
         if pending.keeps_values()
             && let Some(reply) = self.kept.reply_to(&command, &mut self.connections)

@@ -17,9 +17,9 @@ use crate::cluster::interface::protocol::NoAgreement;
 /// primary, which covers all of the run's writes. The current offset wouldn't work, because unrelated clients
 /// may keep advancing it.
 #[derive(Default)]
-pub(super) struct Marks(Mutex<BTreeMap<String, u64>>);
+pub(super) struct TargetOffsets(Mutex<BTreeMap<String, u64>>);
 
-impl Marks {
+impl TargetOffsets {
     fn hold_back(&self, primary: &mut Fields) -> Option<()> {
         let history = primary.get("master_replid")?;
         let offset = primary.number("master_repl_offset")?;
@@ -33,7 +33,7 @@ impl Marks {
 pub(super) async fn agreement(
     addresses: &BTreeMap<NodeId, SocketAddr>,
     login: &Login,
-    marks: &Marks,
+    marks: &TargetOffsets,
 ) -> Result<(), NoAgreement> {
     // A primary's pings advance its offset even without clients, so compare replicas with an earlier offset.
     let mut before = states(addresses, login).await?;
@@ -106,8 +106,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn later_writes_of_others_do_not_move_the_mark() {
-        let marks = Marks::default();
+    fn later_writes_do_not_move_the_target_offset() {
+        let marks = TargetOffsets::default();
         let mark = |history: &str, offset: u32| {
             let mut info = Fields::of_lines(&format!("master_replid:{history}\nmaster_repl_offset:{offset}"));
             marks.hold_back(&mut info);

@@ -41,7 +41,7 @@ async fn ask(client: &mut dyn protocol::Client, op: Op) -> Result<Outcome<Ret>, 
 }
 
 #[tokio::test]
-async fn only_errors_of_the_table_mean_fail() {
+async fn only_definite_errors_mean_fail() {
     let _clock = stop_clock();
     for (error, definite) in [
         ("LOADING Redis is loading the dataset in memory", true),
@@ -92,7 +92,7 @@ async fn write_is_in_doubt_if_its_connection_breaks() {
 }
 
 #[tokio::test]
-async fn refused_connection_means_fail_and_wrong_data_is_invalid() {
+async fn connection_refused_means_fail_and_wrong_data_is_invalid() {
     let _clock = stop_clock();
     let port = nemesis_net::Port::reserve().unwrap();
     let refused = ask(

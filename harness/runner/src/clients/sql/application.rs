@@ -67,7 +67,7 @@ impl Protocol for OwnOps {
 }
 
 /// Runs the statements as one transaction. The result is the rows of the last one that has columns.
-pub(super) async fn carry_out(
+pub(super) async fn execute(
     transaction: &mut Transaction<'_>,
     statements: &[String],
     asked: Asked,

@@ -66,7 +66,7 @@ impl Dialect {
     }
 
     /// The query for the server's data directory.
-    pub(super) fn data_folder(self) -> &'static str {
+    pub(super) fn data_directory(self) -> &'static str {
         match self {
             Dialect::Postgres => "SHOW data_directory",
             Dialect::MySql => "SELECT @@datadir",

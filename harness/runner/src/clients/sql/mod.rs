@@ -296,12 +296,12 @@ struct Client {
 
 impl protocol::Client for Client {
     fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
-        self.carry_out(pending).boxed()
+        self.execute(pending).boxed()
     }
 }
 
 impl Client {
-    async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
+    async fn execute(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
         let limit = pending.timeout();
         let deadline = Instant::now() + limit;
         let mut session = match self.session.take() {
@@ -324,10 +324,10 @@ impl Client {
         let level = terms.map_or(Isolation::Serializable, |terms| terms.isolation);
         let mut transaction = Transaction::new(&mut *session, self.dialect, level, deadline, limit);
         let outcome = if let Some(statements) = &self.statements {
-            application::carry_out(&mut transaction, &statements[&asked.f], asked).await.map_err(Stop::from)
+            application::execute(&mut transaction, &statements[&asked.f], asked).await.map_err(Stop::from)
         } else {
             let terms = terms.expect("workloads without SQL support are rejected");
-            ops::carry_out(&mut transaction, &terms, &key, &asked, &self.shared).await
+            ops::execute(&mut transaction, &terms, &key, &asked, &self.shared).await
         };
         match outcome {
             Ok(answered) => {

@@ -15,7 +15,7 @@ use super::transaction::{Stop, Transaction};
 type Outcome = Result<Answered, Stop>;
 
 /// Executes an op on the table that `terms` selects.
-pub(super) async fn carry_out(
+pub(super) async fn execute(
     on: &mut Transaction<'_>,
     terms: &Terms,
     key: &str,
@@ -133,7 +133,7 @@ async fn transaction(on: &mut Transaction<'_>, asked: &Asked, shared: &Shared, s
         } else {
             read_list(on, step, style.reads, shared).await?;
             if std::mem::take(&mut waits) {
-                on.lasts_longer(shared.await_commits(stays_open).await);
+                on.extend_deadline(shared.await_commits(stays_open).await);
             }
         }
     }

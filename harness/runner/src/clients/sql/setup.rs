@@ -33,7 +33,7 @@ type Nodes = BTreeMap<NodeId, SocketAddr>;
 #[derive(Clone, Debug)]
 pub(super) struct Server {
     /// The data directory, if the user has permission to query it.
-    pub(super) data_folder: Option<PathBuf>,
+    pub(super) data_directory: Option<PathBuf>,
     /// The value of MariaDB's `innodb_snapshot_isolation`, or `None` if the server has no such setting.
     pub(super) snapshot_isolation: Option<bool>,
 }
@@ -57,14 +57,14 @@ impl Sql {
 
     async fn create_tables_at(&self, address: SocketAddr) -> Result<(), Failure> {
         let session = &mut *self.open(address).await?;
-        let data_folder = value(session, self.dialect.data_folder()).await?.map(PathBuf::from);
+        let data_directory = value(session, self.dialect.data_directory()).await?.map(PathBuf::from);
         let snapshot_isolation = match self.dialect {
             Dialect::Postgres => None,
             Dialect::MySql => value(session, "SELECT @@innodb_snapshot_isolation").await?,
         };
         let snapshot_isolation = snapshot_isolation.map(|setting| matches!(&*setting, "1" | "ON"));
         *self.server.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some(Server { data_folder, snapshot_isolation });
+            Some(Server { data_directory, snapshot_isolation });
 
         for table in self.shared.tables.definitions(self.dialect) {
             let create = format!("CREATE TABLE IF NOT EXISTS {} ({})", table.name, table.columns);
@@ -186,9 +186,9 @@ impl Sql {
             return self.drop_tables_at_primary(nodes).await;
         }
         let Some(server) = self.server() else { return Ok(()) };
-        let data_folder = server.data_folder.filter(|folder| folder.is_absolute());
-        let data_folder = data_folder.and_then(|folder| folder.canonicalize().ok());
-        if data_folder.is_some_and(|folder| folder.starts_with(run_folder)) {
+        let data_directory = server.data_directory.filter(|folder| folder.is_absolute());
+        let data_directory = data_directory.and_then(|folder| folder.canonicalize().ok());
+        if data_directory.is_some_and(|folder| folder.starts_with(run_folder)) {
             return Ok(());
         }
         let dropped = self.drop_tables_at_primary(nodes).await;

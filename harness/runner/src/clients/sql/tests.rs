@@ -104,7 +104,7 @@ async fn transaction(client: &mut Client, steps: Value) -> Result<Answered, (Fai
         Transaction::new(session, client.dialect, level, Instant::now() + PATIENCE, PATIENCE);
     let terms = Terms { table: Table::Lists, isolation: level, stays_open: 0 };
     let asked = Asked { f: "txn".to_owned(), value: steps };
-    let done = ops::carry_out(&mut transaction, &terms, "", &asked, &client.shared).await;
+    let done = ops::execute(&mut transaction, &terms, "", &asked, &client.shared).await;
     done.map_err(|stop| match stop {
         Stop::Failure(failure) => (failure.clone(), transaction.is_in_doubt(&failure)),
         Stop::Invalid(response) => panic!("{response:?}"),
@@ -188,7 +188,7 @@ fn no_two_runs_share_a_table() {
 fn caveat_says_what_the_server_promises() {
     let caveat = |dialect, snapshot_isolation, isolation, expect| {
         let sql = Sql::new(dialect, Login::default());
-        *sql.server.lock().unwrap() = Some(Server { data_folder: None, snapshot_isolation });
+        *sql.server.lock().unwrap() = Some(Server { data_directory: None, snapshot_isolation });
         sql.caveat(&Plan { isolation, expect: Some(expect), ..Plan::default() })
     };
     let (repeatable, serializable) = (Isolation::RepeatableRead, Isolation::Serializable);

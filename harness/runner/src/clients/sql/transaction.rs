@@ -50,7 +50,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Extends the deadline, so that a deliberate wait doesn't count against the timeout.
-    pub(super) fn lasts_longer(&mut self, by: Duration) {
+    pub(super) fn extend_deadline(&mut self, by: Duration) {
         self.deadline += by;
     }
 

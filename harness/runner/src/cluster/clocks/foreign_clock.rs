@@ -90,7 +90,7 @@ impl ForeignClock {
         scope: Option<Scope>,
         folder: &Path,
     ) -> io::Result<(ForeignClock, Launch)> {
-        let mut keeper = Keeper::open(folder)?;
+        let mut keeper = OffsetUpdater::open(folder)?;
         if scope != Some(Scope::All) {
             launch = faketime::preload(launch, folder)?;
             keeper.library = Some(OffsetFile::watch(folder)?);
@@ -104,13 +104,13 @@ impl ForeignClock {
 
     /// Starts managing the clock of a node that runs in virtual time.
     pub(in crate::cluster) fn start_traced(node: NodeId, folder: &Path) -> io::Result<ForeignClock> {
-        let keeper = Keeper { traced_host: Some(address(node)), ..Keeper::open(folder)? };
+        let keeper = OffsetUpdater { traced_host: Some(address(node)), ..OffsetUpdater::open(folder)? };
         ForeignClock::keep(node, keeper, None)
     }
 
     fn keep(
         node: NodeId,
-        mut keeper: Keeper,
+        mut keeper: OffsetUpdater,
         patch: Option<(Arc<Clock>, Scope)>,
     ) -> io::Result<ForeignClock> {
         let (ends, end) = mpsc::channel();
@@ -139,7 +139,7 @@ impl ForeignClock {
 
 /// Copies the offset from the fault control files to a program, and records the program's clock reads in
 /// those files.
-struct Keeper {
+struct OffsetUpdater {
     files: ClockFiles,
     library: Option<OffsetFile>,
     patched: Option<Arc<Clock>>,
@@ -152,11 +152,11 @@ struct Keeper {
     used: ClockUse,
 }
 
-impl Keeper {
-    fn open(folder: &Path) -> io::Result<Keeper> {
+impl OffsetUpdater {
+    fn open(folder: &Path) -> io::Result<OffsetUpdater> {
         let files = ClockFiles::open(folder)?;
         let used = ClockUse::default();
-        Ok(Keeper {
+        Ok(OffsetUpdater {
             files,
             library: None,
             patched: None,

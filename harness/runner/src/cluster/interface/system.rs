@@ -349,7 +349,7 @@ pub(crate) fn ports_of(system: &(impl System + ?Sized)) -> Ports {
 }
 
 /// Rejects a plan that uses `--bug` or a lossy disk, because only the built-in servers support those.
-pub(crate) fn refuses_bugs_and_lossy_disks(system: &dyn System, plan: &Plan) -> Result<(), Error> {
+pub(crate) fn reject_bugs_and_lossy_disks(system: &dyn System, plan: &Plan) -> Result<(), Error> {
     let name = system.name();
     if let Some(bug) = plan.bugs.first() {
         return Err(Error::Plan(format!("`{bug}` cannot be enabled: {name} has no bugs for `--bug`")));

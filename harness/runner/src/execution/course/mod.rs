@@ -119,7 +119,7 @@ impl Run {
 
     /// Runs all phases, including the check of the history. After an error, the caller must finish the
     /// cleanup.
-    pub(crate) async fn carry_out(mut self) -> Result<Outcome, Error> {
+    pub(crate) async fn run_phases(mut self) -> Result<Outcome, Error> {
         self.warn_of_settings();
         let mut record = RunInfo::default();
         record.write(&self.settings, &self.folder)?;
@@ -142,7 +142,7 @@ impl Run {
         let mut ops = ops_of(&self.settings, &recorder)?;
         ops.rely_on_file(self.folder.file("history.jsonl"));
         if let Some(cluster) = cluster {
-            Box::pin(self.carry_out_on(cluster, &mut *ops, &recorder, &mut record)).await?;
+            Box::pin(self.run_on_cluster(cluster, &mut *ops, &recorder, &mut record)).await?;
         } else {
             self.interrupt(Reason::Interrupted.because("interrupted before the cluster had started"));
         }
@@ -270,7 +270,7 @@ impl Run {
     }
 
     /// Runs the phases that need the cluster, and then stops it.
-    async fn carry_out_on(
+    async fn run_on_cluster(
         &mut self,
         cluster: Cluster,
         ops: &mut dyn Ops,
@@ -305,7 +305,7 @@ impl Run {
         self.ending.queries = self.invariants.query_records();
         self.ending.leadership = observer.leaders.observations();
         drop(observer);
-        self.count_what_was_tried(&cluster, recorder);
+        self.record_coverage(&cluster, recorder);
         self.ending.doubts.extend(recorder.doubt().map(|why| Reason::ClientCheckFailed.because(why)));
 
         // Collect the cluster's failures and notes while its nodes can still be queried.
@@ -343,7 +343,7 @@ impl Run {
         self.settings.layout.ops.iter().find(|(_, op)| op.is_login).map(|(f, _)| f.as_str())
     }
 
-    fn count_what_was_tried(&mut self, cluster: &Cluster, recorder: &Recorder) {
+    fn record_coverage(&mut self, cluster: &Cluster, recorder: &Recorder) {
         self.ending.nodes_without_service =
             recorder.with_log(|log| coverage::service::nodes_without_service(log, self.login()));
         let Ending { played, leaders, leadership, coverage, doubts, .. } = &mut self.ending;

@@ -25,9 +25,9 @@ use crate::settings::layout::Layout;
 
 /// The assumed maximum duration of an op. The log is sorted by end time, so this bounds a search by start
 /// time.
-const LONGEST_OP: Duration = Duration::from_mins(1);
+const MAX_OP_DURATION: Duration = Duration::from_mins(1);
 /// If a deposed leader stays partitioned for this long, the run is expected to have sent it a request.
-const LONGEST_SILENCE: Duration = Duration::from_secs(3);
+const MAX_TIME_WITHOUT_OPS: Duration = Duration::from_secs(3);
 
 /// A built-in or custom fault that took effect.
 struct EffectiveFault<'a> {
@@ -187,7 +187,7 @@ pub(super) fn silence(
     partitions.retain(|fault| matches!(fault.built_in, Some(Fault::Partition { .. })));
     let all = deposed_leaders(&partitions, leaders, log);
     let longest = all.iter().max_by_key(|deposed| deposed.lasted)?;
-    let is_silent = all.iter().all(|deposed| deposed.ops == 0) && longest.lasted >= LONGEST_SILENCE;
+    let is_silent = all.iter().all(|deposed| deposed.ops == 0) && longest.lasted >= MAX_TIME_WITHOUT_OPS;
     (is_silent && asks_deposed_leaders(layout)).then(|| {
         format!(
             "no client sent a request to {} during the {:.1?} in which it was a deposed leader; lower \
@@ -271,7 +271,7 @@ fn deposed_leaders(
         let until = reelected.map_or(healed, |(_, later)| later.at.min(healed));
 
         let (_, later) = log.split_at(change.at);
-        let later = later.iter().take_while(|op| op.ended < until.after(LONGEST_OP));
+        let later = later.iter().take_while(|op| op.ended < until.after(MAX_OP_DURATION));
         let Some(write) = later.clone().find(|op| op.has_written() && op.node != deposed) else { continue };
         let ops = count_ops(later, |op| op.node == deposed && (write.ended..until).contains(&op.began));
         all.push(DeposedLeader { node: deposed, lasted: until.since(write.ended), ops });

@@ -13,9 +13,9 @@ use nemesis::{NodeId, Nodes, Time};
 use super::op_log::{LoggedOp, OpLog, Phase};
 
 /// The maximum number of recent fault-free ops to use as the baseline.
-const CALM_OPS: usize = 10_000;
+const MAX_BASELINE_OPS: usize = 10_000;
 /// An op must take longer than this to count as slow, because a busy machine can cause shorter delays.
-const SHORTEST_DELAY: Duration = Duration::from_millis(300);
+const MIN_SLOW_LATENCY: Duration = Duration::from_millis(300);
 /// An op is slow if its latency exceeds the fault-free median by this factor.
 const SLOWDOWN: u32 = 4;
 /// The significance threshold for the G-test, which corresponds to p < 0.001.
@@ -57,9 +57,9 @@ pub(crate) fn symptom(
         count: op.count as usize,
     };
     let calm =
-        before.iter().rev().filter(|op| op.phase == Phase::Calm).take(CALM_OPS).map(sample).collect_vec();
+        before.iter().rev().filter(|op| op.phase == Phase::Calm).take(MAX_BASELINE_OPS).map(sample).collect_vec();
     let median = calm.iter().map(|op| op.latency).sorted().nth(calm.len() / 2)?;
-    let limit = SHORTEST_DELAY.max(median * SLOWDOWN);
+    let limit = MIN_SLOW_LATENCY.max(median * SLOWDOWN);
     let hanging = open.iter().filter(|(_, age)| *age > limit);
     let hanging = hanging.map(|&(node, latency)| Sample { node, latency, is_error: false, count: 1 });
     let during = since.iter().map(sample).chain(hanging).collect_vec();

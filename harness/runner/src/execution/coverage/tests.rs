@@ -178,7 +178,7 @@ fn system_that_does_nothing_from_some_moment_on_is_never_valid() {
 }
 
 #[test]
-fn survived_fault_does_not_excuse_the_last_one() {
+fn write_must_succeed_after_the_last_fault() {
     let mut run = Recording::default();
     run.writes(5, &[Success]).inject().writes(5, &[Unknown, Success]).heal();
     assert_eq!(run.doubt(1, false).unwrap(), "no write was invoked after the last fault; raise --rate");
@@ -221,7 +221,7 @@ fn op_whose_data_ran_out_may_stay_rejected() {
 }
 
 #[test]
-fn one_op_that_stops_working_is_a_doubt() {
+fn one_op_that_stops_working_makes_the_run_unknown() {
     let login = ("login".to_owned(), true);
     let mut run = Recording::default();
     run.writes(1, &[Success]);
@@ -284,7 +284,7 @@ fn node_that_never_served_is_named() {
 }
 
 #[test]
-fn plain_failure_is_a_refusal_if_it_alternated_with_successes() {
+fn plain_failure_is_a_rejection_if_it_alternated_with_successes() {
     let mut sold_out = Recording::default();
     sold_out
         .writes(3, &[Success, failure("seat 1 is taken"), Success])
@@ -302,7 +302,7 @@ fn plain_failure_is_a_refusal_if_it_alternated_with_successes() {
 }
 
 #[test]
-fn accident_or_another_status_is_no_refusal() {
+fn rare_error_or_different_status_is_not_a_rejection() {
     let doubt = |times, earlier, later| {
         let mut run = Recording::default();
         run.writes(times, &[Success, failure(earlier), Success]).writes(9, &[failure(later)]).doubt(1, true)
@@ -344,7 +344,7 @@ fn every_op_that_worked_is_awaited_after_the_last_fault() {
 }
 
 #[test]
-fn selling_out_during_a_fault_is_no_symptom() {
+fn selling_out_during_a_fault_is_not_a_symptom() {
     let mut run = Recording::default();
     run.writes(20, &[Success, Success, failure("taken")]).inject().writes(60, &[failure("taken")]);
     assert_eq!(run.symptom(&[]), None);
@@ -352,7 +352,7 @@ fn selling_out_during_a_fault_is_no_symptom() {
 }
 
 #[test]
-fn errors_at_their_usual_rate_are_no_symptom() {
+fn errors_at_their_usual_rate_are_not_a_symptom() {
     let mut run = Recording::default();
     run.writes(50, &[Success, Unknown]).inject().writes(20, &[Success, Unknown, Unknown]);
     assert_eq!(run.symptom(&[]), None);
@@ -409,7 +409,7 @@ fn leader_is_deposed_once_its_successor_has_taken_a_write() {
 }
 
 #[test]
-fn deposed_leader_must_be_asked() {
+fn deposed_leader_must_receive_a_request() {
     let doubt = |asks, seconds| {
         let mut run = Recording::default();
         run.writes(2, &[Success]).inject();

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn backlog_is_told_from_lost_work() {
+    fn backlog_is_distinguished_from_lost_work() {
         assert!(describe(&[3, 3, 3]).unwrap().contains("stayed at 3 for the last 2.0 s"));
         assert!(
             describe(&[9, 3, 3, 3])

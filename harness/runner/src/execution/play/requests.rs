@@ -140,7 +140,7 @@ impl Player {
         }
         played.requests.table.merge(&rows);
         played.requests.overflows = overflows;
-        self.keep_schedule()
+        self.save_schedule()
     }
 
     /// Reports the steps whose request never came, so that they don't count as tested.
@@ -185,7 +185,7 @@ impl Player {
         played.requests.active.push(ActiveHit { fault, hit, began, clients });
         if began >= played.requests.next_save {
             played.requests.next_save = began.after(SAVE_INTERVAL);
-            self.keep_schedule()?;
+            self.save_schedule()?;
         }
         Ok(())
     }

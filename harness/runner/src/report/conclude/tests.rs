@@ -453,7 +453,7 @@ fn logged_line_decides_only_if_it_is_a_finding() {
 }
 
 #[test]
-fn loss_is_excused_only_after_the_excuse() {
+fn loss_is_allowed_only_after_all_copies_were_killed() {
     let with_excuse = |run: &mut Scenario, is_excused| {
         contradict(run);
         run.ending.played.excuse = Some(("all copies were killed".to_owned(), 5));

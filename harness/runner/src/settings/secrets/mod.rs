@@ -144,7 +144,7 @@ impl Secrets {
     }
 
     /// Makes this value a secret, with all strings and numbers in it, and returns its placeholder.
-    pub(crate) fn stand_in(&self, secret: &Value) -> String {
+    pub(crate) fn register_value(&self, secret: &Value) -> String {
         for_each_scalar(secret, &mut |part| {
             let text = text_of(part);
             self.learn(&text);
@@ -179,7 +179,7 @@ impl Secrets {
                     if !self.is_named(name) {
                         self.conceal_named(field);
                     } else if !field.is_null() {
-                        *field = self.stand_in(field).into();
+                        *field = self.register_value(field).into();
                     }
                 }
             }

@@ -65,7 +65,7 @@ fn secret_is_found_in_common_encodings() {
 }
 
 #[test]
-fn output_also_loses_short_and_truncated_secrets() {
+fn short_and_truncated_secrets_are_redacted_in_output() {
     let secrets = secrets();
     secrets.conceal(&mut json!({ "pin": 4821, "token": { "value": "abcdefghijklmnopqrstuvwxyz" } }));
     let text = "{'pin': 4821} 148210 abcdefghijklmn…";
@@ -109,13 +109,13 @@ fn base64_that_repeats_a_secret_is_one_match() {
 #[test]
 fn only_equal_secrets_of_one_system_have_equal_placeholders() {
     let [one, other] = [secrets(), secrets()];
-    assert_eq!(one.stand_in(&json!("x")), one.stand_in(&json!("x")));
-    assert_ne!(one.stand_in(&json!("x")), one.stand_in(&json!("y")));
-    assert_ne!(one.stand_in(&json!("x")), other.stand_in(&json!("x")));
+    assert_eq!(one.register_value(&json!("x")), one.register_value(&json!("x")));
+    assert_ne!(one.register_value(&json!("x")), one.register_value(&json!("y")));
+    assert_ne!(one.register_value(&json!("x")), other.register_value(&json!("x")));
 }
 
 #[test]
-fn suspect_is_secret_only_if_it_is_long_and_new_and_no_ordinary_data() {
+fn only_long_new_token_like_strings_become_secrets() {
     let secrets = secrets();
     let [argument, answer, token] = ["argument", "answer", "token"].map(|text| text.repeat(4));
     secrets.reveal(&mut json!({ "order": argument }));
@@ -128,7 +128,7 @@ fn suspect_is_secret_only_if_it_is_long_and_new_and_no_ordinary_data() {
 }
 
 #[test]
-fn tokens_are_told_from_error_messages() {
+fn tokens_are_distinguished_from_error_messages() {
     let text = "NotAuthorizedException: invalid_username_or_password, password required. \
                 sid=ab12cd34&next=/welcome/0123456789abcdef0123. {\"mfa\":\"QwErTyUiOpAsDfGhJkLz";
     assert_eq!(

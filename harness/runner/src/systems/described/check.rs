@@ -3,19 +3,19 @@
 use nemesis::Kind;
 use system_file::{CommandLine, Durability, InvariantSpec, Listing, Rule, node_number};
 
-use super::error::Unfit;
+use super::error::ConfigError;
 use super::installed::SearchPath;
 use super::roster::{Role, Roster};
 use super::{Described, borrowed, invariants, running, services};
 use crate::cluster::clocks::{faketime, foreign_clock};
-use crate::cluster::interface::system::refuses_bugs_and_lossy_disks;
+use crate::cluster::interface::system::reject_bugs_and_lossy_disks;
 use crate::cluster::places::Capabilities;
 use crate::error::Error;
 use crate::paths::is_program;
 use crate::settings::plan::Plan;
 
 pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Error> {
-    refuses_bugs_and_lossy_disks(system, plan)?;
+    reject_bugs_and_lossy_disks(system, plan)?;
     running::check(roster, plan, &system.overrides)?;
     if system.services.is_some() {
         services::check(roster, plan, &system.overrides)?;
@@ -43,11 +43,11 @@ pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(
 }
 
 /// Rejects references to nodes and roles that don't exist in this run.
-fn references(system: &Described, roster: &Roster) -> Result<(), Unfit> {
+fn references(system: &Described, roster: &Roster) -> Result<(), ConfigError> {
     let primary = system.file.primary;
     let client_nodes = &roster.roles[roster.client_role].nodes;
     if !client_nodes.contains(&primary) {
-        return Err(Unfit::NoPrimary { primary, nodes: client_nodes.len() });
+        return Err(ConfigError::NoPrimary { primary, nodes: client_nodes.len() });
     }
 
     for InvariantSpec { name, rule, .. } in &system.file.application.invariants {
@@ -66,7 +66,7 @@ fn references(system: &Described, roster: &Roster) -> Result<(), Unfit> {
     };
     for name in roster.roles.iter().flat_map(|role| role.spec.placeholders()) {
         if node_number(name).is_some_and(|number| usize::from(number) > count) {
-            return Err(Unfit::NoNode { placeholder: name.to_owned(), nodes: count });
+            return Err(ConfigError::NoNode { placeholder: name.to_owned(), nodes: count });
         }
         // Allow `{ROLE.each.…}` for a disabled role. A template line with such a placeholder is repeated once
         // per node, which here means zero times.
@@ -74,7 +74,7 @@ fn references(system: &Described, roster: &Roster) -> Result<(), Unfit> {
             && is_absent(role)
             && !field.starts_with("each.")
         {
-            return Err(Unfit::RoleIsOff { placeholder: name.to_owned(), role: role.to_owned() });
+            return Err(ConfigError::RoleIsOff { placeholder: name.to_owned(), role: role.to_owned() });
         }
     }
     Ok(())
@@ -82,7 +82,7 @@ fn references(system: &Described, roster: &Roster) -> Result<(), Unfit> {
 
 /// Checks that the system's programs are installed. `needs` is checked first, because it has installation
 /// instructions.
-fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Unfit> {
+fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), ConfigError> {
     let path = SearchPath::with(&roster.path);
     // Skip a `needs` entry if the user supplies the program with `--bin`, or with a `--set` of the same name.
     let passed_on = || plan.settings.keys().filter(|name| !roster.options.contains_key(*name));
@@ -91,7 +91,7 @@ fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Unfi
             || passed_on().any(|setting| setting.replace('_', "-") == name)
     };
     if let Some(need) = roster.needs.iter().find(|need| !is_replaced(&need.name) && !path.satisfies(need)) {
-        return Err(Unfit::NotInstalled { name: need.name.clone(), install: need.install.clone() });
+        return Err(ConfigError::NotInstalled { name: need.name.clone(), install: need.install.clone() });
     }
 
     // Look for the program of each command that this run can start.

@@ -8,7 +8,7 @@ use nemesis::NodeId;
 use nemesis_net::Launch;
 use system_file::{CommandLine, FaultSpec, Files, Placeholders};
 
-use super::launcher::{Launcher, config_folder, own_values};
+use super::launcher::{Launcher, config_directory, own_values};
 use super::roster::{Role, Roster, Settings};
 use crate::cluster::addresses::ClusterMap;
 use crate::cluster::interface::system::{Readiness, Stage};
@@ -38,7 +38,7 @@ pub(super) fn write_files(
             let role = if name.is_empty() { Some(own_role) } else { named };
             role.iter().flat_map(|role| role.nodes.iter().map(|node| own_values(role, *node, map))).collect()
         };
-        let folder = config_folder(&map.nodes[node]);
+        let folder = config_directory(&map.nodes[node]);
         for template in &own_role.spec.templates {
             fs::create_dir_all(&folder).map_err(Error::file(&folder))?;
             let path = folder.join(&template.name);

@@ -10,10 +10,10 @@ use crate::error::Error;
 /// A conflict between a system file and the files that it includes, the run's flags, or the installed
 /// programs.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Unfit {
+pub(super) enum ConfigError {
     /// Wraps an error with its location, such as a line, role or key.
     #[error("{place}: {why}")]
-    At { place: String, why: Box<Unfit> },
+    At { place: String, why: Box<ConfigError> },
 
     // Errors in included systems.
     #[error(transparent)]
@@ -68,14 +68,14 @@ pub(super) enum Unfit {
     #[error("{name} is not installed: {install}")]
     NotInstalled { name: String, install: String },
     #[error("program {program} not found in {}", folder.display())]
-    NotInFolder { program: String, folder: PathBuf },
+    NotInDirectory { program: String, folder: PathBuf },
     #[error("program {program} not found in PATH")]
     NotInPath { program: String },
 }
 
-impl Unfit {
-    pub(super) fn at(self, place: String) -> Unfit {
-        Unfit::At { place, why: Box::new(self) }
+impl ConfigError {
+    pub(super) fn at(self, place: String) -> ConfigError {
+        ConfigError::At { place, why: Box::new(self) }
     }
 
     /// Converts this error to a usage error that starts with the system's name.

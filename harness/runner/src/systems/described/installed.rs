@@ -8,7 +8,7 @@ use std::{env, fs, io, thread};
 
 use system_file::{CommandLine, Files, Need};
 
-use super::error::Unfit;
+use super::error::ConfigError;
 use crate::paths::is_program;
 
 /// The timeout for a `check` command in `needs`.
@@ -80,16 +80,16 @@ impl SearchPath {
     }
 
     /// Checks that a command's program exists. The error says where it was expected.
-    pub(super) fn find_program(&self, command: &CommandLine) -> Result<(), Unfit> {
+    pub(super) fn find_program(&self, command: &CommandLine) -> Result<(), ConfigError> {
         let program = &command.words[0];
         let is_path = Path::new(program).components().count() > 1;
         match &command.files {
             // Skip a program name with a placeholder, because it isn't resolved until the node starts.
             _ if program.contains('{') => Ok(()),
             Files::Folder(folder) if is_path && !folder.join(program).exists() => {
-                Err(Unfit::NotInFolder { program: program.clone(), folder: folder.clone() })
+                Err(ConfigError::NotInDirectory { program: program.clone(), folder: folder.clone() })
             }
-            _ if !is_path && !self.has(program) => Err(Unfit::NotInPath { program: program.clone() }),
+            _ if !is_path && !self.has(program) => Err(ConfigError::NotInPath { program: program.clone() }),
             _ => Ok(()),
         }
     }

@@ -8,7 +8,7 @@ use nemesis_net::Launch;
 use system_file::{CommandLine, Description, Durability, InvariantSpec, Listing, Rule};
 
 use super::Described;
-use super::error::Unfit;
+use super::error::ConfigError;
 use super::launcher::Launcher;
 use super::roster::{Role, Roster};
 use crate::cluster::addresses::ClusterMap;
@@ -124,7 +124,7 @@ pub(super) fn database<'a>(
     system: &Described,
     roster: &'a Roster,
     on: Option<&str>,
-) -> Result<(&'a Role, ForSql, Login), Unfit> {
+) -> Result<(&'a Role, ForSql, Login), ConfigError> {
     let file = &system.file;
     let mut databases = Vec::new();
     for (index, role) in roster.roles.iter().enumerate() {
@@ -136,8 +136,8 @@ pub(super) fn database<'a>(
         let login = system.running.login(&role.spec.name).cloned().unwrap_or_else(of_file);
         databases.push((role, sql, login));
     }
-    let example = databases.first().map(|(role, ..)| role.spec.name.clone()).ok_or(Unfit::NoDatabase)?;
+    let example = databases.first().map(|(role, ..)| role.spec.name.clone()).ok_or(ConfigError::NoDatabase)?;
     let roles = databases.iter().map(|(role, ..)| &role.spec.name).join(", ");
     databases.retain(|(role, ..)| on.is_none_or(|on| on == role.spec.name));
-    databases.into_iter().exactly_one().map_err(|_| Unfit::WhichDatabase { roles, example })
+    databases.into_iter().exactly_one().map_err(|_| ConfigError::WhichDatabase { roles, example })
 }

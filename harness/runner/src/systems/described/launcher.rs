@@ -58,7 +58,7 @@ impl Launcher {
         let has_clients = roster.roles[roster.client_role].nodes.contains(&node);
         values.set("has-clients", if has_clients { "yes" } else { "no" });
         values.set("data", endpoints.data().display());
-        values.set("config", config_folder(endpoints).display());
+        values.set("config", config_directory(endpoints).display());
         values.set("history", run_folder.join("history.jsonl").display());
         values.set("workload", workload);
         values.set("program", role.program(&search_path).unwrap_or_default().display());
@@ -197,6 +197,6 @@ fn address_of(role: &Role, node: NodeId, map: &ClusterMap) -> Host {
 
 /// Returns the directory for a node's rendered templates. It is separate from the data directory, which some
 /// programs require to be empty.
-pub(super) fn config_folder(endpoints: &Endpoints) -> PathBuf {
+pub(super) fn config_directory(endpoints: &Endpoints) -> PathBuf {
     endpoints.folder.join("config")
 }

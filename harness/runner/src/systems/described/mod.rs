@@ -35,10 +35,10 @@ use nix::sys::signal::Signal;
 use system_file::{CommandLine, Description, Files, HTTP, Runs, Speaks, Variation};
 
 use self::launcher::{Launcher, Launchers};
-use self::probe::{FileProbe, LeaderQuestion, WithoutPort};
-use self::question::Question;
+use self::probe::{FileProbe, LeaderCheck, WithoutPort};
+use self::question::NodeCheck;
 use self::roster::{Role, Roster, Settings};
-use self::running::RunningRoles;
+use self::running::ExternalRoles;
 use crate::cluster::addresses::{ClusterMap, Endpoints, Links, url};
 use crate::cluster::claims::Claims;
 use crate::cluster::interface::client_entry::{ClientEntry, IdentityCheck};
@@ -73,7 +73,7 @@ pub(super) struct Described {
     no_clock: Option<String>,
     programs: Programs,
     launchers: Launchers,
-    running: RunningRoles,
+    running: ExternalRoles,
     /// The services of its Compose project, if it has one.
     services: Option<Services>,
     secrets: Arc<Secrets>,
@@ -94,7 +94,7 @@ struct Current {
 }
 
 impl Current {
-    fn of(roster: Roster, running: &RunningRoles, token: Option<String>) -> Arc<Current> {
+    fn of(roster: Roster, running: &ExternalRoles, token: Option<String>) -> Arc<Current> {
         let claims = roster.roles.iter().map(|role| (role.spec.name.clone(), Arc::default())).collect();
         Arc::new(Current { token, roster, claims, clients: running.clients() })
     }
@@ -135,14 +135,14 @@ impl Described {
             .retain(|kind| is_by_name(kind) && is_possible(kind) && !file.unsupported.contains_key(kind));
         faults_by_name.retain(|kind| *kind != Kind::Clock || no_clock.is_none());
 
-        let running = RunningRoles::of(&file);
+        let running = ExternalRoles::of(&file);
         running.restrict(&mut faults, &mut faults_by_name);
 
         let programs = Programs::default();
         let launchers = Launchers::default();
         let secrets = Arc::new(Secrets::new(file.application.secrets.clone()));
         for secret in services.iter().flat_map(|services| services.project.secrets()) {
-            secrets.stand_in(&secret.as_str().into());
+            secrets.register_value(&secret.as_str().into());
             secrets.learn_with_lines(secret.as_str());
         }
         let latest_pages = LatestPages::default();
@@ -295,7 +295,7 @@ impl System for Described {
         let role = roster.roles.iter().find(|role| role.nodes.contains(&node));
         let role = role.unwrap_or(&roster.roles[roster.client_role]);
         let launcher = self.launchers.of(node, endpoints);
-        let question = |check, name| Question::new(check, name, &launcher, endpoints, &self.programs);
+        let question = |check, name| NodeCheck::new(check, name, &launcher, endpoints, &self.programs);
         let claims = Arc::clone(&claims[&role.spec.name]);
         Arc::new(FileProbe {
             protocol: self.protocol_probe(roster, role, node, endpoints),
@@ -304,7 +304,7 @@ impl System for Described {
                 .spec
                 .leader
                 .as_ref()
-                .map(|check| LeaderQuestion::new(node, question(check, "leader"), claims)),
+                .map(|check| LeaderCheck::new(node, question(check, "leader"), claims)),
         })
     }
 
@@ -481,7 +481,7 @@ impl System for Described {
             output_patterns,
             timeouts: roster.timeouts,
             defaults: self.file.defaults.clone(),
-            ops: secrets::with_stand_ins(self.running.ops(&self.file), &self.secrets),
+            ops: secrets::with_placeholders(self.running.ops(&self.file), &self.secrets),
             secrets: Arc::clone(&self.secrets),
             can_check_durability: invariants::can_check_durability(&self.file),
             has_deadlines: self.file.application.invariants.iter().any(|spec| spec.eventually.is_some()),
@@ -601,7 +601,7 @@ impl System for Described {
 fn protocol_of(
     file: &Description,
     overrides: &Overrides,
-    running: &RunningRoles,
+    running: &ExternalRoles,
     launchers: &Launchers,
     programs: &Programs,
     secrets: &Arc<Secrets>,

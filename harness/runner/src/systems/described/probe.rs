@@ -9,7 +9,7 @@ use futures_util::future::{BoxFuture, ready};
 use nemesis::NodeId;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::question::Question;
+use super::question::NodeCheck;
 use crate::cluster::claims::Claims;
 use crate::cluster::interface::protocol::{NodeStatus, Probe};
 
@@ -24,8 +24,8 @@ const MAX_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct FileProbe {
     pub(super) protocol: Arc<dyn Probe>,
-    pub(super) ready: Option<Question>,
-    pub(super) leader: Option<LeaderQuestion>,
+    pub(super) ready: Option<NodeCheck>,
+    pub(super) leader: Option<LeaderCheck>,
 }
 
 impl Probe for FileProbe {
@@ -75,9 +75,9 @@ impl Probe for WithoutPort {
 }
 
 /// Runs the `leader` check for one node, and caches the result.
-pub(super) struct LeaderQuestion {
+pub(super) struct LeaderCheck {
     node: NodeId,
-    question: Arc<Question>,
+    question: Arc<NodeCheck>,
     /// The leadership claims of all nodes in this node's role.
     claims: Arc<Mutex<Claims>>,
     state: tokio::sync::Mutex<State>,
@@ -85,12 +85,12 @@ pub(super) struct LeaderQuestion {
 
 #[derive(Default)]
 struct State {
-    last: Option<Answer>,
+    last: Option<LeaderResult>,
     /// The check that is in progress.
-    next: Option<AbortOnDropHandle<Answer>>,
+    next: Option<AbortOnDropHandle<LeaderResult>>,
 }
 
-struct Answer {
+struct LeaderResult {
     /// Whether the node is the leader, or `None` if the check timed out.
     leads: Option<bool>,
     /// The server's version, or `None` until the node has responded to the protocol's probe.
@@ -98,9 +98,9 @@ struct Answer {
     expires: Instant,
 }
 
-impl LeaderQuestion {
-    pub(super) fn new(node: NodeId, question: Question, claims: Arc<Mutex<Claims>>) -> LeaderQuestion {
-        LeaderQuestion { node, question: Arc::new(question), claims, state: tokio::sync::Mutex::default() }
+impl LeaderCheck {
+    pub(super) fn new(node: NodeId, question: NodeCheck, claims: Arc<Mutex<Claims>>) -> LeaderCheck {
+        LeaderCheck { node, question: Arc::new(question), claims, state: tokio::sync::Mutex::default() }
     }
 
     /// Returns the node's status from the last finished check, and starts a new check when one is due. Only
@@ -130,12 +130,12 @@ impl LeaderQuestion {
     }
 }
 
-async fn ask(question: Arc<Question>, protocol: Arc<dyn Probe>, mut version: Option<String>) -> Answer {
+async fn ask(question: Arc<NodeCheck>, protocol: Arc<dyn Probe>, mut version: Option<String>) -> LeaderResult {
     if version.is_none() {
         version = protocol.status().await.map(|status| status.version);
     }
     let began = Instant::now();
     let leads = question.ask().await;
     let pause = (began.elapsed() * PAUSE_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL);
-    Answer { leads, version, expires: Instant::now() + pause }
+    LeaderResult { leads, version, expires: Instant::now() + pause }
 }

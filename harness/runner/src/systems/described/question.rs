@@ -20,18 +20,18 @@ use crate::cluster::programs::Programs;
 /// The timeout for a check command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of response bytes to search for the expected string.
-const MAX_ANSWER: u64 = 1 << 20;
+const MAX_RESPONSE_BYTES: u64 = 1 << 20;
 /// The maximum number of characters to quote from a response that lacks the expected string.
 const MAX_QUOTE: usize = 200;
 
 /// A system file's `ready` or `leader` check, bound to one node.
-pub(super) enum Question {
+pub(super) enum NodeCheck {
     Tcp(SocketAddr),
     Http { address: String, path: String, contains: Option<String>, output: PathBuf },
     Command(Box<Launch>, Programs),
 }
 
-impl Question {
+impl NodeCheck {
     /// Binds a check to a node. A command's output, or a request's error, is written to the file `name` in
     /// the node's directory.
     pub(super) fn new(
@@ -40,20 +40,20 @@ impl Question {
         launcher: &Launcher,
         endpoints: &Endpoints,
         programs: &Programs,
-    ) -> Question {
+    ) -> NodeCheck {
         let output = endpoints.folder.join(name);
         match check {
-            Check::Tcp => Question::Tcp(endpoints.client),
+            Check::Tcp => NodeCheck::Tcp(endpoints.client),
             Check::Http { url, contains, .. } => {
                 let url = launcher.values.fill(url);
                 let rest = url.trim_start_matches("http://");
                 let (address, path) = rest.split_once('/').unwrap_or((rest, ""));
                 let contains = contains.as_ref().map(|text| launcher.values.fill(text));
-                Question::Http { address: address.to_owned(), path: format!("/{path}"), contains, output }
+                NodeCheck::Http { address: address.to_owned(), path: format!("/{path}"), contains, output }
             }
             Check::Command(command) => {
                 let launch = Launch { stdout: output.clone(), stderr: output, ..launcher.launch(command) };
-                Question::Command(Box::new(launch), programs.clone())
+                NodeCheck::Command(Box::new(launch), programs.clone())
             }
             _ => unreachable!("the parser has no other check"),
         }
@@ -62,8 +62,8 @@ impl Question {
     /// Runs the check. Returns `None` if it times out.
     pub(super) async fn ask(&self) -> Option<bool> {
         match self {
-            Question::Tcp(address) => Some(listens(*address).await),
-            Question::Http { address, path, contains, output } => {
+            NodeCheck::Tcp(address) => Some(listens(*address).await),
+            NodeCheck::Http { address, path, contains, output } => {
                 let answer = timeout(PROBE_TIMEOUT, get(address, path, contains.is_some())).await.ok()?;
                 let outcome = match (answer, contains) {
                     (Ok((200..=299, body)), Some(text)) if !body.contains(text) => {
@@ -79,7 +79,7 @@ impl Question {
                 drop(fs::write(output, format!("GET http://{address}{path}: {outcome}\n")));
                 Some(false)
             }
-            Question::Command(launch, programs) => {
+            NodeCheck::Command(launch, programs) => {
                 let status = timeout(COMMAND_TIMEOUT, programs.run(launch)).await.ok()?;
                 Some(status.is_ok_and(|status| status.success()))
             }
@@ -103,7 +103,7 @@ async fn get(address: &str, path: &str, needs_body: bool) -> io::Result<(u16, St
     let status = str::from_utf8(&line).ok().and_then(|line| line.split(' ').nth(1)?.parse().ok());
     let mut rest = Vec::new();
     if needs_body {
-        (&mut stream).take(MAX_ANSWER).read_to_end(&mut rest).await?;
+        (&mut stream).take(MAX_RESPONSE_BYTES).read_to_end(&mut rest).await?;
     }
     // Drain the response, because servers log an error if the connection is reset while they are writing.
     tokio::spawn(timeout(PROBE_TIMEOUT, async move {
@@ -135,7 +135,7 @@ mod tests {
         });
         let output = tempfile::NamedTempFile::new().unwrap();
         for (text, expected) in [("n2", true), ("n1", false)] {
-            let question = Question::Http {
+            let question = NodeCheck::Http {
                 address: address.clone(),
                 path: "/".to_owned(),
                 contains: Some(text.to_owned()),

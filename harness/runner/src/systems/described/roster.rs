@@ -13,7 +13,7 @@ use nemesis::{Capability, Kind, NodeId, Nodes};
 use system_file::{CommandLine, Description, Files, Need, OptionSpec, RoleSpec, Runs, Timeouts};
 use system_url::Account;
 
-use super::error::Unfit;
+use super::error::ConfigError;
 use super::installed::SearchPath;
 use super::{running, services};
 use crate::cluster::interface::system::System;
@@ -143,7 +143,7 @@ impl Roster {
         nodes: Option<u16>,
         settings: &Settings,
         overrides: &Overrides,
-    ) -> Result<Roster, Unfit> {
+    ) -> Result<Roster, ConfigError> {
         let mut roster = Roster::of_file(file, settings, 0)?;
         for name in overrides.role_nodes.keys().chain(overrides.role_programs.keys()) {
             roster.check_role(name)?;
@@ -160,7 +160,7 @@ impl Roster {
     }
 
     /// Collects the roles of a file, without assigning nodes yet.
-    fn of_file(file: &Description, settings: &Settings, depth: usize) -> Result<Roster, Unfit> {
+    fn of_file(file: &Description, settings: &Settings, depth: usize) -> Result<Roster, ConfigError> {
         let mut roster = Roster {
             roles: Vec::new(),
             client_role: 0,
@@ -196,7 +196,7 @@ impl Roster {
         files: &Files,
         settings: &Settings,
         depth: usize,
-    ) -> Result<(), Unfit> {
+    ) -> Result<(), ConfigError> {
         self.needs.append(&mut spec.needs);
         let Runs::System(name) = &spec.runs else { return self.push(spec, None) };
 
@@ -205,7 +205,7 @@ impl Roster {
         }
         if is_file(name) {
             let path = files.folder("".as_ref()).join(name);
-            let file = load::read(&path).map_err(|error| Unfit::Unreadable(Box::new(error)))?;
+            let file = load::read(&path).map_err(|error| ConfigError::Unreadable(Box::new(error)))?;
             return self.include(spec, &file, settings, depth);
         }
         let Some(system) = bundled().into_iter().find(|system| system.name() == name) else {
@@ -215,7 +215,7 @@ impl Roster {
                 Some(near) => format!("did you mean `{near}`?"),
                 None => format!("known: {}", known.join(", ")),
             };
-            return Err(Unfit::UnknownSystem { name: name.clone(), hint });
+            return Err(ConfigError::UnknownSystem { name: name.clone(), hint });
         };
         self.timeouts.start.get_or_insert(system.start_time());
         self.forgets |= system.loses_data();
@@ -236,9 +236,9 @@ impl Roster {
         file: &Description,
         settings: &Settings,
         depth: usize,
-    ) -> Result<(), Unfit> {
+    ) -> Result<(), ConfigError> {
         if depth == MAX_DEPTH {
-            return Err(Unfit::IncludeCycle);
+            return Err(ConfigError::IncludeCycle);
         }
         let mut inner_settings = outer.set.clone();
         inner_settings.extend(settings.clone());
@@ -247,7 +247,7 @@ impl Roster {
 
         running::check_included(&inner, file)?;
         if file.compose.is_some() {
-            return Err(Unfit::IncludesContainers { system: file.name.clone() });
+            return Err(ConfigError::IncludesContainers { system: file.name.clone() });
         }
         if file.network == Some(NetworkKind::Private) {
             self.needs_private = Some(file.name.clone());
@@ -314,7 +314,7 @@ impl Roster {
         spec.maintenance.extend(outer.maintenance);
         spec.protocol = file.protocol.built_in().or(spec.protocol);
         if outer.setup.is_some() && spec.setup.is_some() {
-            return Err(Unfit::TwoSetups { system: file.name.clone() });
+            return Err(ConfigError::TwoSetups { system: file.name.clone() });
         }
         spec.setup = outer.setup.or(spec.setup.take());
 
@@ -328,7 +328,7 @@ impl Roster {
         Ok(())
     }
 
-    fn push(&mut self, spec: RoleSpec, system: Option<Arc<dyn System>>) -> Result<(), Unfit> {
+    fn push(&mut self, spec: RoleSpec, system: Option<Arc<dyn System>>) -> Result<(), ConfigError> {
         self.check_unused(&spec.name)?;
         self.roles.push(Role {
             login: spec.login.clone(),
@@ -343,14 +343,14 @@ impl Roster {
         Ok(())
     }
 
-    fn check_unused(&self, name: &str) -> Result<(), Unfit> {
+    fn check_unused(&self, name: &str) -> Result<(), ConfigError> {
         if self.roles.iter().flat_map(Role::names).any(|other| other == name) {
-            return Err(Unfit::RoleTwice { role: name.to_owned() });
+            return Err(ConfigError::RoleTwice { role: name.to_owned() });
         }
         Ok(())
     }
 
-    fn number_nodes(&mut self, client_nodes: Option<u16>, overrides: &Overrides) -> Result<(), Unfit> {
+    fn number_nodes(&mut self, client_nodes: Option<u16>, overrides: &Overrides) -> Result<(), ConfigError> {
         let client_role = self.client_role;
         let others = (0..self.roles.len()).filter(|index| *index != client_role);
         let mut numbered = 0_u16;
@@ -361,35 +361,35 @@ impl Roster {
                 client_nodes.filter(|_| index == client_role).or(overrides.role_nodes.get(name).copied());
             let count = chosen.or(role.spec.nodes).expect("each role has a default");
             if let Err(why) = role.spec.node_limits.check(count) {
-                let why = Unfit::from(why);
+                let why = ConfigError::from(why);
                 return Err(if role.spec.is_implicit { why } else { why.at(format!("role `{name}`")) });
             }
             role.nodes = (numbered + 1..=numbered + count).map(NodeId).collect();
             role.program = overrides.role_programs.get(name).cloned();
             numbered += count;
             if numbered > MOST_NODES {
-                return Err(Unfit::TooManyNodes);
+                return Err(ConfigError::TooManyNodes);
             }
         }
         Ok(())
     }
 
-    fn check_role(&self, name: &str) -> Result<(), Unfit> {
+    fn check_role(&self, name: &str) -> Result<(), ConfigError> {
         if self.index_of(name).is_some() {
             return Ok(());
         }
         let known = self.roles.iter().map(|role| &role.spec.name).join(", ");
-        Err(Unfit::UnknownRole { role: name.to_owned(), known })
+        Err(ConfigError::UnknownRole { role: name.to_owned(), known })
     }
 
     /// Rejects invalid option values, and names that look like misspelled options.
-    fn check_settings(&self, settings: &Settings) -> Result<(), Unfit> {
+    fn check_settings(&self, settings: &Settings) -> Result<(), ConfigError> {
         let declared = self.options.keys().map(String::as_str).collect_vec();
         for (whole_name, value) in settings {
             let name = whole_name.split_once(':').map_or(whole_name.as_str(), |(_, name)| name);
             match self.options.get(name) {
                 Some(option) if !option.values.is_empty() && !option.values.contains(value) => {
-                    return Err(Unfit::OptionValue {
+                    return Err(ConfigError::OptionValue {
                         name: whole_name.clone(),
                         value: value.clone(),
                         values: option.values.join(", "),
@@ -397,7 +397,7 @@ impl Roster {
                 }
                 None if name == whole_name && name.len() > 3 => {
                     if let Some(near) = meant_by(name, &declared) {
-                        return Err(Unfit::MisspeltOption {
+                        return Err(ConfigError::MisspeltOption {
                             name: name.to_owned(),
                             value: value.clone(),
                             meant: near.to_owned(),
@@ -473,7 +473,7 @@ mod tests {
         nodes: Option<u16>,
         set: &[(&str, &str)],
         overrides: &Overrides,
-    ) -> Result<Roster, Unfit> {
+    ) -> Result<Roster, ConfigError> {
         let file = load::parse(text, &Files::Folder("/app".into())).unwrap();
         Roster::new(&file, nodes, &settings(set), overrides)
     }

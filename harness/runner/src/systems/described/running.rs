@@ -11,7 +11,7 @@ use system_file::{Description, RoleSpec};
 use system_url::Host;
 use workload::application::Ops;
 
-use super::error::Unfit;
+use super::error::ConfigError;
 use super::roster::{Role, Roster};
 use crate::cluster::foreign_data::{ForeignData, new_prefix};
 use crate::cluster::interface::protocol::Protocol;
@@ -25,26 +25,26 @@ const EXTERNAL_FAULT_HINT: &str = "the harness did not start these nodes; to inj
      table to a system file";
 
 /// The external roles, by name. Only the top-level file can define them, not an included file.
-pub(super) struct RunningRoles(BTreeMap<String, RunningRole>);
+pub(super) struct ExternalRoles(BTreeMap<String, ExternalRole>);
 
-struct RunningRole {
+struct ExternalRole {
     remote: Remote,
     /// The test data that the built-in client creates in the external cluster. `None` if the protocol has no
     /// built-in client.
     data: Option<ForeignData>,
 }
 
-impl RunningRoles {
-    pub(super) fn of(file: &Description) -> RunningRoles {
+impl ExternalRoles {
+    pub(super) fn of(file: &Description) -> ExternalRoles {
         let mut roles = BTreeMap::new();
         for role in &file.roles {
             let Some(resolved) = role.running() else { continue };
             let remote = Remote::new(resolved.clone());
             let client = registry::client(remote.url.protocol());
             let data = client.and_then(|client| ForeignData::new(remote.clone(), new_prefix(), client));
-            roles.insert(role.name.clone(), RunningRole { remote, data });
+            roles.insert(role.name.clone(), ExternalRole { remote, data });
         }
-        RunningRoles(roles)
+        ExternalRoles(roles)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -127,12 +127,12 @@ impl Role {
 
 /// Removes the network faults of all roles if any role is external, because nodes then connect to each other
 /// directly.
-pub(super) fn restrict_others(roster: &mut Roster) -> Result<(), Unfit> {
+pub(super) fn restrict_others(roster: &mut Roster) -> Result<(), ConfigError> {
     if roster.roles.iter().all(|role| role.spec.running().is_none()) {
         return Ok(());
     }
     if let Some(name) = &roster.needs_private {
-        return Err(Unfit::PrivateBesideRunning { system: name.clone() });
+        return Err(ConfigError::PrivateBesideRunning { system: name.clone() });
     }
     for RoleSpec { faults, faults_by_name, .. } in roster.roles.iter_mut().map(|role| &mut role.spec) {
         for kinds in faults.iter_mut().chain([faults_by_name]) {
@@ -143,9 +143,9 @@ pub(super) fn restrict_others(roster: &mut Roster) -> Result<(), Unfit> {
 }
 
 /// Rejects external roles in an included file.
-pub(super) fn check_included(roster: &Roster, file: &Description) -> Result<(), Unfit> {
+pub(super) fn check_included(roster: &Roster, file: &Description) -> Result<(), ConfigError> {
     if roster.roles.iter().any(|role| role.spec.running().is_some()) {
-        return Err(Unfit::IncludesRunning { system: file.name.clone() });
+        return Err(ConfigError::IncludesRunning { system: file.name.clone() });
     }
     Ok(())
 }

@@ -49,16 +49,16 @@ pub(super) fn resolve(file: &Description, settings: &Settings, secrets: &Secrets
 }
 
 /// Returns the ops with the literal values of secret arguments replaced by placeholders.
-pub(super) fn with_stand_ins(mut ops: Arc<Ops>, secrets: &Secrets) -> Arc<Ops> {
+pub(super) fn with_placeholders(mut ops: Arc<Ops>, secrets: &Secrets) -> Arc<Ops> {
     for (name, argument) in Arc::make_mut(&mut ops).values_mut().flat_map(|op| &mut op.arguments) {
         match argument {
             Argument::OneOf(values) if secrets.is_named(name) => {
                 for value in values {
-                    *value = secrets.stand_in(value).into();
+                    *value = secrets.register_value(value).into();
                 }
             }
             Argument::Text(text) if secrets.is_named(name) && !text.contains('{') => {
-                *text = secrets.stand_in(&text.as_str().into());
+                *text = secrets.register_value(&text.as_str().into());
             }
             _ => {}
         }

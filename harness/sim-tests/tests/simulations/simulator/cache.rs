@@ -156,7 +156,7 @@ fn run_of_the_cache_is_identical_when_repeated() {
 
 /// A reduced cache failure names its system, and can be replayed from its file.
 #[test]
-fn failure_of_the_cache_is_minimized() {
+fn cache_failure_is_reduced() {
     let bugs = System::Cache.bugs(&["answer-writes-at-once".to_owned()]).unwrap();
     let plan = Plan { bugs, time_limit: Duration::from_secs(5), ..plan(Name::Register, 3) };
     let shrunk = plan.shrink(0, &mut |_, _, _| {}, &AtomicBool::new(false)).unwrap();

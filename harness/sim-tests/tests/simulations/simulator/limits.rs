@@ -25,7 +25,7 @@ fn outcomes(limits: Option<Limits>, text: &str) -> usize {
 const LOW: Limits = Limits { sessions: 3, uncommitted: 300, value: 3_000 };
 
 #[test]
-fn writes_are_refused_while_much_is_uncommitted() {
+fn writes_are_rejected_above_the_uncommitted_limit() {
     assert_eq!(outcomes(None, "too many requests"), 0);
     assert!(outcomes(Some(LOW), "too many requests") > 10);
 }

@@ -10,7 +10,7 @@ use sim::{ReplayFile, ReplayOp, RunOptions};
 /// The vote is stored twice. With a single copy, its damage would look like a torn write, and the node would
 /// use the state before the vote.
 #[test]
-fn vote_is_remembered_whichever_bit_rots() {
+fn vote_survives_any_bit_flip() {
     let mut file = ReplayFile::parse(include_str!("../../rot.json")).unwrap();
     let write = |number: u64| ReplayOp {
         time: 150_000_000 + number * 20_000_000,

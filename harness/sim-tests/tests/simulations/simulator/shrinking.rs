@@ -29,7 +29,7 @@ fn shrink(plan: &Plan, seed: u64) -> (Shrunk, Vec<(usize, usize, u64)>) {
 }
 
 #[test]
-fn minimized_case_does_not_depend_on_threads() {
+fn reduced_case_does_not_depend_on_threads() {
     let plan = Plan { time_limit: Duration::from_secs(5), ..all_faults(Bug::AckBeforeQuorum) };
     let seed = first_failure(&plan);
     let with = |threads| {
@@ -46,7 +46,7 @@ fn minimized_case_does_not_depend_on_threads() {
 /// four faults would remain.
 #[test]
 #[ignore = "night: takes long"]
-fn minimized_case_has_few_ops_and_faults() {
+fn reduced_case_has_few_ops_and_faults() {
     for bug in [Bug::AckBeforeSync, Bug::ReadBeforeOwnCommit, Bug::CountUnsynced] {
         let plan = all_faults(bug);
         let (small, _) = shrink(&plan, first_failure(&plan));

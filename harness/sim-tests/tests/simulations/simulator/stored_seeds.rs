@@ -12,7 +12,7 @@ use std::{env, fs, thread};
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/seeds.txt");
 /// The number of seeds to try when searching for a replacement. The rarest failure needs about a tenth as
 /// many.
-const SEARCHED: u64 = 5_000;
+const MAX_SEEDS: u64 = 5_000;
 
 /// Serializes access to the seed file, because tests run in parallel and may all update it.
 static FILE_LOCK: Mutex<()> = Mutex::new(());
@@ -34,8 +34,8 @@ pub(crate) fn replay<T>(what: &str, shows: impl Fn(u64) -> Option<T>) -> T {
              UPDATE_GOLDENFILES=1 cargo test --release -p sim-tests {test}"
         );
     }
-    let found = (0..SEARCHED).find_map(|seed| Some((seed, shows(seed)?)));
-    let (seed, shown) = found.unwrap_or_else(|| panic!("none of {SEARCHED} seeds shows `{what}`"));
+    let found = (0..MAX_SEEDS).find_map(|seed| Some((seed, shows(seed)?)));
+    let (seed, shown) = found.unwrap_or_else(|| panic!("none of {MAX_SEEDS} seeds shows `{what}`"));
     store_seed(what, seed);
     shown
 }

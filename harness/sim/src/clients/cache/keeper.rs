@@ -23,7 +23,7 @@ const PAUSE: std::ops::Range<u64> = 10..200;
 const KNOWN: usize = 16;
 
 /// A caching client, together with the server's tracking state for that client.
-pub(super) struct Keeper {
+pub(super) struct CachingClient {
     rng: ChaCha8Rng,
     next: Duration,
     known: VecDeque<Bytes>,
@@ -44,12 +44,12 @@ struct Kept {
     since: Index,
 }
 
-impl Keeper {
-    pub(super) fn new(seed: u64, shards: usize) -> Keeper {
+impl CachingClient {
+    pub(super) fn new(seed: u64, shards: usize) -> CachingClient {
         let mut tracking = Tracking::with_fixed_seed(shards);
         let on = cache::command::TrackingOptions { is_on: true, ..Default::default() };
         tracking.set(CLIENT, on).expect("these options are valid");
-        Keeper {
+        CachingClient {
             rng: ChaCha8Rng::seed_from_u64(seed),
             next: Duration::ZERO,
             known: VecDeque::new(),
@@ -65,18 +65,18 @@ impl Keeper {
     /// its shards.
     pub(super) fn doubts(&mut self) {
         self.tracking.clear();
-        self.tell();
+        self.send_invalidations();
     }
 
     /// Invalidates the values of a shard after this process's term as its primary has ended.
     pub(super) fn move_away(&mut self, shard: usize) {
         self.tracking.move_away(shard);
-        self.tell();
+        self.send_invalidations();
     }
 
     /// Delivers pending invalidations immediately. If responses are being held, the invalidations are
     /// repeated after them, because those responses may contain stale values.
-    fn tell(&mut self) {
+    fn send_invalidations(&mut self) {
         for notice in self.tracking.take(CLIENT) {
             if !self.held.is_empty() {
                 self.repeats.add(&notice, self.released + self.held.len() as u64);
@@ -124,7 +124,7 @@ impl Keeper {
         let changes = node.take_changes();
         let has_expired = changes.gone.iter().any(|key| self.kept.contains_key(key));
         self.tracking.changed_all(&changes, None);
-        self.tell();
+        self.send_invalidations();
         has_expired
     }
 

@@ -21,12 +21,12 @@ use raft::{Index, NodeId, Now};
 use replica::{Call, CallId};
 
 use super::collections::{self, Blocked};
-use super::keeper::Keeper;
+use super::keeper::CachingClient;
 use super::machine::{Cluster, Query, Reply};
 use super::observer::{self, Observer};
 use super::random_proposals::RandomProposals;
 use super::situations::{self, Situations};
-use super::streams::{Incoming, Outgoing, Said};
+use super::streams::{Incoming, Outgoing, PeerMessage};
 use super::{Asked, CacheSettings, SHARDS, databases};
 use crate::cluster::node::Node;
 use crate::cluster::second_core::{Input, Output, Process, SecondCore};
@@ -66,7 +66,7 @@ pub(crate) struct CacheProcess {
     proposals: Option<RandomProposals>,
     situations: Situations,
     /// A caching client, which only some runs have.
-    pub(super) keeper: Option<Keeper>,
+    pub(super) keeper: Option<CachingClient>,
     /// True if the process was asked to stop and is now ready to exit.
     has_left: bool,
 }
@@ -96,7 +96,7 @@ pub(super) struct Answered {
 
 impl CacheProcess {
     /// Processes received messages. Each stream stops at the first message that needs a newer map.
-    fn hear(&mut self, close: &mut Vec<(NodeId, u64)>) -> Result<(), String> {
+    fn process_messages(&mut self, close: &mut Vec<(NodeId, u64)>) -> Result<(), String> {
         for from in self.incoming.nodes() {
             while let Some(stream) = self.incoming.stream(from) {
                 let Some(message) = stream.waiting.pop_front() else { break };
@@ -311,7 +311,7 @@ impl CacheProcess {
                 Input::Message(from, connection, said) => {
                     // Reject a stream that is addressed to a different incarnation of this node.
                     let own = (self.node.id(), self.node.incarnation());
-                    let is_meant = !matches!(&said, Said::Hello(hello) if hello.to != own);
+                    let is_meant = !matches!(&said, PeerMessage::Hello(hello) if hello.to != own);
                     if !is_meant || !self.incoming.push(from, connection, said) {
                         out.close.push((from, connection));
                     }
@@ -336,9 +336,9 @@ impl CacheProcess {
             self.situations.learned(self.node.id(), &before, self.node.map());
             out.remarks.extend(changes(&before, self.node.map()));
         }
-        self.hear(&mut out.close)?;
+        self.process_messages(&mut out.close)?;
         if self.timers.begin_pass(&mut self.node, &self.policy, now.0) {
-            self.keeper.iter_mut().for_each(Keeper::doubts);
+            self.keeper.iter_mut().for_each(CachingClient::doubts);
         }
         if is_new || self.timers.has_ticked() {
             self.retry(now, out);
@@ -430,7 +430,7 @@ fn changes(before: &Map, now: &Map) -> impl Iterator<Item = String> {
 
 impl SecondCore<Cluster> for CacheProcess {
     const EXISTS: bool = true;
-    type Message = Said;
+    type Message = PeerMessage;
     type Observer = Observer;
 
     fn begin(process: &Process<'_>) -> CacheProcess {
@@ -466,7 +466,7 @@ impl SecondCore<Cluster> for CacheProcess {
             pass: 0,
             proposals: RandomProposals::of(random, late_proposals, window.is_some()).filter(|_| !is_calm),
             situations: Situations::default(),
-            keeper: keeps_values.then(|| Keeper::new(random, shards)),
+            keeper: keeps_values.then(|| CachingClient::new(random, shards)),
             has_left: false,
         }
     }

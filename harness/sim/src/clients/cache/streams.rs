@@ -19,23 +19,23 @@ const STUCK: Duration = Duration::from_secs(2);
 
 /// A message on a connection between two processes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum Said {
+pub(crate) enum PeerMessage {
     Hello(Hello),
     Message(Frame),
 }
 
-impl fmt::Display for Said {
+impl fmt::Display for PeerMessage {
     /// Formats the message as one line of a trace.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Said::Hello(hello) => write!(f, "Hello map={} received={}", hello.map, hello.taken),
-            Said::Message(Frame::Ack { number, map }) => write!(f, "Acked {number} map={map}"),
-            Said::Message(Frame::Batch(Parcel { number, map, confirmed, parts, .. })) => {
+            PeerMessage::Hello(hello) => write!(f, "Hello map={} received={}", hello.map, hello.taken),
+            PeerMessage::Message(Frame::Ack { number, map }) => write!(f, "Acked {number} map={map}"),
+            PeerMessage::Message(Frame::Batch(Parcel { number, map, confirmed, parts, .. })) => {
                 let kind = if parts.is_empty() { "Heartbeat" } else { "Batch" };
                 write!(f, "{kind} {number} map={map} confirmed={confirmed}")?;
                 parts.iter().try_for_each(|part| part_of(part, f))
             }
-            Said::Message(other) => write!(f, "{other:?}"),
+            PeerMessage::Message(other) => write!(f, "{other:?}"),
         }
     }
 }
@@ -100,12 +100,12 @@ impl Outgoing {
     }
 
     /// Adds a message to the stream. If connected, returns the connection and the message to send on it.
-    pub(super) fn push(&mut self, message: Frame) -> Option<(u64, Said)> {
+    pub(super) fn push(&mut self, message: Frame) -> Option<(u64, PeerMessage)> {
         if let Frame::Batch(batch) = &message {
             self.batches.push_back((batch.number, message.clone()));
         }
         // An ack can be dropped while disconnected, because the next `Hello` carries the same information.
-        self.connection.map(|connection| (connection, Said::Message(message)))
+        self.connection.map(|connection| (connection, PeerMessage::Message(message)))
     }
 
     /// Drops the batches up to this number, which the other process has acknowledged.
@@ -133,11 +133,11 @@ impl Outgoing {
     }
 
     /// Opens a connection. Returns the messages to send: `Hello`, then every unacknowledged batch.
-    pub(super) fn dial(&mut self, connection: u64, hello: Hello, now: Duration) -> Vec<Said> {
+    pub(super) fn dial(&mut self, connection: u64, hello: Hello, now: Duration) -> Vec<PeerMessage> {
         self.connection = Some(connection);
         self.dialled = Some(now);
-        let batches = self.batches.iter().map(|(_, batch)| Said::Message(batch.clone()));
-        std::iter::once(Said::Hello(hello)).chain(batches).collect()
+        let batches = self.batches.iter().map(|(_, batch)| PeerMessage::Message(batch.clone()));
+        std::iter::once(PeerMessage::Hello(hello)).chain(batches).collect()
     }
 }
 
@@ -159,10 +159,10 @@ pub(super) struct Stream {
 impl Incoming {
     /// Queues a received message. Returns false if the connection must be closed, because it has been
     /// superseded or didn't start with `Hello`.
-    pub(super) fn push(&mut self, from: NodeId, connection: u64, said: Said) -> bool {
+    pub(super) fn push(&mut self, from: NodeId, connection: u64, said: PeerMessage) -> bool {
         let known = self.0.get_mut(&from);
         match said {
-            Said::Hello(hello) => {
+            PeerMessage::Hello(hello) => {
                 if known.is_some_and(|known| known.connection > connection) {
                     return false;
                 }
@@ -172,7 +172,7 @@ impl Incoming {
                 self.0.insert(from, stream);
                 true
             }
-            Said::Message(message) => match known.filter(|known| known.connection == connection) {
+            PeerMessage::Message(message) => match known.filter(|known| known.connection == connection) {
                 Some(known) => {
                     known.waiting.push_back(message);
                     true

@@ -31,7 +31,7 @@ use crate::checks::digest::Digest;
 use crate::run::settings::Settings;
 use crate::system::{Machine, Next, Responder, Simulated};
 
-use self::on_disk::{OnDisk, Trouble};
+use self::on_disk::{OnDisk, ReadError};
 pub(crate) use self::queue::OnGroup;
 use self::server::Server;
 pub use self::settings::EventStoreSettings;
@@ -165,7 +165,7 @@ fn read(
     archive: &Archive<OnDisk>,
     stream: &Key,
     last: Option<u64>,
-) -> Result<Vec<Seen>, Trouble> {
+) -> Result<Vec<Seen>, ReadError> {
     let is_of_all = stream.as_str() == ALL;
     let source = if is_of_all { Source::All } else { Source::Stream(stream.as_str().to_owned().into()) };
     let begin = if last.is_some() { Begin::End } else { Begin::Start };
@@ -204,7 +204,7 @@ fn follow(
     stream: &Key,
     after: Option<u64>,
     prefix: Option<&str>,
-) -> Result<Ret, Trouble> {
+) -> Result<Ret, ReadError> {
     let is_of_all = stream.as_str() == ALL;
     let source = if is_of_all { Source::All } else { Source::Stream(stream.as_str().to_owned().into()) };
     let filter = Filter::prefixes(Field::Stream, vec![prefix.unwrap_or("k").to_owned().into()]);
@@ -299,7 +299,7 @@ impl Simulated for Events {
             (Op::Append { .. }, Open::Asked, Reply::Refused(refusal)) => return refused(&refusal),
             (Op::Append { expected, events }, Open::Looking { last, since }, Reply::View(view)) => {
                 let append = appended(key, *expected, events);
-                view.done_before(&archive, &append.writes[0], since).map_err(Trouble::from).map(|done| {
+                view.done_before(&archive, &append.writes[0], since).map_err(ReadError::from).map(|done| {
                     match done {
                         Some((revision, position)) => Ret::Appended { revision, position },
                         None => Ret::Refused { last },

@@ -73,24 +73,24 @@ impl Files for OnDisk {
 }
 
 /// Why a read failed.
-pub(super) enum Trouble {
+pub(super) enum ReadError {
     Damaged(Damaged),
     InvalidResponse(InvalidResponse),
 }
 
-impl From<Damaged> for Trouble {
-    fn from(why: Damaged) -> Trouble {
-        Trouble::Damaged(why)
+impl From<Damaged> for ReadError {
+    fn from(why: Damaged) -> ReadError {
+        ReadError::Damaged(why)
     }
 }
 
-impl From<InvalidResponse> for Trouble {
-    fn from(why: InvalidResponse) -> Trouble {
-        Trouble::InvalidResponse(why)
+impl From<InvalidResponse> for ReadError {
+    fn from(why: InvalidResponse) -> ReadError {
+        ReadError::InvalidResponse(why)
     }
 }
 
-impl Trouble {
+impl ReadError {
     /// Converts the error into the op's outcome. The op fails if an injected fault corrupted the file. Any
     /// other read error is a bug, and is returned as [`InvalidResponse`].
     pub(super) fn outcome<Ret>(self, files: &OnDisk) -> Result<Outcome<Ret>, InvalidResponse> {
@@ -99,11 +99,11 @@ impl Trouble {
                 && files.disk.as_ref().is_some_and(|disk| disk.has_rotted(&file_name(number)))
         };
         match self {
-            Trouble::Damaged(why) if is_lost(why.number) => Ok(Outcome::Fail(why.to_string())),
-            Trouble::Damaged(why) => {
+            ReadError::Damaged(why) if is_lost(why.number) => Ok(Outcome::Fail(why.to_string())),
+            ReadError::Damaged(why) => {
                 Err(InvalidResponse(format!("{why}, although no fault damaged the file")))
             }
-            Trouble::InvalidResponse(why) => Err(why),
+            ReadError::InvalidResponse(why) => Err(why),
         }
     }
 }

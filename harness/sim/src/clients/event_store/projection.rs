@@ -14,7 +14,7 @@ use serde_json::json;
 use workload::Transfers;
 use workload::store::{InvalidResponse, unanswered};
 
-use super::on_disk::{OnDisk, Trouble};
+use super::on_disk::{OnDisk, ReadError};
 use super::read_models::ReadModels;
 use crate::system::{Next, Responder, Simulated};
 
@@ -130,14 +130,14 @@ fn beginning(from: Option<u64>) -> String {
     from.map_or_else(|| NAME.1.to_owned(), |from| format!("{}emit_from = {from}\n", NAME.1))
 }
 
-fn registry_of(view: &View, archive: &Archive<OnDisk>) -> Result<Registry, Trouble> {
+fn registry_of(view: &View, archive: &Archive<OnDisk>) -> Result<Registry, ReadError> {
     let mut registry = Registry::default();
     registry.update(view, archive)?;
     Ok(registry)
 }
 
 /// Reads all transfers with their positions, in log order.
-fn transfers(view: &View, archive: &Archive<OnDisk>) -> Result<Ret, Trouble> {
+fn transfers(view: &View, archive: &Archive<OnDisk>) -> Result<Ret, ReadError> {
     let all = super::read_models::all_events(view, archive)?;
     let transfer = |event: &Event| {
         let current = Balances.upcast(event).ok()?;

@@ -46,7 +46,7 @@ use rand_chacha::ChaCha8Rng;
 use wal::disk::Change;
 use wal::{Disk, FileId, Ticket};
 
-use self::state::{State, Troubles};
+use self::state::{State, DiskFaults};
 
 /// A handle to a simulated disk. Clones share the same disk, so the replica and the simulator can each hold
 /// one.
@@ -83,7 +83,7 @@ impl SimDisk {
     /// Adds a constant latency to every sync.
     #[must_use]
     pub fn slower(self, by: Duration) -> SimDisk {
-        self.state().troubles.usual = by;
+        self.state().faults.usual = by;
         self
     }
 
@@ -98,7 +98,7 @@ impl SimDisk {
     pub fn begin_next(&self, now: u64) -> Option<(Ticket, u64)> {
         let mut state = self.state();
         let ticket = state.queue.next()?;
-        if state.troubles.stuck {
+        if state.faults.stuck {
             state.queue.hang(ticket);
             state.slowed += 1;
             return Some((ticket, u64::MAX));
@@ -150,20 +150,20 @@ impl SimDisk {
     /// Makes the disk hang: changes that start from now on block until [`release`](SimDisk::release). Changes
     /// already in progress still complete.
     pub fn stick(&self) {
-        self.state().troubles.stuck = true;
+        self.state().faults.stuck = true;
     }
 
     /// Unblocks a stuck disk, and returns the completion times of the blocked changes.
     pub fn release(&self, now: u64) -> Vec<(Ticket, u64)> {
         let mut state = self.state();
-        state.troubles.stuck = false;
+        state.faults.stuck = false;
         let hanging = state.queue.take_hanging();
         hanging.into_iter().map(|ticket| (ticket, state.time(ticket, now))).collect()
     }
 
     /// Makes every sync take this much longer.
     pub fn slow(&self, by: Option<Duration>) {
-        self.state().troubles.slow = by.unwrap_or_default();
+        self.state().faults.slow = by.unwrap_or_default();
     }
 
     /// Fills the disk except for a few kilobytes. Half of the time, overwrites still succeed. Otherwise the
@@ -175,7 +175,7 @@ impl SimDisk {
     /// Makes the next call of this kind fail. The data of a failed sync is not on the disk, but stays visible
     /// in the cache until the process ends or the power fails.
     pub fn fail_next(&self, failing: Option<Failing>) {
-        self.state().troubles.failing = failing;
+        self.state().faults.failing = failing;
     }
 
     /// Flips a random bit of durable data. Returns the file name and the bit offset, or `None` if no suitable
@@ -277,7 +277,7 @@ impl SimDisk {
 
 impl State {
     fn time(&mut self, ticket: Ticket, now: u64) -> u64 {
-        let Troubles { slow, usual, .. } = self.troubles;
+        let DiskFaults { slow, usual, .. } = self.faults;
         self.slowed += u64::from(!slow.is_zero() && self.queue.is_sync(ticket));
         self.queue.time(ticket, now, slow + usual, &mut self.rng)
     }
@@ -333,7 +333,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn removed_file_can_be_read_until_it_is_closed_and_takes_no_memory_then() {
+    fn unlinked_file_is_readable_until_closed_and_then_freed() {
         let mut disk = SimDisk::new(1);
         let file = disk.open("a").unwrap();
         let changes = [

@@ -33,9 +33,9 @@ fn is_sync(change: &Change) -> bool {
 /// The latencies of a write to the page cache, a normal sync and an unusually slow sync, in nanoseconds.
 const WRITE: Range<u64> = 10_000..40_000;
 const SYNC: Range<u64> = 50_000..500_000;
-const HICCUP: Range<u64> = 500_000..10_000_000;
+const SLOW_SYNC: Range<u64> = 500_000..10_000_000;
 /// One in this many syncs is unusually slow.
-const HICCUPS: u32 = 200;
+const SLOW_SYNC_EVERY: u32 = 200;
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
@@ -95,7 +95,7 @@ impl Queue {
         let change = self.changes.get(&ticket).expect("it has not begun");
         let takes = if is_sync(change) {
             let slow = u64::try_from(slow.as_nanos()).unwrap_or(u64::MAX);
-            let range = if rng.random_ratio(1, HICCUPS) { HICCUP } else { SYNC };
+            let range = if rng.random_ratio(1, SLOW_SYNC_EVERY) { SLOW_SYNC } else { SYNC };
             rng.random_range(range).saturating_add(slow)
         } else {
             rng.random_range(WRITE)

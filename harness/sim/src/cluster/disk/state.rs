@@ -28,7 +28,7 @@ pub(super) struct State {
     closed: Vec<FileId>,
     last_file: u64,
     pub(super) queue: Queue,
-    pub(super) troubles: Troubles,
+    pub(super) faults: DiskFaults,
     /// The failed changes of the current process.
     failures: LiteMap<Ticket, Failure>,
     /// Tickets up to this one belong to processes that have exited.
@@ -60,7 +60,7 @@ pub(super) struct Rot {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Troubles {
+pub(super) struct DiskFaults {
     pub(super) stuck: bool,
     pub(super) slow: Duration,
     /// The extra sync latency when no fault is active.
@@ -101,7 +101,7 @@ impl State {
             closed: Vec::new(),
             last_file: 0,
             queue: Queue::default(),
-            troubles: Troubles::default(),
+            faults: DiskFaults::default(),
             failures: LiteMap::default(),
             ended_upto: Ticket(0),
             calls: 0,
@@ -128,7 +128,7 @@ impl State {
             self.closed.retain(|closed| *closed != file);
             return Ok(file);
         }
-        if self.troubles.fails(Failing::Folder) {
+        if self.faults.fails(Failing::Folder) {
             self.refused += 1;
             return Err(FOLDER.into());
         }
@@ -186,7 +186,7 @@ impl State {
             return Err(DEAD.into());
         }
         if let Some(change) = self.queue.take(ticket)
-            && let Err(failure) = self.carry_out(change)
+            && let Err(failure) = self.complete(change)
         {
             self.failures.insert(ticket, failure);
         }
@@ -204,7 +204,7 @@ impl State {
         failed.map_or(Ok(()), |(_, failure)| Err((*failure).into()))
     }
 
-    fn carry_out(&mut self, change: Change) -> Result<(), Failure> {
+    fn complete(&mut self, change: Change) -> Result<(), Failure> {
         if self.is_cut || self.cut_after.is_some_and(|calls| self.calls >= calls) {
             self.is_cut = true;
             return Err(POWER);
@@ -232,15 +232,15 @@ impl State {
                 }
                 self.file_mut(file).edit(edit);
             }
-            Change::Sync(file) if self.troubles.fails(Failing::File) => {
+            Change::Sync(file) if self.faults.fails(Failing::File) => {
                 self.file_mut(file).fail_sync();
                 return Err(SYNC);
             }
-            Change::SyncDir if self.troubles.fails(Failing::Folder) => {
+            Change::SyncDir if self.faults.fails(Failing::Folder) => {
                 self.names.fail_sync();
                 return Err(FOLDER);
             }
-            Change::Rename(..) | Change::Remove(_) if self.troubles.fails(Failing::Folder) => {
+            Change::Rename(..) | Change::Remove(_) if self.faults.fails(Failing::Folder) => {
                 return Err(FOLDER);
             }
             Change::Sync(file) => self.file_mut(file).sync(),
@@ -255,7 +255,7 @@ impl State {
     }
 
     fn make_room(&mut self, file: FileId, edit: &Edit) -> Result<(), Failure> {
-        let (Some(full), Edit::Write(offset, bytes)) = (&mut self.troubles.full, edit) else { return Ok(()) };
+        let (Some(full), Edit::Write(offset, bytes)) = (&mut self.faults.full, edit) else { return Ok(()) };
         let content = self.files.get(&file).expect("it is open").now();
         let needs = if full.copies { bytes.len() } else { content.growth(addressable(*offset), bytes.len()) };
         full.room = full.room.checked_sub(needs).ok_or(FULL)?;
@@ -281,7 +281,7 @@ impl State {
     pub(super) fn kill(&mut self) {
         for change in self.queue.abandon(&mut self.rng) {
             // Ignore the result, because the process that requested the change has exited.
-            let _ = self.carry_out(change);
+            let _ = self.complete(change);
         }
         for (_, file) in self.files.iter_mut() {
             file.evict();
@@ -331,7 +331,7 @@ impl State {
     // --- faults -------------------------------------------------------------------------------
 
     pub(super) fn fill(&mut self, full: bool) {
-        self.troubles.full =
+        self.faults.full =
             full.then(|| Full { room: self.rng.random_range(0..ROOM), copies: self.rng.random_ratio(1, 2) });
     }
 
@@ -411,7 +411,7 @@ impl State {
     }
 }
 
-impl Troubles {
+impl DiskFaults {
     /// True if this kind of call is set to fail. Clears the fault, so that it only triggers once.
     fn fails(&mut self, what: Failing) -> bool {
         let fails = self.failing == Some(what);

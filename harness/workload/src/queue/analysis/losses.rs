@@ -10,7 +10,7 @@ use super::Analysis;
 use crate::messages::{Anomaly, Entry, Findings, acknowledged, is_before, named};
 use crate::queue::drain::Drain;
 use crate::queue::op::{Op, Ret};
-use crate::queue::timeouts::{ALL_NEEDED, Allowance, Excuse, UNKNOWN_BATCH};
+use crate::queue::timeouts::{ALL_NEEDED, Allowance, Explanation, UNKNOWN_BATCH};
 
 /// A hint appended to the description of a message that wasn't redelivered after its consumer disconnected.
 const AUTOMATIC_ACKS: &str =
@@ -27,7 +27,7 @@ struct Ending {
 /// Describes whether dequeues with an unknown outcome could have taken the missing messages.
 #[derive(Clone, Copy)]
 struct Timeouts {
-    excuse: Excuse,
+    explanation: Explanation,
     /// True if the dequeues could explain the missing messages, but are already needed to explain reordered
     /// messages.
     are_used_up: bool,
@@ -39,10 +39,10 @@ impl<'a> Analysis<'a> {
     pub(in crate::queue) fn find_missing(&self, taken_unseen: usize, findings: &mut Findings) {
         let ending = self.ending();
         let is_kept =
-            |position: usize, entry: &Entry<'a>| entry.delivery.is_some() && !self.is_owed(position, &ending);
+            |position: usize, entry: &Entry<'a>| entry.delivery.is_some() && !self.needs_redelivery(position, &ending);
         let missing = self.ledger.undelivered(is_kept, findings);
         let timeouts = self.timeouts(missing.len(), taken_unseen, &ending);
-        if self.queue.is_at_most_once && timeouts.excuse == Excuse::Holds && ending.last_empty.is_some() {
+        if self.queue.is_at_most_once && timeouts.explanation == Explanation::Holds && ending.last_empty.is_some() {
             return;
         }
         for (position, send) in missing {
@@ -51,7 +51,7 @@ impl<'a> Analysis<'a> {
                 None => self.proof_after(send, &ending, timeouts),
                 Some(_) => self.proof_after_delivery(position, &ending, timeouts),
             };
-            if proof.is_some() && timeouts.excuse == Excuse::Doubtful {
+            if proof.is_some() && timeouts.explanation == Explanation::Doubtful {
                 findings.add(Anomaly::Unanswered, || {
                     (format!("{} is missing{UNKNOWN_BATCH}", entry.message), vec![send])
                 });
@@ -101,7 +101,7 @@ impl<'a> Analysis<'a> {
     ///
     /// If the queue wasn't drained, a consumer may still be processing the message. The message then only
     /// counts if every delivery was followed by a nack or a close.
-    fn is_owed(&self, position: usize, ending: &Ending) -> bool {
+    fn needs_redelivery(&self, position: usize, ending: &Ending) -> bool {
         let seen = &self.seen[position];
         let Some(delivery) = seen.latest.filter(|_| self.has_acks && !seen.may_be_removed) else {
             return false;
@@ -112,13 +112,13 @@ impl<'a> Analysis<'a> {
     }
 
     fn timeouts(&self, missing: usize, taken_unseen: usize, ending: &Ending) -> Timeouts {
-        let by_itself = self.allowance(ending).excuses(missing);
+        let by_itself = self.allowance(ending).explains(missing);
         let mut all = Allowance::default();
         for &op in &self.unanswered {
             all.add(&self.attempts[op], self.largest_batch);
         }
-        let excuse = by_itself.max(all.excuses(missing + taken_unseen));
-        Timeouts { excuse, are_used_up: by_itself != Excuse::None && excuse == Excuse::None }
+        let explanation = by_itself.max(all.explains(missing + taken_unseen));
+        Timeouts { explanation, are_used_up: by_itself != Explanation::None && explanation == Explanation::None }
     }
 
     /// Computes how many missing messages the dequeues with an unknown outcome can explain.
@@ -216,7 +216,7 @@ impl<'a> Analysis<'a> {
         let seconds = ending.empty_for.as_secs_f64();
         let needed = if timeouts.are_used_up { ALL_NEEDED } else { "" };
         match (drain, ending.last_empty) {
-            _ if timeouts.excuse == Excuse::Holds => {
+            _ if timeouts.explanation == Explanation::Holds => {
                 (None, "; a dequeue or drain whose response is missing may have taken it".into())
             }
             (Some(drain), _) => {

@@ -8,7 +8,7 @@
 use super::Analysis;
 use crate::messages::{Anomaly, Findings, Message, acknowledged, is_before, named};
 use crate::queue::op::{Op, Ret};
-use crate::queue::timeouts::{ALL_NEEDED, Allowance, Excuse, UNKNOWN_BATCH};
+use crate::queue::timeouts::{ALL_NEEDED, Allowance, Explanation, UNKNOWN_BATCH};
 
 /// A hint for a message that is marked as redelivered, although no op in the history can have been its first
 /// delivery.
@@ -53,17 +53,17 @@ impl<'a> Analysis<'a> {
             }
             let flag =
                 if let Some(Ret::Delivered { redelivered, .. }) = second.ret() { *redelivered } else { None };
-            let (anomaly, why) = match (flag, timeouts.excuses(by_timeouts + 1)) {
-                (Some(true), _) if others.excuses(by_others + 1) == Excuse::Holds => {
+            let (anomaly, why) = match (flag, timeouts.explains(by_timeouts + 1)) {
+                (Some(true), _) if others.explains(by_others + 1) == Explanation::Holds => {
                     by_others += 1;
                     (Anomaly::OvertakenByRedelivery, "")
                 }
-                (Some(true) | None, Excuse::Holds) => {
+                (Some(true) | None, Explanation::Holds) => {
                     by_timeouts += 1;
                     (Anomaly::OvertakenByRedelivery, "")
                 }
                 (Some(true), _) if self.queue.is_fifo => (Anomaly::Unanswered, UNEXPLAINED_MARK),
-                (None, Excuse::Doubtful) if self.queue.is_fifo => (Anomaly::Unanswered, UNKNOWN_BATCH),
+                (None, Explanation::Doubtful) if self.queue.is_fifo => (Anomaly::Unanswered, UNKNOWN_BATCH),
                 (None, _) if by_timeouts > 0 => (Anomaly::Overtaken, ALL_NEEDED),
                 _ => (Anomaly::Overtaken, ""),
             };

@@ -100,7 +100,7 @@ impl Tracer {
     /// calling host's address. UDP is also recorded as an unsupported feature.
     pub(super) fn use_other_socket(&mut self, call: &Call, file: &OwnedFd) -> Result<(), Errno> {
         match family_of(file) {
-            Some(AddressFamily::Inet) => self.note_lack(call.process, "UDP"),
+            Some(AddressFamily::Inet) => self.record_missing_feature(call.process, "UDP"),
             Some(AddressFamily::Netlink) => {}
             _ => return Ok(()),
         }

@@ -18,7 +18,7 @@ pub(super) use self::interfaces::{INTERFACE_REQUESTS, Interface};
 use super::Tracer;
 use super::call::{Answer, Call, Reply, SUCCESS, int, size};
 use super::files::{bytes_of_short_write, bytes_of_write};
-use super::polling::{FileWait, Question, Watched};
+use super::polling::{FileWait, WaitKind, Watched};
 use super::returns::Return;
 use super::signals::has_signal;
 use super::waits::Wait;
@@ -108,9 +108,9 @@ impl Tracer {
             _ if self.hosts.is_none() => {}
             // Without the emulated `eth0`, reject netlink, which would list no address for the virtual host.
             libc::AF_NETLINK if self.hosts().interface.is_none() => {
-                return self.refuse(call, "a list of network interfaces", Errno::EAFNOSUPPORT);
+                return self.reject(call, "a list of network interfaces", Errno::EAFNOSUPPORT);
             }
-            libc::AF_INET6 => return self.refuse(call, "IPv6", Errno::EAFNOSUPPORT),
+            libc::AF_INET6 => return self.reject(call, "IPv6", Errno::EAFNOSUPPORT),
             libc::AF_INET if is_stream => {
                 let registers =
                     user_regs_struct { rdi: libc::AF_UNIX.unsigned_abs().into(), rdx: 0, ..call.registers() };
@@ -133,7 +133,7 @@ impl Tracer {
             let options = &self.tcp_socket(id).expect("it was just found").options;
             let shares_port = options.contains_key(&(libc::SOL_SOCKET, libc::SO_REUSEPORT));
             return match self.hosts().network.bind(id, &file, read_address(call)?) {
-                Err(Errno::EADDRINUSE) if shares_port => self.refuse(call, "SO_REUSEPORT", Errno::EADDRINUSE),
+                Err(Errno::EADDRINUSE) if shares_port => self.reject(call, "SO_REUSEPORT", Errno::EADDRINUSE),
                 bound => bound.and(SUCCESS),
             };
         }
@@ -174,9 +174,9 @@ impl Tracer {
 
         let now = self.scheduler.now();
         match self.hosts().network.connect(id, &file, address, now) {
-            Err(error @ Errno::ENETUNREACH) => return self.refuse(call, "a route to another machine", error),
+            Err(error @ Errno::ENETUNREACH) => return self.reject(call, "a route to another machine", error),
             Err(error @ Errno::ECONNABORTED) => {
-                return self.refuse(call, "reusing a socket after a failed nonblocking connect", error);
+                return self.reject(call, "reusing a socket after a failed nonblocking connect", error);
             }
             begun => begun?,
         }
@@ -185,7 +185,7 @@ impl Tracer {
             return Err(Errno::EINPROGRESS);
         }
         let watched = Watched::new(file, PollFlags::POLLOUT);
-        self.wait_for_files(call, FileWait::new(Question::Socket(id), vec![watched]), None)
+        self.wait_for_files(call, FileWait::new(WaitKind::Socket(id), vec![watched]), None)
     }
 
     /// Completes a call whose socket has become ready.

@@ -35,7 +35,7 @@ fn copy(mebibytes: usize, round_trip: usize, bandwidth: impl Fn(usize) -> usize)
 
         // Simulate the link from n1 to n3. It carries the whole round-trip delay, so acknowledgments return
         // immediately.
-        for frame in cluster.on_the_way.entry((1, 3)).or_default().drain(..) {
+        for frame in cluster.in_transit.entry((1, 3)).or_default().drain(..) {
             let size = frame.encode().len();
             link_free_at = link_free_at.max(now) + size / bandwidth(now);
             transfer.longest_round_trip = transfer.longest_round_trip.max(link_free_at + round_trip - now);
@@ -44,7 +44,7 @@ fn copy(mebibytes: usize, round_trip: usize, bandwidth: impl Fn(usize) -> usize)
         let in_flight = link.iter().map(|(_, size, _)| size).sum();
         transfer.max_bytes_in_flight = transfer.max_bytes_in_flight.max(in_flight);
         while let Some((.., frame)) = link.pop_front_if(|(arrival, ..)| *arrival <= now) {
-            cluster.on_the_way.entry((1, 3)).or_default().push_back(frame);
+            cluster.in_transit.entry((1, 3)).or_default().push_back(frame);
         }
         for (from, to) in [(1, 3), (1, 2), (3, 1), (2, 1)] {
             cluster.deliver(from, to);

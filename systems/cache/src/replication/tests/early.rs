@@ -49,7 +49,7 @@ fn all_replies_wait_in_a_synchronous_cluster() {
 }
 
 #[test]
-fn replaced_primary_counts_the_answers_that_the_next_one_lacks() {
+fn replaced_primary_counts_acknowledged_writes_that_its_successor_lacks() {
     let mut cluster = TestCluster::with_window(Some(WINDOW));
     for command in ["SET a 1", "SET b 1"] {
         let (_, wait) = cluster.ask(1, command);
@@ -76,7 +76,7 @@ fn replaced_primary_counts_the_answers_that_the_next_one_lacks() {
 }
 
 #[test]
-fn replicas_count_when_they_have_all_that_was_answered() {
+fn replicas_count_once_they_have_all_acknowledged_writes() {
     let mut cluster = TestCluster::with_window(Some(WINDOW));
     let mut asked = Asked::default();
     assert_eq!(cluster.nodes[&1].replicas_with(&asked), Some(2));

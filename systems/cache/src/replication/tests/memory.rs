@@ -48,7 +48,7 @@ fn replica_above_its_limit_makes_the_primary_evict() {
 }
 
 #[test]
-fn writes_are_refused_when_nothing_may_be_evicted() {
+fn writes_are_rejected_when_nothing_may_be_evicted() {
     let mut cluster = TestCluster::new();
     cluster.limit([1 << 30, 1 << 30, 50_000], Policy::NoEviction);
     let refused = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
@@ -60,7 +60,7 @@ fn writes_are_refused_when_nothing_may_be_evicted() {
 }
 
 #[test]
-fn silent_node_is_followed_once() {
+fn eviction_request_of_a_silent_node_is_applied_once() {
     let mut cluster = TestCluster::new();
     cluster.limit([1 << 30, 50_000, 1 << 30], Policy::AllKeysLru);
     cluster.fill(400);

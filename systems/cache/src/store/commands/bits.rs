@@ -74,11 +74,11 @@ impl Field {
     }
 
     fn fit(self, number: i128, overflow: Overflow) -> Option<i128> {
-        let least = if self.is_signed { -(1 << (self.bits - 1)) } else { 0 };
-        let wrapped = (number - least).rem_euclid(1 << self.bits) + least;
+        let minimum = if self.is_signed { -(1 << (self.bits - 1)) } else { 0 };
+        let wrapped = (number - minimum).rem_euclid(1 << self.bits) + minimum;
         match overflow {
             Overflow::Wrap => Some(wrapped),
-            Overflow::Saturate => Some(number.clamp(least, least + (1 << self.bits) - 1)),
+            Overflow::Saturate => Some(number.clamp(minimum, minimum + (1 << self.bits) - 1)),
             Overflow::Fail => (wrapped == number).then_some(number),
         }
     }

@@ -67,22 +67,22 @@ pub(crate) fn persist(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 }
 
 pub(crate) fn ttl(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    tell(call, arguments[0], Unit::Seconds, call.context.now)
+    reply_with_expiry(call, arguments[0], Unit::Seconds, call.context.now)
 }
 
 pub(crate) fn pttl(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    tell(call, arguments[0], Unit::Millis, call.context.now)
+    reply_with_expiry(call, arguments[0], Unit::Millis, call.context.now)
 }
 
 pub(crate) fn expiretime(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    tell(call, arguments[0], Unit::Seconds, Millis(0))
+    reply_with_expiry(call, arguments[0], Unit::Seconds, Millis(0))
 }
 
 pub(crate) fn pexpiretime(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    tell(call, arguments[0], Unit::Millis, Millis(0))
+    reply_with_expiry(call, arguments[0], Unit::Millis, Millis(0))
 }
 
-fn tell(call: &mut Call<'_, '_>, key: &[u8], unit: Unit, from: Millis) -> Done {
+fn reply_with_expiry(call: &mut Call<'_, '_>, key: &[u8], unit: Unit, from: Millis) -> Done {
     match (call.read(key).map(|place| call.entry(place).expires()), unit) {
         (None, _) => call.integer(-2),
         (Some(None), _) => call.integer(-1),

@@ -20,7 +20,7 @@ use wire::event_store::client::streams::{ReadReq, append_resp};
 
 use super::{Client, is_exception, tombstoned, write_failure};
 use crate::client::events::{append_requests, name};
-use crate::client::{Failure, PATIENCE, told};
+use crate::client::{Failure, REQUEST_TIMEOUT, error_message};
 
 /// A stream's metadata, as a map from keys to raw JSON. The values aren't parsed, so that an edit can't round
 /// an application's numbers.
@@ -62,7 +62,7 @@ pub(super) async fn read_last(client: &mut Client, stream: &str) -> Result<Last,
         Ok(Some(Content::Event(ReadEvent { event: Some(event), .. }))) => Ok(Last::Event(Box::new(event))),
         Ok(_) => Err(format!("the node didn't report the last revision of `{stream}`").into()),
         Err(status) if is_exception(&status, "stream-deleted") => Ok(Last::Tombstoned),
-        Err(status) => Err(told(&status).into()),
+        Err(status) => Err(error_message(&status).into()),
     }
 }
 
@@ -75,7 +75,7 @@ async fn is_soft_deleted(client: &mut Client, stream: &str) -> Result<bool, Fail
         Ok(Some(append_resp::Result::Success(success))) => {
             Ok(matches!(success.current_revision_option, Some(CurrentRevisionOption::CurrentRevision(_))))
         }
-        Err(status) if status.code() != Code::PermissionDenied => Err(told(&status).into()),
+        Err(status) if status.code() != Code::PermissionDenied => Err(error_message(&status).into()),
         // Another client has just created the stream, or this user may not write to it. `false` is safe in
         // both cases, because the caller's write with `NoStream` will be rejected.
         _ => Ok(false),
@@ -122,7 +122,7 @@ pub(super) async fn edit<T>(
     change: impl Fn(&mut Metadata) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
     let to_json = |metadata: &Metadata| serde_json::to_string(metadata).expect("the values are JSON");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + REQUEST_TIMEOUT;
     while Instant::now() < deadline {
         let (mut metadata, expected) = read(client, stream).await?;
         let before = to_json(&metadata);

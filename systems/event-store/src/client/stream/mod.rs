@@ -12,8 +12,8 @@ use wire::event_store::client::streams::streams_client::StreamsClient;
 pub(super) use self::acl::Acl;
 pub(super) use self::delete::Delete;
 pub(super) use self::truncate::Truncate;
-use super::events::is_open;
-use super::{Channel, Failure, Node, told};
+use super::events::is_transient;
+use super::{Channel, Failure, Node, error_message};
 
 type Client = StreamsClient<Channel>;
 
@@ -58,8 +58,8 @@ fn no_stream(stream: &str) -> Failure {
 
 /// Explains a failed write.
 fn write_failure(status: &Status) -> Failure {
-    let why = told(status);
-    if is_open(status) {
+    let why = error_message(status);
+    if is_transient(status) {
         return format!("{why}. The change may or may not have been made: check the stream before you retry")
             .into();
     }

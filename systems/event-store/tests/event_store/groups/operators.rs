@@ -6,7 +6,7 @@ use serde_json::Value;
 use tonic_prost::ProstCodec;
 
 use super::*;
-use crate::emitted::{Cluster, insist};
+use crate::emitted::{Cluster, run_with_retries};
 
 const GROUP_KEYS: &str = "stream group status lag lag_is_exact in_flight buffered retrying parked replaying \
     oldest_parked_seconds oldest_parked_reason checkpoint last_event events_per_second delivered parked_by_nack \
@@ -113,7 +113,7 @@ async fn nack_with_stop_finishes_the_event_and_keeps_the_consumer() {
 }
 
 #[tokio::test]
-async fn names_stay_text_in_metrics_and_tables() {
+async fn names_are_escaped_in_metrics_and_tables() {
     let server = Running::start();
     let mut streams = server.client().await;
     let stream = "a\"} 7\n\\\u{1b}[2J";
@@ -144,7 +144,7 @@ workers  orders             live    0    0          0       0          0"#;
 #[tokio::test]
 async fn follower_reports_the_groups_of_the_leader() {
     let cluster = Cluster::start().await;
-    insist(&cluster.nodes[0], "append orders placed 1", "");
+    run_with_retries(&cluster.nodes[0], "append orders placed 1", "");
     // Retry, because the leader can change on a busy machine, and creating a group fails until every member
     // has announced its version.
     retry(async || {
@@ -157,9 +157,9 @@ async fn follower_reports_the_groups_of_the_leader() {
     .await;
 
     for node in &cluster.nodes {
-        let listed: Value = serde_json::from_str(&insist(node, "group list --json", "")).unwrap();
+        let listed: Value = serde_json::from_str(&run_with_retries(node, "group list --json", "")).unwrap();
         assert_eq!(listed["groups"][0]["status"], "behind");
-        assert_eq!(insist(node, "group replay workers", ""), "workers: no events are parked");
+        assert_eq!(run_with_retries(node, "group replay workers", ""), "workers: no events are parked");
         let summary = &get_json(node.address, "/subscriptions")[0];
         assert_eq!((&summary["status"], &summary["lag"]), (&"Behind".into(), &listed["groups"][0]["lag"]));
         let details = get_json(node.address, "/subscriptions/orders/workers/info");

@@ -21,7 +21,7 @@ use rustls::{
     SupportedProtocolVersion, version,
 };
 
-use revocation::WithLists;
+use revocation::CrlVerifier;
 pub(crate) use session::Session;
 
 use super::files::Contents;
@@ -158,10 +158,10 @@ fn server_verifier(
     contents: &Contents,
     authorities: Arc<RootCertStore>,
     provider: &Arc<CryptoProvider>,
-) -> Result<Arc<WithLists<WebPkiServerVerifier>>, BadTls> {
+) -> Result<Arc<CrlVerifier<WebPkiServerVerifier>>, BadTls> {
     let builder = WebPkiServerVerifier::builder_with_provider(Arc::clone(&authorities), Arc::clone(provider));
     let verifier = builder.build().map_err(|why| BadTls::new(why.to_string()))?;
-    WithLists::new(verifier, contents.revoked.as_ref(), authorities, provider)
+    CrlVerifier::new(verifier, contents.revoked.as_ref(), authorities, provider)
 }
 
 /// Builds the verifier for client certificates.
@@ -182,5 +182,5 @@ fn verifier(
         Callers::Certified => {}
     }
     let verifier = builder.build().map_err(|why| BadTls::new(why.to_string()))?;
-    Ok(WithLists::new(verifier, contents.revoked.as_ref(), Arc::clone(authorities), provider)?)
+    Ok(CrlVerifier::new(verifier, contents.revoked.as_ref(), Arc::clone(authorities), provider)?)
 }

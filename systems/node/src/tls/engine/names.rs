@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn wildcard_stands_for_one_label() {
+    fn wildcard_matches_one_label() {
         assert!(is_match("*.example.org", "n1.example.org"));
         for name in ["example.org", "a.n1.example.org", "n1.example.org.net", ""] {
             assert!(!is_match("*.example.org", name), "{name}");

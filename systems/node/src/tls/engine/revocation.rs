@@ -26,7 +26,7 @@ use crate::tls::files::Content;
 
 /// Wraps a certificate verifier, and also rejects certificates that appear in a revocation list.
 #[derive(Debug)]
-pub(super) struct WithLists<V: ?Sized> {
+pub(super) struct CrlVerifier<V: ?Sized> {
     verifier: Arc<V>,
     lists: Vec<List>,
     authorities: Arc<RootCertStore>,
@@ -61,13 +61,13 @@ impl List {
     }
 }
 
-impl<V: ?Sized> WithLists<V> {
+impl<V: ?Sized> CrlVerifier<V> {
     pub(super) fn new(
         verifier: Arc<V>,
         revoked: Option<&Content>,
         authorities: Arc<RootCertStore>,
         provider: &CryptoProvider,
-    ) -> Result<Arc<WithLists<V>>, BadTls> {
+    ) -> Result<Arc<CrlVerifier<V>>, BadTls> {
         let algorithms = provider.signature_verification_algorithms;
         let mut lists = Vec::new();
         if let Some(file) = revoked {
@@ -77,7 +77,7 @@ impl<V: ?Sized> WithLists<V> {
                 lists.push(List { content, der: der.to_vec() });
             }
         }
-        Ok(Arc::new(WithLists { verifier, lists, authorities, algorithms }))
+        Ok(Arc::new(CrlVerifier { verifier, lists, authorities, algorithms }))
     }
 
     /// Fails if the leaf or an intermediate certificate is revoked. Call this after the chain has been
@@ -154,7 +154,7 @@ macro_rules! delegate_signatures {
     };
 }
 
-impl ClientCertVerifier for WithLists<dyn ClientCertVerifier> {
+impl ClientCertVerifier for CrlVerifier<dyn ClientCertVerifier> {
     fn client_auth_mandatory(&self) -> bool {
         self.verifier.client_auth_mandatory()
     }
@@ -177,7 +177,7 @@ impl ClientCertVerifier for WithLists<dyn ClientCertVerifier> {
     delegate_signatures!();
 }
 
-impl<V: ServerCertVerifier> ServerCertVerifier for WithLists<V> {
+impl<V: ServerCertVerifier> ServerCertVerifier for CrlVerifier<V> {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,

@@ -256,7 +256,7 @@ async fn decisions_match_etcd() {
     command.args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url]);
     command.args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url]);
     command.args(["--initial-cluster", &format!("default={peer_url}"), "--auth-token-ttl", "3600"]);
-    let _etcd = Etcd(command.current_dir(&cluster.folder).stderr(Stdio::null()).spawn().unwrap());
+    let _etcd = Etcd(command.current_dir(&cluster.directory).stderr(Stdio::null()).spawn().unwrap());
     let etcd = Client::new(Endpoint::from_shared(client_url).unwrap().connect_lazy());
     eventually("etcd serves", || async { etcd.call("KV/Range", range("a", "")).await.ok() }).await;
 

@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, Node, program};
 use crate::fixtures::wait::eventually;
 
 fn password_file(cluster: &Cluster, name: &str, password: &str) -> String {
-    let path = cluster.folder.path().join(name);
+    let path = cluster.directory.path().join(name);
     std::fs::write(&path, format!("{password}\n")).unwrap();
     path.display().to_string()
 }
@@ -39,7 +39,7 @@ async fn all_members_enforce_the_same_permissions() {
     let mut cluster = Cluster::new(3).with_election_timeout(Duration::from_secs(3));
     let peer_password = password_file(&cluster, "peer", "between-nodes");
     for node in &mut cluster.nodes {
-        node.give("--peer-password-file", &peer_password);
+        node.add_flag("--peer-password-file", &peer_password);
     }
 
     // Start only two nodes. Adding a role must fail until the third has started, because it might run an
@@ -146,7 +146,7 @@ fn files_in(directory: &Path) -> Vec<PathBuf> {
 #[tokio::test]
 async fn no_password_or_token_reaches_a_file_or_an_error() {
     let mut cluster = Cluster::new(1);
-    cluster.nodes[0].give("--log-level", "trace");
+    cluster.nodes[0].add_flag("--log-level", "trace");
     let mut cluster = cluster.started().await;
     let anonymous = Client::new(cluster.nodes[0].channel());
     let ignored = outcome(anonymous.log_in("root", "secret-ignored").await);
@@ -175,11 +175,11 @@ async fn no_password_or_token_reaches_a_file_or_an_error() {
         outcome(anonymous.log_in("app", "secret-wrong").await),
     ];
     assert!(errors.iter().all(|error| error != "ok" && !error.contains("secret-")), "{errors:?}");
-    save_backup(&root, &cluster.folder.path().join("backup")).await;
+    save_backup(&root, &cluster.directory.path().join("backup")).await;
     cluster.nodes[0].signal(nix::sys::signal::Signal::SIGTERM);
     cluster.nodes[0].exit().await;
 
-    let files = files_in(cluster.folder.path()).into_iter().map(|path| (std::fs::read(&path).unwrap(), path));
+    let files = files_in(cluster.directory.path()).into_iter().map(|path| (std::fs::read(&path).unwrap(), path));
     let files: Vec<_> =
         files.map(|(bytes, path)| (String::from_utf8_lossy(&bytes).into_owned(), path)).collect();
     let containing = |text: &str| -> Vec<&PathBuf> {
@@ -205,9 +205,9 @@ fn recover(node: &Node, source: &Path) {
 async fn users_survive_a_restore_and_the_root_password_can_be_reset() {
     let mut cluster = Cluster::start(1).await;
     let (root, app) = add_users(&cluster.nodes[0]).await;
-    let backup = cluster.folder.path().join("backup");
+    let backup = cluster.directory.path().join("backup");
     save_backup(&root, &backup).await;
-    let old_data = cluster.folder.path().join("old");
+    let old_data = cluster.directory.path().join("old");
     let new_password = password_file(&cluster, "new-password", "after-reset");
     let node = &mut cluster.nodes[0];
     node.kill().await;
@@ -224,7 +224,7 @@ async fn users_survive_a_restore_and_the_root_password_can_be_reset() {
         node.kill().await;
     }
 
-    node.give("--reset-root-password-file", &new_password);
+    node.add_flag("--reset-root-password-file", &new_password);
     node.start();
     node.until_logged("the password of `root` was reset").await;
     let anonymous = Client::new(node.channel());
@@ -238,7 +238,7 @@ async fn idle_token_expires() {
     let (_, app) = add_users(&cluster.nodes[0]).await;
     let node = &mut cluster.nodes[0];
     node.kill().await;
-    node.give("--auth-token-ttl", "1");
+    node.add_flag("--auth-token-ttl", "1");
     node.start();
 
     // Each attempt counts as a use of the token, so the pauses must be longer than its time to live.
@@ -253,7 +253,7 @@ async fn idle_token_expires() {
 #[ignore = "night: needs an idle machine"]
 async fn token_that_is_used_only_for_reads_stays_valid() {
     let mut cluster = Cluster::new(1);
-    cluster.nodes[0].give("--auth-token-ttl", "2");
+    cluster.nodes[0].add_flag("--auth-token-ttl", "2");
     let cluster = cluster.started().await;
     let (root, app) = add_users(&cluster.nodes[0]).await;
     for _ in 0..25 {

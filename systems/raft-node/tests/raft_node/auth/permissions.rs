@@ -181,7 +181,7 @@ async fn open_keep_alive_stream_survives_a_new_password_but_not_a_revocation() {
 #[tokio::test]
 async fn server_expires_leases_and_raises_alarms_but_a_denied_write_does_not() {
     let mut cluster = Cluster::new(1);
-    cluster.nodes[0].give("--quota-backend-bytes", "100000");
+    cluster.nodes[0].add_flag("--quota-backend-bytes", "100000");
     let cluster = cluster.started().await;
     let (root, app) = add_users(&cluster.nodes[0]).await;
 

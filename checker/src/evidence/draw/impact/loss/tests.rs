@@ -130,7 +130,7 @@ fn log_is_compared_only_with_a_read_from_its_start() {
 }
 
 #[test]
-fn bank_cannot_tell() {
+fn bank_transfers_are_neither_kept_nor_lost() {
     let mut script = Script::default();
     script.op([0, 1], "ok", "transfer", &json!({ "from": 0, "to": 1, "amount": 5 }));
     script.op([2, 3], "ok", "read", &json!([5, 15]));

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn full_quota_is_a_hazard_and_a_watch_a_doubt() {
+    fn full_quota_is_a_hazard_and_a_watch_is_a_warning() {
         let page = |size: &str, watches: u8| {
             format!(
                 "etcd_debugging_mvcc_watcher_total {watches}\netcd_mvcc_db_total_size_in_bytes {size}\n\

@@ -32,7 +32,7 @@ pub(super) struct RunningRedis {
     login: Login,
     prefix: String,
     claims: Arc<Mutex<Claims>>,
-    marks: replicas::Marks,
+    marks: replicas::TargetOffsets,
 }
 
 impl RunningRedis {
@@ -41,7 +41,7 @@ impl RunningRedis {
             login,
             prefix: prefix.to_owned(),
             claims: Arc::default(),
-            marks: replicas::Marks::default(),
+            marks: replicas::TargetOffsets::default(),
         }
     }
 }

@@ -29,7 +29,7 @@ fn hosts(project: Project) -> Hosts {
 }
 
 #[test]
-fn model_has_nothing_writable_of_the_user() {
+fn model_cannot_write_to_user_files() {
     let directory = tempfile::tempdir().unwrap();
     for path in ["data/live.db", "conf/app.conf", "docs/index.html", "files/one.txt"] {
         let path = directory.path().join(path);
@@ -141,7 +141,7 @@ fn alias_of_a_link_is_private_to_its_service() {
 fn secret_that_is_split_across_reads_is_concealed() {
     let directory = tempfile::tempdir().unwrap();
     let secrets = Arc::new(Secrets::default());
-    let placeholder = secrets.stand_in(&"hush-hush".into());
+    let placeholder = secrets.register_value(&"hush-hush".into());
     let output = Output { directory: directory.path().to_owned(), secrets };
     output.copy(&b"\x02\0\0\0\0\0\0\x08a\nb hush\x02\0\0\0\0\0\0\x05-hush"[..], false).unwrap();
     assert_eq!(fs::read_to_string(&output.files()[1]).unwrap(), format!("a\nb {placeholder}"));

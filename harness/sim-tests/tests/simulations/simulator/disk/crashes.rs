@@ -67,7 +67,7 @@ fn power_cut_tears_writes_between_sectors_only() {
 }
 
 #[test]
-fn rename_may_be_lost_without_folder_sync() {
+fn rename_may_be_lost_without_directory_sync() {
     let mut seen = BTreeSet::new();
     for seed in 0..100 {
         let mut disk = SimDisk::new(seed);

@@ -31,7 +31,7 @@ enum Acknowledge {
     /// Acknowledges a group when the log reports it durable.
     WhenDurable,
     /// Acknowledges a group immediately, before it is synced. This is a deliberate bug.
-    AtOnce,
+    Immediately,
 }
 
 fn open(disk: &SimDisk) -> Result<(Wal<SimDisk>, Recovered), OpenError> {
@@ -117,7 +117,7 @@ fn write_until(
         }
         expected.acknowledged.clone_from(&expected.becoming);
         expected.term = next.1;
-        if acknowledge == Acknowledge::AtOnce {
+        if acknowledge == Acknowledge::Immediately {
             while let Some((ticket, result)) = clock.one(disk).filter(|_| !is_over(disk)) {
                 wal.completed(ticket, result);
             }
@@ -156,14 +156,14 @@ fn cut_everywhere(seed: u64, acknowledge: Acknowledge) -> (u64, u64) {
                 open(&disk).is_ok_and(|(_, found)| expected.allows(&found))
             }
             Err(error) => {
-                assert!(acknowledge == Acknowledge::AtOnce, "seed {seed}, cut after {calls} calls: {error}");
+                assert!(acknowledge == Acknowledge::Immediately, "seed {seed}, cut after {calls} calls: {error}");
                 false
             }
             Ok((_, found)) => expected.allows(&found),
         };
         broken += u64::from(!kept);
         assert!(
-            kept || acknowledge == Acknowledge::AtOnce,
+            kept || acknowledge == Acknowledge::Immediately,
             "seed {seed}, cut after {calls} calls: data is lost"
         );
         if whole {
@@ -185,14 +185,14 @@ fn log_keeps_acknowledged_data_at_any_power_cut() {
 #[test]
 fn acknowledging_before_sync_is_detected() {
     for seed in 0..5 {
-        let (broken, calls) = cut_everywhere(seed, Acknowledge::AtOnce);
+        let (broken, calls) = cut_everywhere(seed, Acknowledge::Immediately);
         assert!(broken > 5, "seed {seed}: data was lost in {broken} of {calls} cuts only");
     }
 }
 
 /// Counts the outcomes of opening logs with flipped bits.
 #[derive(Debug, Default)]
-struct Rotten {
+struct CorruptionCounts {
     /// Logs that opened with acknowledged data missing.
     broken: u64,
     /// Logs that failed to open, because the corruption was detected.
@@ -212,8 +212,8 @@ fn rot_everywhere<F: Fn(&str, usize) -> bool>(
     calls: impl Fn(u64) -> u64,
     bits: u64,
     spares: impl Fn(&SimDisk, u64) -> F,
-) -> Rotten {
-    let mut rotten = Rotten::default();
+) -> CorruptionCounts {
+    let mut rotten = CorruptionCounts::default();
     for seed in 0..4000_u64 {
         let mut disk = SimDisk::new(seed);
         let is_idle_after = |turn| turn + 1 == groups.len() || (seed / 8).is_multiple_of(turn as u64 % 3 + 2);
@@ -251,7 +251,7 @@ fn flipped_bit_loses_nothing_unless_undetectable() {
 /// The log must persist its sync position (the mark) before it erases a segment's stale bytes. Otherwise,
 /// after a crash in between, recovery would mistake a flipped bit in the preceding group for a torn write.
 #[test]
-fn group_before_erased_remains_may_rot() {
+fn corruption_before_erased_stale_bytes_is_detected() {
     let swept =
         rot_everywhere(&SWEPT, |seed| 20 + seed / 4 % 40, 1, |disk, _| rot::is_protected(disk, false));
     assert_eq!(swept.broken, 0);

@@ -10,7 +10,7 @@ use wal::{Disk, Ticket};
 use super::clock::{Clock, put, read, settle};
 
 #[test]
-fn full_disk_refuses_writes_until_there_is_room() {
+fn full_disk_rejects_writes_until_space_is_freed() {
     let mut overwriting = [0, 0];
     for seed in 0..40 {
         let mut disk = SimDisk::new(seed);
@@ -41,7 +41,7 @@ fn full_disk_refuses_writes_until_there_is_room() {
 
 /// Log segments are sparse files: they are created at full size, but take no space until they are written.
 #[test]
-fn full_disk_refuses_writes_into_sparse_file() {
+fn full_disk_rejects_writes_into_sparse_file() {
     let mut disk = SimDisk::new(1);
     let file = disk.open("segment").unwrap();
     disk.set_len(file, 1 << 20);
@@ -204,7 +204,7 @@ fn flipped_bit_is_durable_and_not_protected() {
 /// An injected directory error fails the next create, rename, remove or directory sync. File syncs are
 /// unaffected.
 #[test]
-fn folder_error_affects_one_name_change_and_no_file() {
+fn directory_error_fails_only_one_directory_operation() {
     let folder = |failing: &mut dyn FnMut(&mut SimDisk) -> std::io::Result<()>| {
         let mut disk = SimDisk::new(1);
         let file = put(&mut disk, "log", b"old");
@@ -234,7 +234,7 @@ fn folder_error_affects_one_name_change_and_no_file() {
 }
 
 #[test]
-fn failed_folder_sync_loses_names() {
+fn failed_directory_sync_loses_entries() {
     for cut in [false, true] {
         let mut disk = SimDisk::new(5);
         put(&mut disk, "log", b"old");

@@ -126,7 +126,7 @@ fn invalid_response_is_reported<W: Asking>(sent: &Sent<'_, W>) {
 }
 
 #[test]
-fn every_call_classifies_refusal_timeout_and_invalid_response() {
+fn every_call_classifies_rejection_timeout_and_invalid_response() {
     for name in Name::ALL {
         name.visit(CallRules);
     }
