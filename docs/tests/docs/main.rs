@@ -1,5 +1,6 @@
 //! Tests of the manual: its layers, test programs, links, quotes and wording.
 
+mod comments;
 mod layers;
 mod pages;
 mod programs;
