@@ -24,12 +24,12 @@ mod case;
 mod check;
 mod commands;
 mod explore;
-mod moments;
+mod crash_points;
 mod orphans;
 mod record;
 mod recording;
 mod released;
-mod remedy;
+mod fixes;
 mod report;
 mod shrink;
 mod states;
@@ -56,7 +56,7 @@ use crate::commands::Commands;
 use crate::explore::{Example, Explorer, Group, Purpose};
 use crate::record::Recorded;
 use crate::recording::Recording;
-use crate::remedy::SuggestedFix;
+use crate::fixes::SuggestedFix;
 use crate::report::{Blindness, Finding, Findings, Report};
 use crate::work::Work;
 
@@ -165,7 +165,7 @@ fn find_failures(
     }
     explorer.checker.set_budget(settings.reduce_for);
     let remedies = kinds.iter().map(|finding| &finding.remedy);
-    let combined = remedy::combine(remedies, recording, explorer, settings.case.max_states)?;
+    let combined = fixes::combine(remedies, recording, explorer, settings.case.max_states)?;
     explorer.checker.set_budget(None);
 
     let blindness =
@@ -264,7 +264,7 @@ fn examine_failure(
             finding.is_certain = true;
             if explains {
                 finding.remedy =
-                    remedy::find(&finding.example, recording, explorer, settings.case.max_states)?;
+                    fixes::find(&finding.example, recording, explorer, settings.case.max_states)?;
             }
         }
         CheckResult::Passed | CheckResult::Skipped => {}

@@ -17,7 +17,7 @@ use rand_chacha::ChaCha8Rng;
 use serde::Serialize;
 
 use crate::check::{Checker, Fingerprint};
-use crate::moments::{self, interleave};
+use crate::crash_points::{self, interleave};
 use crate::recording::{CrashPoint, Recording};
 
 /// Exhaustive enumeration builds at most this many times `--max-states` combinations. Many combinations give
@@ -92,7 +92,7 @@ pub(crate) fn select(
     seed: u64,
 ) -> Selection {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let groups = moments::of(recording, &mut rng);
+    let groups = crash_points::of(recording, &mut rng);
     let mut moments =
         CrashPointCounts { total: groups.iter().map(Vec::len).sum(), groups: groups.len(), ..CrashPointCounts::default() };
     if let Some(states) = all(recording, checker, max_states) {

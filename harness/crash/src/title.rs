@@ -4,7 +4,7 @@
 
 use engine::Crash;
 
-use crate::moments::without_digits;
+use crate::crash_points::without_digits;
 
 /// The prefixes of lines that runtimes and shells print after an error.
 const TRAILER_PREFIXES: [&str; 4] = [" ", "\t", "note: ", "Node.js v"];

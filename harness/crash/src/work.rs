@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::args::DATA;
 use crate::check::Checker;
-use crate::moments::without_digits;
+use crate::crash_points::without_digits;
 use crate::record::Recorded;
 use crate::recording::Recording;
 use crate::report::Blindness;

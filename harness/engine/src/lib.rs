@@ -18,7 +18,7 @@
 mod coverage;
 mod crash;
 mod finding;
-mod folder;
+mod run_directory;
 mod record;
 mod reducer;
 mod requests;
@@ -35,7 +35,7 @@ pub use checker::Synopsis;
 pub use crate::coverage::{Coverage, Fact};
 pub use crate::crash::Crash;
 pub use crate::finding::{Finding, Kind, Known, Naming, Outcome};
-pub use crate::folder::{Folder, FolderError, stamp};
+pub use crate::run_directory::{Folder, FolderError, stamp};
 pub use crate::record::{RecordError, RecordedFault, RecordedNode, RunRecord, SavedEngine, Targets};
 pub use crate::reducer::{Reducer, Reducible};
 pub use crate::requests::{RequestTable, RequestTotals};

@@ -36,7 +36,7 @@ use crate::cluster::places::Capabilities;
 use crate::cluster::places::traced::{Inspection, RUN_FOLDER, Request};
 use crate::cluster::start::log;
 use crate::error::Error;
-use crate::execution::course::Run;
+use crate::execution::phases::Run;
 use crate::execution::outcome::Outcome;
 use crate::execution::progress::Progress;
 use crate::folder::{Folder, redact_output};

@@ -23,7 +23,7 @@ use nix::errno::Errno;
 use nix::libc;
 
 use crate::calls::{self, Listing, MAX_NAME};
-use crate::folder::permissions;
+use crate::image_io::permissions;
 use crate::mappings::Processes;
 use crate::model::content::PAGE;
 use crate::model::{Inode, Kind, Name, Op, WHOLE_FILE};

@@ -28,7 +28,7 @@ mod bit_flip;
 mod calls;
 mod cause;
 mod disk;
-mod folder;
+mod image_io;
 #[cfg(feature = "fuse")]
 mod fuse;
 mod mappings;

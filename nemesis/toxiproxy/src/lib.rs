@@ -11,10 +11,10 @@
 
 pub mod client;
 pub mod effects;
-mod refusal;
+mod error;
 mod server;
 pub mod types;
 
 pub use client::Client;
-pub use refusal::Refusal;
+pub use error::Refusal;
 pub use server::Server;

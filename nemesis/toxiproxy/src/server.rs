@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tokio::net::{TcpListener, ToSocketAddrs};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 use crate::types::Proxy;
 use proxies::Proxies;
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 
 /// A proxy, which forwards connections from one address to another.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]

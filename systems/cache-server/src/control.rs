@@ -22,7 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::args::{ClusterPlan, Plan};
 use crate::features::Feature;
-use crate::figures::Metrics;
+use crate::metrics::Metrics;
 use crate::members::Members;
 use crate::outgoing::Address;
 use crate::status::{self, Observer};

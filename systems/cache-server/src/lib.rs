@@ -23,7 +23,7 @@ mod control;
 mod engine;
 mod expiry;
 mod features;
-mod figures;
+mod metrics;
 mod housekeeping;
 mod incoming;
 mod invalidation;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use node::tls::Tls;
 
-use crate::figures::Metrics;
+use crate::metrics::Metrics;
 
 /// Starts a thread that serves `/health` and `/metrics` at `address`.
 pub(crate) fn start(address: SocketAddr, tls: Option<&Tls>, figures: Arc<Metrics>) -> io::Result<()> {

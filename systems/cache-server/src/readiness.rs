@@ -15,7 +15,7 @@ use node::Handle;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::figures::Metrics;
+use crate::metrics::Metrics;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The interval between checks of the voters, and the timeout for each connection.

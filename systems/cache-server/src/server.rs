@@ -42,7 +42,7 @@ use crate::connection::{Connection, Next, PIECE};
 use crate::control::DONE;
 use crate::engine::Engine;
 use crate::expiry::Expiry;
-use crate::figures::Metrics;
+use crate::metrics::Metrics;
 use crate::invalidation;
 use crate::listener::Listener;
 use crate::logins::Pause;

@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use cache::map::{AsyncMode, Incarnation, Map, Shard};
 use raft::NodeId;
 
-use crate::figures::missing;
+use crate::metrics::missing;
 use crate::members::Members;
 
 /// The queried node's identity and its view of its peers, which the cluster map doesn't contain.

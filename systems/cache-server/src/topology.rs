@@ -1,4 +1,7 @@
 //! Replies to `CLUSTER`, which tell clients which node serves each slot.
+//!
+//! `CLUSTER NODES`, `SLOTS` and `SHARDS` list only primaries, because clients such as redis-py assume that
+//! each address has one role.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

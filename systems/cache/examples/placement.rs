@@ -4,6 +4,9 @@
 //! ```sh
 //! cargo run --release -p cache --features measure --example placement
 //! ```
+//!
+//! Jump hashing is only here for comparison. It identifies nodes by their position in a list, so removing a
+//! node from the middle of the list moves half of all copies.
 #![expect(clippy::print_stdout, reason = "the table is the result")]
 
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use events::Store;
 use node::Clock;
 
-use crate::figures::{Figures, Metric};
+use crate::metrics::{Figures, Metric};
 
 /// The clock skew that is tolerated without a warning, in seconds.
 const MAX_SKEW_SECONDS: u64 = 10;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::figures::Figures;
+use crate::metrics::Figures;
 use crate::reading::Reader;
 
 /// While events are appended, the task sleeps for this multiple of its working time.

@@ -38,9 +38,9 @@ use wire::event_store::client::{StreamIdentifier, Timestamp};
 
 use crate::convert;
 use crate::errors::{Error, answered, broken, deleted};
-use crate::figures::{Figures, Metric, Subscription};
+use crate::metrics::{Figures, Metric, Subscription};
 use crate::files::{Job, Shelf};
-use crate::news::{Listener, Notifier};
+use crate::notifier::{Listener, Notifier};
 
 /// The interval at which an idle subscription checks for new events, even without a notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);

@@ -25,7 +25,7 @@ use crate::args::MAX_APPEND_SIZE;
 use crate::auth::LocalAccess;
 use crate::deletion_features::DeletionFeatures;
 use crate::errors::{Error, answered};
-use crate::figures::{Figures, Metric};
+use crate::metrics::{Figures, Metric};
 use crate::file_size::FileSize;
 use crate::files::{Job, Shelf};
 use crate::incomplete::Incomplete;

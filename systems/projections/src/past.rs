@@ -63,11 +63,10 @@ impl Moment {
     }
 }
 
-/// Returns the state as of `position`, and the number of events replayed to compute it. Calls `should_continue`
-/// before each batch, and stops early if it returns false.
+/// Returns the state as of `position`, and the number of events replayed to compute it. Calls
+/// `should_continue` before each batch, and stops early if it returns false.
 ///
-/// # Errors
-/// An event cannot be read.
+/// # Errors An event cannot be read.
 pub fn state_at(
     version: &Version,
     position: u64,

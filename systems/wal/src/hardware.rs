@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use machine::disk::{FaultyDisk, Request};
 
-use crate::folder::FolderError;
+use crate::directory::FolderError;
 
 /// The latency and faults to inject into a disk. The default injects nothing.
 #[derive(Clone, Debug, Default)]

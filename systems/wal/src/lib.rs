@@ -34,7 +34,7 @@ pub mod disk;
 mod error;
 mod failures;
 mod files;
-mod folder;
+mod directory;
 mod group;
 pub mod hard;
 mod hardware;
@@ -50,7 +50,7 @@ pub mod snapshot;
 
 pub use disk::{Disk, FileId, Ticket};
 pub use error::{Corrupt, Failure, OpenError, Reason, is_for_lack_of_room};
-pub use folder::{FolderDisk, FolderError, SyncTimes};
+pub use directory::{FolderDisk, FolderError, SyncTimes};
 pub use group::Group;
 pub use hard::Mark;
 pub use hardware::Hardware;

@@ -39,7 +39,7 @@ use machine::disk::Request;
 
 use crate::disk::{Change, DRAFT, Disk, Edit, FileId, Ticket};
 use crate::failures::Failures;
-use crate::folder::{FolderDisk, FolderError, SyncTimes};
+use crate::directory::{FolderDisk, FolderError, SyncTimes};
 use crate::hardware::Hardware;
 
 /// The name of the file that holds the number of unsynced bytes, as decimal text.

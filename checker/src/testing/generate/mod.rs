@@ -10,13 +10,13 @@
 //!
 //! The same plan gives the same history on every machine.
 
-mod play;
+mod simulation;
 mod subjects;
 
 use history::History;
 
 use crate::{kv, log, register};
-use play::play;
+use simulation::play;
 use subjects::{Logs, Registers, Strings};
 
 /// The settings for generating a history.

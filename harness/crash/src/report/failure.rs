@@ -12,7 +12,7 @@ use crate::args::{DATA, OUTPUT, Settings};
 use crate::explore::Example;
 use crate::record::Recorded;
 use crate::recording::position;
-use crate::remedy::AddedSync;
+use crate::fixes::AddedSync;
 use crate::steps::{Action, Step};
 
 #[derive(Serialize)]

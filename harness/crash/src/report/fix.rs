@@ -3,7 +3,7 @@
 use itertools::Itertools as _;
 
 use super::count;
-use crate::remedy::{AddedSync, CombinedSyncs, SuggestedFix};
+use crate::fixes::{AddedSync, CombinedSyncs, SuggestedFix};
 
 const STORE_ORDER: &str = "and make the next stores into mappings only after that";
 

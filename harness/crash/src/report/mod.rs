@@ -25,7 +25,7 @@ use crate::check::Checker;
 use crate::commands::cannot;
 use crate::explore::{Example, Explored};
 use crate::record::Recorded;
-use crate::remedy::{CombinedSyncs, SuggestedFix};
+use crate::fixes::{CombinedSyncs, SuggestedFix};
 use crate::states::CrashPointCounts;
 use crate::variations::SIGNATURE;
 use crate::work::Work;

@@ -15,7 +15,7 @@ use super::count;
 use crate::explore::Example;
 use crate::record::Recorded;
 use crate::recording::position;
-use crate::remedy::AddedSync;
+use crate::fixes::AddedSync;
 use crate::steps::{Action, Step};
 
 /// How many characters of a printed line are shown.

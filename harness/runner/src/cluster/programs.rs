@@ -9,7 +9,7 @@ use engine::words::quote;
 use nemesis_net::process::{LaunchError, describe};
 use nemesis_net::{Launch, Process, Supervisor};
 
-use super::inquiries::last_line;
+use super::status_commands::last_line;
 use crate::settings::secrets::Secrets;
 
 /// The polling interval while waiting for a program to exit.

@@ -3,7 +3,7 @@
 
 mod aftermath;
 mod any_history;
-pub(crate) mod course;
+pub(crate) mod phases;
 mod coverage;
 pub(crate) mod doubt;
 pub mod drive;

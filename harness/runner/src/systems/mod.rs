@@ -2,7 +2,7 @@
 
 pub mod catalogue;
 mod compose;
-mod described;
+mod file_defined;
 pub(crate) mod load;
 mod network_choice;
 mod plan_check;
@@ -15,8 +15,8 @@ use std::sync::Arc;
 use system_url::is_url;
 
 pub use self::compose::draft_system_file;
-use self::described::Described;
-pub use self::described::secrets::FROM_ENVIRONMENT;
+use self::file_defined::Described;
+pub use self::file_defined::secrets::FROM_ENVIRONMENT;
 use crate::cluster::interface::system::System;
 use crate::error::Error;
 use crate::paths::{is_compose_file, is_file};

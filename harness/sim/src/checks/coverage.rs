@@ -1,6 +1,29 @@
 //! Run coverage: which situations occurred, and which faults had an effect.
 //!
 //! A passing run proves little if the cluster never had to handle a failure.
+//!
+//! These situations have names that aren't self-explanatory:
+//!
+//! - `log cut back`: A node truncated uncommitted entries from its log.
+//! - `log shortened`: A node compacted its log.
+//! - `torn tail`: A node discarded a partly written record at startup.
+//! - `damage found`: A node found its data corrupted and didn't start.
+//! - `node fenced`: A node halted itself, for example after a disk error.
+//! - `lead handed over`: Leadership was transferred on request.
+//! - `asked again`: A client retried a request whose outcome was unknown, and got the result.
+//! - `fetch cut short`: A node stopped while it was fetching a snapshot.
+//! - `compacted at deletion`: A watch started at the compacted revision, and received a deletion from that
+//!   revision.
+//! - `inherited lease ended`: A lease was last renewed in one term and expired in a later term.
+//! - `renewal beat expiry`: The leader decided to expire a lease, but a renewal reached the log first.
+//! - `expiry of older term`: One leader decided to expire a lease, and the decision reached the log in a
+//!   later term.
+//! - `old append repeated`: A client retried an append after its stream had been deleted.
+//! - `late addition`: A proposal to add a cache node to a shard arrived after the shard had changed or the
+//!   node had restarted.
+//! - `kept value expired`: A key expired while a client had it cached.
+//! - `replaced twice`: In async mode, a shard failed over again before the writes lost in the first failover
+//!   had been counted.
 
 use std::collections::BTreeMap;
 

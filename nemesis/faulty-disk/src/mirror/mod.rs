@@ -26,7 +26,7 @@ use nix::libc;
 use rand::Rng;
 
 use crate::disk::Settings;
-use crate::folder::permissions;
+use crate::image_io::permissions;
 use crate::model::content::{PAGE, index, pieces};
 use crate::model::{FileSystem, Image, Inode, Kind, Name, Op, Outcome, Pattern, WHOLE_FILE};
 use crate::startup::Startup;

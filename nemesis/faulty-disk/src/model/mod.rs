@@ -22,7 +22,7 @@ mod real_file_systems;
 mod sync;
 #[cfg(test)]
 mod tests;
-mod words;
+mod describe;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -7,6 +7,8 @@
 //! Writes that a disk's cache reorders or tears aren't tested, because a loop device has no such cache. The
 //! programs also avoid one known state of XFS that the model lacks: see
 //! [`Program::write_back_truncated_page`].
+//!
+//! The tests need root and xfsprogs: `cargo test -p faulty-disk real_file_systems -- --ignored`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -129,7 +131,7 @@ impl Program {
 
     fn create(&mut self, path: &str) {
         let file = File::create_new(self.top.join(path)).unwrap();
-        let mode = crate::folder::permissions(file.metadata().unwrap().permissions().mode());
+        let mode = crate::image_io::permissions(file.metadata().unwrap().permissions().mode());
         self.apply(&Op::Create { name: Some(self.name(path)), kind: Kind::File, mode, target: Vec::new() });
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 
 /// How long the system may take to free a port that was closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use super::proxy::LiveProxy;
 use super::requests::ProxyFields;
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 use crate::types::{Proxy, Toxic, ToxicFields};
 
 /// The maximum number of proxies. Each needs file descriptors for its listener and its connections.

@@ -4,7 +4,7 @@ use nemesis_net::proxy::engine::{LinkGate, ProxyListener, Routing, Traffic};
 
 use super::addresses::{await_free, cause, resolve};
 use crate::effects::applied;
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 use crate::types::{Proxy, Toxic, ToxicFields};
 
 /// The maximum number of toxics per proxy. Each uses memory on every connection.

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Deserializer, Value};
 
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 
 /// The proxy fields of a request. The endpoint determines which are required.
 #[derive(Clone, Default, Debug, Deserialize)]

@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 
 use super::proxies::Proxies;
 use super::requests::read;
-use crate::refusal::Refusal;
+use crate::error::Refusal;
 use crate::types::{Proxy, Toxic};
 
 /// The Toxiproxy version that this API matches. Some clients adapt their requests to it.

@@ -16,7 +16,7 @@ use rand_chacha::ChaCha8Rng;
 use super::Tracer;
 use super::call::{Answer, Call};
 use super::calls::Handler;
-use super::obstacles::MissingFeature;
+use super::unsupported::MissingFeature;
 use super::returns::Return;
 use super::sockets::Interface;
 use super::stalls::Stalls;

@@ -12,7 +12,7 @@ use nix::unistd::{Pid, getpgid};
 use super::Tracer;
 use super::call::{Answer, Call, Reply, SUCCESS, int};
 use super::clocks::{NANOSECOND, read_time};
-use super::family::Member;
+use super::lifecycle::Member;
 use super::returns::Return;
 use super::waits::Wait;
 use crate::scheduler::ThreadId;

@@ -50,7 +50,7 @@ mod early;
 mod expiry;
 mod memory;
 pub(crate) mod message;
-mod office;
+mod leadership;
 mod primary;
 mod publications;
 mod replica;

@@ -35,9 +35,9 @@ pub(crate) use self::parked::ParkedAction;
 pub(crate) use self::report::{GroupReport, GroupStatus};
 use self::task::Running;
 use crate::errors::{Error, exception, not_leader};
-use crate::figures::Figures;
+use crate::metrics::Figures;
 use crate::gossip::member_end_point;
-use crate::news::Notifier;
+use crate::notifier::Notifier;
 use crate::streams::Service;
 
 /// Handles to the parts of this node that consumer groups use.

@@ -23,8 +23,8 @@ use super::rate::Rate;
 use super::report::Denial;
 use super::{Node, dropped};
 use crate::errors::Error;
-use crate::figures::{Metric, Subscription};
-use crate::news::Listener;
+use crate::metrics::{Metric, Subscription};
+use crate::notifier::Listener;
 
 /// The capacity of a task's inbox.
 const INBOX: usize = 16;

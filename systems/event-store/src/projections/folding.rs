@@ -15,9 +15,9 @@ use tokio::time::timeout;
 
 use super::snapshots::SnapshotRequest;
 use super::{Projections, StateFiles};
-use crate::figures::{Figures, Metric};
+use crate::metrics::{Figures, Metric};
 use crate::files::Shelf;
-use crate::news::Notifier;
+use crate::notifier::Notifier;
 use crate::writing::Writer;
 
 /// How often to poll for new events when no notification arrives.

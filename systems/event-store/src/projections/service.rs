@@ -29,7 +29,7 @@ use super::state_files::StateFiles;
 use super::{Published, Listings, Projections, PublishedState};
 use crate::auth::caller;
 use crate::errors::{Error, broken};
-use crate::figures::Figures;
+use crate::metrics::Figures;
 use crate::reading::{Reader, requires_leader};
 use crate::writing::Writer;
 
@@ -419,8 +419,8 @@ fn locate(at: At, view: &View, archive: &Archive<impl Files>, now: Wall) -> Resu
     moment.position(view, archive, now)?.map_err(|why| Error::Request(why.to_string()))
 }
 
-/// A JSON buffer limited to [`MAX_RECORD_SIZE`] bytes. A response is copied several times, so an unbounded response
-/// could exhaust memory.
+/// A JSON buffer limited to [`MAX_RECORD_SIZE`] bytes. A response is copied several times, so an unbounded
+/// response could exhaust memory.
 struct Bounded(Vec<u8>);
 
 impl io::Write for Bounded {

@@ -138,8 +138,8 @@ enum MockResponse {
     Nothing,
 }
 
-/// A mock node with no keys, which responds to its first transaction with `txn_response`. If `serves_reads` is false, reads
-/// time out.
+/// A mock node with no keys, which responds to its first transaction with `txn_response`. If `serves_reads`
+/// is false, reads time out.
 struct Node {
     serves_reads: bool,
     txn_response: Mutex<Option<MockResponse>>,

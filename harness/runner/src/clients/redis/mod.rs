@@ -5,7 +5,7 @@
 
 pub mod cache;
 mod identity;
-mod kept;
+mod client_cache;
 mod logged_in;
 mod probe;
 mod replicas;
@@ -23,7 +23,7 @@ use bytes::{Bytes, BytesMut};
 use connection::{Login, Stream};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use kept::ClientCache;
+use client_cache::ClientCache;
 use nemesis::NodeId;
 use tokio::time::{Instant, timeout_at};
 pub use workload::redis::DEFINITE;

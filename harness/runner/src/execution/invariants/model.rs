@@ -12,7 +12,7 @@ use nemesis_net::{Launch, Process, Supervisor};
 use tokio_util::sync::CancellationToken;
 use workload::application::{Steps, UserModel};
 
-use crate::cluster::inquiries::last_line;
+use crate::cluster::status_commands::last_line;
 
 /// The timeout for the model program's startup, and for each of its responses.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -18,7 +18,7 @@ use workload::application::{Call, Finding, Ruling, merge_retries, text_of};
 
 use super::model;
 use super::unredacted::Unredacted;
-use crate::cluster::inquiries::last_line;
+use crate::cluster::status_commands::last_line;
 use crate::cluster::programs::Programs;
 use crate::execution::resources::check_budget;
 

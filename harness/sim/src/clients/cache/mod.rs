@@ -6,7 +6,7 @@
 
 mod collections;
 mod databases;
-mod keeper;
+mod caching_client;
 mod machine;
 mod observer;
 mod process;

@@ -21,7 +21,7 @@ use raft::{Index, NodeId, Now};
 use replica::{Call, CallId};
 
 use super::collections::{self, Blocked};
-use super::keeper::CachingClient;
+use super::caching_client::CachingClient;
 use super::machine::{Cluster, Query, Reply};
 use super::observer::{self, Observer};
 use super::random_proposals::RandomProposals;

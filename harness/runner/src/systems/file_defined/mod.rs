@@ -6,16 +6,16 @@
 //!
 //! [`Described`] presents the result as a [`System`]. `docs/testing/system-files.md` describes the format.
 
-mod borrowed;
+mod bundled_roles;
 mod check;
 mod commands;
-mod data_folder;
+mod data_directory;
 mod error;
 mod installed;
 mod invariants;
 mod launcher;
 mod probe;
-mod question;
+mod node_check;
 mod roster;
 mod running;
 pub(super) mod secrets;
@@ -36,7 +36,7 @@ use system_file::{CommandLine, Description, Files, HTTP, Runs, Speaks, Variation
 
 use self::launcher::{Launcher, Launchers};
 use self::probe::{FileProbe, LeaderCheck, WithoutPort};
-use self::question::NodeCheck;
+use self::node_check::NodeCheck;
 use self::roster::{Role, Roster, Settings};
 use self::running::ExternalRoles;
 use crate::cluster::addresses::{ClusterMap, Endpoints, Links, url};
@@ -123,7 +123,7 @@ impl Described {
 
         // Remove the faults that can't be injected, even if the file lists them: disk faults without a faulty
         // disk, and faults that containers don't support.
-        let no_disk = data_folder::obstacle(&file, &roster);
+        let no_disk = data_directory::obstacle(&file, &roster);
         let is_possible = |kind: &Kind| {
             (no_disk.is_none() || !kind.needs(Capability::Disks))
                 && (services.is_none() || services::obstacle(*kind).is_none())
@@ -566,7 +566,7 @@ impl System for Described {
         let start = match &role.spec.runs {
             Runs::Command(start) => start,
             Runs::System(_) => {
-                let launch = borrowed::launch(&roster, node, map, plan);
+                let launch = bundled_roles::launch(&roster, node, map, plan);
                 return commands::with_environment(launch, role, &self.launchers.of(node, &map.nodes[&node]));
             }
             // External nodes and containers have no start command.

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use faulty_disk::model::{Inode, Op, WHOLE_FILE};
 
 use crate::explore::Explored;
-use crate::moments::without_digits;
+use crate::crash_points::without_digits;
 use crate::recording::Recording;
 use crate::steps::Action;
 

@@ -15,7 +15,7 @@ use nix::unistd::Pid;
 
 use super::Tracer;
 use super::call::{Answer, Call, Reply, int};
-use super::obstacles::MissingFeature;
+use super::unsupported::MissingFeature;
 use super::returns::Return;
 use super::signals::has_signal;
 use super::vdso::Clock;

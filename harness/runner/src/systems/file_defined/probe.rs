@@ -9,7 +9,7 @@ use futures_util::future::{BoxFuture, ready};
 use nemesis::NodeId;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::question::NodeCheck;
+use super::node_check::NodeCheck;
 use crate::cluster::claims::Claims;
 use crate::cluster::interface::protocol::{NodeStatus, Probe};
 

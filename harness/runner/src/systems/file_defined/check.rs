@@ -6,7 +6,7 @@ use system_file::{CommandLine, Durability, InvariantSpec, Listing, Rule, node_nu
 use super::error::ConfigError;
 use super::installed::SearchPath;
 use super::roster::{Role, Roster};
-use super::{Described, borrowed, invariants, running, services};
+use super::{Described, bundled_roles, invariants, running, services};
 use crate::cluster::clocks::{faketime, foreign_clock};
 use crate::cluster::interface::system::reject_bugs_and_lossy_disks;
 use crate::cluster::places::Capabilities;
@@ -36,7 +36,7 @@ pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(
     }
     for role in &roster.roles {
         if let Some(system) = &role.system {
-            borrowed::check(roster, role, &**system, plan)?;
+            bundled_roles::check(roster, role, &**system, plan)?;
         }
     }
     Ok(())
