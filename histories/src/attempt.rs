@@ -143,8 +143,7 @@ impl<Op, Ret> Pairing<Op, Ret> {
             Kind::Fail(why) => Outcome::Fail(why),
             Kind::Info(why) => Outcome::Info(why),
         };
-        let open =
-            self.open.remove(&process).expect("writers and readers reject unmatched completions");
+        let open = self.open.remove(&process).expect("writers and readers reject unmatched completions");
         let attempt = &mut self.history.attempts[open];
         attempt.completed = Some(at);
         attempt.outcome = outcome;

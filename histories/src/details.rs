@@ -7,7 +7,7 @@
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 
-use crate::modifiers::{TIME_MARKERS, KNOWN};
+use crate::modifiers::{KNOWN, TIME_MARKERS};
 use crate::observation::{Kind, Line, Observation};
 use crate::ops::Answered;
 use crate::ops::plain::Plain;

@@ -28,7 +28,7 @@ use crate::formats::line::NotALine;
 use crate::formats::reading::{CasErrors, NilReads, Reading};
 use crate::json::{Actor, RawLine, Type, misspelt_field};
 use crate::keys::Keys;
-use crate::modifiers::{self, TIME_MARKERS, AFTER_UNTIMED, GUESSED_SECONDS, TIME_DECREASES, UNTIMED};
+use crate::modifiers::{self, AFTER_UNTIMED, GUESSED_SECONDS, TIME_DECREASES, TIME_MARKERS, UNTIMED};
 use crate::names::{Key, Moment, NodeId, Process};
 use crate::observation::{Kind, Line, NemesisOp, Observation, Outcome};
 use crate::ops::plain::Plain;

@@ -53,7 +53,8 @@ const THIS_CENTURY: Range<u64> = 1_000_000_000_000_000_000..4_000_000_000_000_00
 
 /// Op durations in nanoseconds, used to judge which time units are plausible. The last two entries are how
 /// long an op of `MIN_OP_DURATION` appears if milliseconds or microseconds are misread as seconds.
-const LIMITS: [u64; 4] = [MIN_OP_DURATION, FAST_OP_DURATION, MIN_OP_DURATION * 1_000, MIN_OP_DURATION * 1_000_000];
+const LIMITS: [u64; 4] =
+    [MIN_OP_DURATION, FAST_OP_DURATION, MIN_OP_DURATION * 1_000, MIN_OP_DURATION * 1_000_000];
 
 /// Statistics about the timestamps read so far.
 #[derive(Debug, Default)]

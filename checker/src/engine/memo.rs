@@ -123,8 +123,7 @@ impl Memo<'_> {
 }
 
 fn pack(low: usize, high: usize) -> u64 {
-    let half =
-        |number| u64::from(u32::try_from(number).expect("IDs and lengths fit in 32 bits"));
+    let half = |number| u64::from(u32::try_from(number).expect("IDs and lengths fit in 32 bits"));
     half(high) << 32 | half(low)
 }
 

@@ -125,7 +125,8 @@ impl Search {
                         continue;
                     }
                     let length_limit = best.as_ref().map_or(usize::MAX, Vec::len);
-                    if let Some(cycle) = self.cycle(graph, &members, (from, edge), length_limit, &mut budget) {
+                    if let Some(cycle) = self.cycle(graph, &members, (from, edge), length_limit, &mut budget)
+                    {
                         best = Some(cycle);
                     }
                     if budget == 0 || best.as_ref().is_some_and(|best| best.len() == 2) {

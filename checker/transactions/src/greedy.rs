@@ -103,13 +103,18 @@ impl<'a> Replay<'a> {
                 indeterminate.entry((list, *element)).and_modify(|is_shown| *is_shown = true);
             }
         }
-        Some(Replay { packed, lists, readers, indeterminate, budget: MIN_TRIES + TRIES_PER_STEP * packed.size() })
+        Some(Replay {
+            packed,
+            lists,
+            readers,
+            indeterminate,
+            budget: MIN_TRIES + TRIES_PER_STEP * packed.size(),
+        })
     }
 
     /// True if a read observed an append of this indeterminate transaction.
     fn took_effect(&self, entry: &Entry) -> bool {
-        let is_shown =
-            |step: &Step| matches!(*step, Step::Append(list, element) if self.indeterminate[&(list, element)]);
+        let is_shown = |step: &Step| matches!(*step, Step::Append(list, element) if self.indeterminate[&(list, element)]);
         self.packed.steps(entry).iter().any(is_shown)
     }
 

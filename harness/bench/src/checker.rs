@@ -34,7 +34,7 @@ use corpus::HistoryDir;
 use measure::Options;
 use peer::{Compared, Files, Peer};
 use report::RowReport;
-use rows::{Checks, MAX_COMPARED_OPS, Row, Measurement};
+use rows::{Checks, MAX_COMPARED_OPS, Measurement, Row};
 use typed_history::TypedHistory;
 
 /// Benchmark the checker's time and memory use on generated and recorded histories.

@@ -35,7 +35,7 @@ use workload::registry::{self, Choice, Definition, Entry, Flag, Visitor};
 use workload::{Workload, application};
 
 use crate::args::CheckArgs;
-use found::{DEFAULT_TIME_LIMIT, Findings, Loaded, check_whole, check_online, load, load_untimed};
+use found::{DEFAULT_TIME_LIMIT, Findings, Loaded, check_online, check_whole, load, load_untimed};
 use report::Checked;
 
 /// Checks every file and prints the results. The exit code is that of the worst one.

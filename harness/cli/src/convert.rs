@@ -67,22 +67,29 @@ fn copy<W: Write>(
     mut writer: Writer<W, Plain>,
 ) -> Result<(), ConvertError> {
     while let Some(line) = reader.next() {
-        writer.copy(line.map_err(ConvertError::Read)?, reader.take_extras()).map_err(|error| match error {
-            WriteError::Io(error) => ConvertError::Out(error),
-            other => ConvertError::Out(io::Error::other(other)),
-        })?;
+        writer.copy(line.map_err(ConvertError::Read)?, reader.take_extras()).map_err(
+            |error| match error {
+                WriteError::Io(error) => ConvertError::Out(error),
+                other => ConvertError::Out(io::Error::other(other)),
+            },
+        )?;
     }
     Ok(())
 }
 
-fn operations(reader: &mut Reader<impl io::BufRead, Plain>, out: &mut impl Write) -> Result<(), ConvertError> {
+fn operations(
+    reader: &mut Reader<impl io::BufRead, Plain>,
+    out: &mut impl Write,
+) -> Result<(), ConvertError> {
     let mut pairing = Pairing::default();
     while let Some(line) = reader.next() {
         let mut line = line.map_err(ConvertError::Read)?;
         // Porcupine's format can only store extra fields inside an op's input and output.
         let merged = reader.take_extras().merge_into(&mut line);
         merged.map_err(|why| {
-            ConvertError::Unrepresentable(format!("{why}, which Porcupine's JSON cannot represent; use jsonl or edn"))
+            ConvertError::Unrepresentable(format!(
+                "{why}, which Porcupine's JSON cannot represent; use jsonl or edn"
+            ))
         })?;
         pairing.push(line);
     }

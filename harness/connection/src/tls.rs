@@ -78,7 +78,8 @@ impl Tls {
         let connected = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
         let stream = connected.map_err(|error| io::Error::new(error.kind(), format!("TLS: {error}")))?;
         let (_, connection) = stream.get_ref();
-        let certificate = connection.peer_certificates().and_then(<[_]>::first).map(|presented| presented.to_vec());
+        let certificate =
+            connection.peer_certificates().and_then(<[_]>::first).map(|presented| presented.to_vec());
         Ok(Secured { stream: Box::new(stream), certificate })
     }
 

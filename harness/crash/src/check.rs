@@ -161,7 +161,11 @@ impl<'a> Checker<'a> {
     }
 
     /// Runs the check on the directory that `save` creates.
-    fn run(&self, printed: usize, save: impl FnOnce(&Path) -> io::Result<()>) -> Result<CheckResult, Refusal> {
+    fn run(
+        &self,
+        printed: usize,
+        save: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> Result<CheckResult, Refusal> {
         if self.is_interrupted() {
             return Ok(CheckResult::Skipped);
         }

@@ -47,7 +47,8 @@ pub(crate) fn of(recording: &Recording, rng: &mut impl Rng) -> Vec<Vec<usize>> {
     // then.
     classified.reverse();
     classified[1..].shuffle(rng);
-    let mut groups = grouped(classified).into_iter().map(|members| interleave(grouped(members))).collect_vec();
+    let mut groups =
+        grouped(classified).into_iter().map(|members| interleave(grouped(members))).collect_vec();
     groups.sort_by_key(Vec::len);
     groups
 }

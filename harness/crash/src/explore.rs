@@ -10,7 +10,7 @@ use frontend::render::abridged;
 use rayon::iter::{ParallelBridge as _, ParallelIterator as _};
 
 use crate::MAX_KINDS;
-use crate::check::{CheckResult, Checker, CheckFailure};
+use crate::check::{CheckFailure, CheckResult, Checker};
 use crate::recording::{CrashPoint, Recording};
 use crate::states::{self, CrashPointCounts, State};
 

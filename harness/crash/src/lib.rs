@@ -23,13 +23,13 @@ mod args;
 mod case;
 mod check;
 mod commands;
-mod explore;
 mod crash_points;
+mod explore;
+mod fixes;
 mod orphans;
 mod record;
 mod recording;
 mod released;
-mod fixes;
 mod report;
 mod shrink;
 mod states;
@@ -54,9 +54,9 @@ pub use crate::case::CrashCase;
 use crate::check::{CheckResult, Checker};
 use crate::commands::Commands;
 use crate::explore::{Example, Explorer, Group, Purpose};
+use crate::fixes::SuggestedFix;
 use crate::record::Recorded;
 use crate::recording::Recording;
-use crate::fixes::SuggestedFix;
 use crate::report::{Blindness, Finding, Findings, Report};
 use crate::work::Work;
 
@@ -259,7 +259,9 @@ fn examine_failure(
     // other.
     let Example { outcome, point, .. } = &finding.example;
     match checker.check_again(&outcome.image, point.printed)? {
-        CheckResult::Failed(check_failure) if check_failure.is_undecided => finding.example.check_failure = check_failure,
+        CheckResult::Failed(check_failure) if check_failure.is_undecided => {
+            finding.example.check_failure = check_failure
+        }
         CheckResult::Failed(_) => {
             finding.is_certain = true;
             if explains {

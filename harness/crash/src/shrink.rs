@@ -9,7 +9,7 @@ use std::sync::Arc;
 use engine::{Reducer, Reducible};
 use frontend::exit::Refusal;
 
-use crate::check::{CheckResult, Checker, CheckFailure};
+use crate::check::{CheckFailure, CheckResult, Checker};
 use crate::explore::Example;
 use crate::recording::{CrashPoint, Recording, position};
 

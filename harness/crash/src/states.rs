@@ -93,8 +93,11 @@ pub(crate) fn select(
 ) -> Selection {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let groups = crash_points::of(recording, &mut rng);
-    let mut moments =
-        CrashPointCounts { total: groups.iter().map(Vec::len).sum(), groups: groups.len(), ..CrashPointCounts::default() };
+    let mut moments = CrashPointCounts {
+        total: groups.iter().map(Vec::len).sum(),
+        groups: groups.len(),
+        ..CrashPointCounts::default()
+    };
     if let Some(states) = all(recording, checker, max_states) {
         return Selection { states, is_complete: true, moments };
     }

@@ -18,11 +18,11 @@
 mod coverage;
 mod crash;
 mod finding;
-mod run_directory;
 mod record;
 mod reducer;
 mod requests;
 mod rule;
+mod run_directory;
 #[doc(hidden)]
 pub mod run_log;
 mod seeds;
@@ -35,11 +35,11 @@ pub use checker::Synopsis;
 pub use crate::coverage::{Coverage, Fact};
 pub use crate::crash::Crash;
 pub use crate::finding::{Finding, Kind, Known, Naming, Outcome};
-pub use crate::run_directory::{Folder, FolderError, stamp};
 pub use crate::record::{RecordError, RecordedFault, RecordedNode, RunRecord, SavedEngine, Targets};
 pub use crate::reducer::{Reducer, Reducible};
 pub use crate::requests::{RequestTable, RequestTotals};
 pub use crate::rule::{Doubt, ENOUGH_RUNS, Rule};
+pub use crate::run_directory::{Folder, FolderError, stamp};
 pub use crate::seeds::run_seeds;
 pub use crate::totals::{Example, Group, Inconclusive, Note, Tally, Totals};
 pub use crate::verdict::Verdict;

@@ -259,7 +259,9 @@ fn interpret(found: LineFields, fields: &mut Fields, reading: Reading) -> Result
     let absent = fields.take("absent")? == Some(Edn::Bool(true));
     let may_be_mismatch = fields.take("refused")? != Some(Edn::Bool(false));
     Ok(match found.kind {
-        Type::Fail if returned_false(&found.f, found.result.as_ref()) => LineFields { kind: Type::Ok, ..found },
+        Type::Fail if returned_false(&found.f, found.result.as_ref()) => {
+            LineFields { kind: Type::Ok, ..found }
+        }
         Type::Fail if found.f == "cas" && may_be_mismatch => failed_cas(found, reading),
         Type::Ok if found.f == "cas" && found.result.is_none() => {
             LineFields { result: Some(Value::Bool(true)), ..found }
@@ -284,7 +286,11 @@ fn failed_cas(mut found: LineFields, reading: Reading) -> LineFields {
         found.error.get_or_insert(std::mem::take(why));
         found.value = Value::Null;
     }
-    if reading::may_be_mismatch(found.error.as_deref()) { reading::mismatched_cas(found, reading) } else { found }
+    if reading::may_be_mismatch(found.error.as_deref()) {
+        reading::mismatched_cas(found, reading)
+    } else {
+        found
+    }
 }
 
 /// True if a register op's invocation has a version placeholder, as in `[nil 3]`, `[nil [3 4]]` or `[nil

@@ -181,7 +181,8 @@ impl Tracer {
         }
         let opened = fs::read_link(thread.join("fd").join(call.arguments[0].to_string())).ok()?;
         let path = opened.strip_prefix(&self.top).ok()?;
-        let found = path.iter().try_fold(Inode::ROOT, |directory, name| files.find(&(directory, name.to_owned())));
+        let found =
+            path.iter().try_fold(Inode::ROOT, |directory, name| files.find(&(directory, name.to_owned())));
         (found == Some(inode)).then(|| path.to_string_lossy().into_owned())
     }
 

@@ -28,9 +28,9 @@ mod bit_flip;
 mod calls;
 mod cause;
 mod disk;
-mod image_io;
 #[cfg(feature = "fuse")]
 mod fuse;
+mod image_io;
 mod mappings;
 mod mirror;
 pub mod model;

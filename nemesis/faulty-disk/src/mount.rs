@@ -97,8 +97,8 @@ pub fn check_machine() -> io::Result<()> {
 /// the program isn't blamed.
 fn connect(socket: &Path, directory: &Path, with_ranges: bool) -> io::Result<()> {
     let mut server = with_short_path(socket, UnixStream::connect).map_err(cannot("connect to the disk"))?;
-    let mounted =
-        mount_over(directory, with_ranges).and_then(|mount| Ok((mount, device_number()?, File::open("/proc")?)));
+    let mounted = mount_over(directory, with_ranges)
+        .and_then(|mount| Ok((mount, device_number()?, File::open("/proc")?)));
     let ((device, syncs), number, proc) = mounted.inspect_err(|error| {
         let _ = write!(server, "{error}");
     })?;
@@ -157,8 +157,14 @@ fn mount_over(directory: &Path, with_ranges: bool) -> io::Result<(File, OwnedFd)
     let options = format!(
         "fd={descriptor},rootmode=40000,user_id={user},group_id={group},allow_other,default_permissions"
     );
-    mount(Some(SOURCE), directory, Some("fuse"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some(options.as_str()))
-        .map_err(cannot("mount a FUSE file system"))?;
+    mount(
+        Some(SOURCE),
+        directory,
+        Some("fuse"),
+        MsFlags::MS_NOSUID | MsFlags::MS_NODEV,
+        Some(options.as_str()),
+    )
+    .map_err(cannot("mount a FUSE file system"))?;
 
     let syncs = sys::report_syncs(with_ranges).map_err(cannot("install a seccomp filter"))?;
     Ok((device, syncs))

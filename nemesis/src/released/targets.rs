@@ -66,7 +66,8 @@ impl Targets {
     pub fn split(&self, kinds: &Kinds) -> (Kinds, Vec<&str>) {
         let has_stand_in = kinds.as_slice().contains(&PLACEHOLDER_KIND);
         let own = self.own_names().filter(|_| has_stand_in).collect_vec();
-        let built_in = kinds.as_slice().iter().copied().filter(|kind| *kind != PLACEHOLDER_KIND || own.is_empty());
+        let built_in =
+            kinds.as_slice().iter().copied().filter(|kind| *kind != PLACEHOLDER_KIND || own.is_empty());
         (Kinds::of(built_in), own)
     }
 

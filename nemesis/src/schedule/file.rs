@@ -290,7 +290,9 @@ impl Reader<'_> {
     fn wait(&self, field: &Spanned<String>) -> Result<Wait, BadSchedule> {
         let wait = self.read::<Wait>(field)?;
         if wait.mean() < MIN_INTERVAL {
-            return Err(self.error(&field.span(), format!("{wait} is too short: the minimum is {MIN_INTERVAL}")));
+            return Err(
+                self.error(&field.span(), format!("{wait} is too short: the minimum is {MIN_INTERVAL}"))
+            );
         }
         Ok(wait)
     }

@@ -94,7 +94,8 @@ pub fn check_machine() -> io::Result<()> {
     }
     let message = String::from_utf8_lossy(&trial.stderr);
     unsupported(
-        message.lines()
+        message
+            .lines()
             .next()
             .map_or_else(|| format!("a test process exited with {}", trial.status), str::to_owned),
     )

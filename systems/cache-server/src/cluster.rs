@@ -25,7 +25,7 @@ use raft::{Mono, NodeId};
 use crate::args::ClusterPlan;
 use crate::control::{Asker, Control, Event, Request};
 use crate::features::{Activation, Feature};
-use crate::incoming::{self, Incoming, Decoded};
+use crate::incoming::{self, Decoded, Incoming};
 use crate::map_log::{self, MapLog};
 use crate::members::Members;
 use crate::outgoing::{Address, Outgoing};
@@ -142,7 +142,9 @@ impl Cluster {
                 Ok(Event::Ended(why, code)) => return Err(Stop::Raft(why, code)),
                 Ok(Event::Leave) => return Err(Stop::Left),
                 Ok(event) => early.push(event),
-                Err(_) => return Err(Stop::Raft("the Raft thread has exited".to_owned(), crate::EXIT_FAILURE)),
+                Err(_) => {
+                    return Err(Stop::Raft("the Raft thread has exited".to_owned(), crate::EXIT_FAILURE));
+                }
             }
         };
         let clock = members.0.clock().clone();
@@ -546,7 +548,9 @@ impl Cluster {
                 incoming.held = Some(message);
                 return Ok(Processed::All);
             }
-            let Some(Hello { from: (from, incarnation), .. }) = incoming.hello else { return Ok(Processed::End) };
+            let Some(Hello { from: (from, incarnation), .. }) = incoming.hello else {
+                return Ok(Processed::End);
+            };
             if self.node.map().incarnation(from) != Some(incarnation) {
                 return Ok(Processed::End);
             }

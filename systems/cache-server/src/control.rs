@@ -22,8 +22,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::args::{ClusterPlan, Plan};
 use crate::features::Feature;
-use crate::metrics::Metrics;
 use crate::members::Members;
+use crate::metrics::Metrics;
 use crate::outgoing::Address;
 use crate::status::{self, Observer};
 use crate::{features, housekeeping, readiness, sentinel, strategy, topology};
@@ -161,7 +161,8 @@ async fn run(
     let has_run_before = plan.data_dir.join("identity").exists();
     let joined =
         join_secured(&plan.place, &plan.security, &plan.data_dir, client_urls, machine, hooks, |_| {}).await;
-    let (own, handle) = joined.map_err(|why| (describe_join_error(&why, &plan.place.name), why.exit_code()))?;
+    let (own, handle) =
+        joined.map_err(|why| (describe_join_error(&why, &plan.place.name), why.exit_code()))?;
     notify.send(Event::Started(own, Members(handle.clone())));
     if has_run_before {
         tokio::spawn(readiness::notify_after_restart(handle.clone(), figures));

@@ -219,7 +219,8 @@ impl Outgoing {
             // If an acknowledgement is pending, write at most one batch, so that the acknowledgement goes out
             // next.
             let max_batches = if self.ack.is_some() { 1 } else { MAX_SLICES };
-            for (slice, (_, batch)) in slices[1..].iter_mut().zip(self.batches.range(self.given..)).take(max_batches)
+            for (slice, (_, batch)) in
+                slices[1..].iter_mut().zip(self.batches.range(self.given..)).take(max_batches)
             {
                 *slice = IoSlice::new(batch);
             }

@@ -42,10 +42,10 @@ use crate::connection::{Connection, Next, PIECE};
 use crate::control::DONE;
 use crate::engine::Engine;
 use crate::expiry::Expiry;
-use crate::metrics::Metrics;
 use crate::invalidation;
 use crate::listener::Listener;
 use crate::logins::Pause;
+use crate::metrics::Metrics;
 use crate::pubsub::{Outbox, Publication, Subscriptions};
 use crate::relay::{self, LINKS, Protection, Route, View};
 use crate::sentinel::Sentinel;
@@ -370,8 +370,9 @@ impl Server {
                 turns.sort_unstable();
                 turns.dedup();
                 // Send invalidations first, so that they are on their way before a writer gets its reply.
-                let has_invalidations =
-                    |place: &usize| self.connections[*place].as_ref().is_some_and(|known| known.has_invalidations);
+                let has_invalidations = |place: &usize| {
+                    self.connections[*place].as_ref().is_some_and(|known| known.has_invalidations)
+                };
                 turns.sort_by_key(|place| !has_invalidations(place));
             }
             // Flush subscribers first, so that they get a message no later than its publisher gets the reply.
@@ -570,7 +571,8 @@ impl Server {
             if connection.release(|wait| cluster.node.release(wait, time)) {
                 let (client, notices) = (connection.number, connection.repeats());
                 let (connections, places) = (&mut self.connections, &self.places);
-                let notified = invalidation::send_to(client, &notices, &mut self.tracking, connections, places);
+                let notified =
+                    invalidation::send_to(client, &notices, &mut self.tracking, connections, places);
                 for place in [*place].into_iter().chain(notified) {
                     let _ = connections[place].as_mut().map(Connection::write);
                 }

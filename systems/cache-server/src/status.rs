@@ -8,8 +8,8 @@ use std::fmt::Write as _;
 use cache::map::{AsyncMode, Incarnation, Map, Shard};
 use raft::NodeId;
 
-use crate::metrics::missing;
 use crate::members::Members;
+use crate::metrics::missing;
 
 /// The queried node's identity and its view of its peers, which the cluster map doesn't contain.
 #[derive(Debug)]

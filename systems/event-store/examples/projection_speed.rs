@@ -141,7 +141,8 @@ async fn measure(events: u64, keys: u64) {
         "memory                  {}",
         status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap()
     );
-    let size = Command::new("du").args(["-sh"]).arg(directory.path().join("data/projections")).output().unwrap();
+    let size =
+        Command::new("du").args(["-sh"]).arg(directory.path().join("data/projections")).output().unwrap();
     println!(
         "state files              {}",
         String::from_utf8_lossy(&size.stdout).split('\t').next().unwrap()

@@ -139,7 +139,8 @@ pub(crate) trait Job: Clone + Send + 'static {
 
 impl Shelf {
     pub(crate) fn new(path: &Path) -> Shelf {
-        let folder = EventDirectory { path: path.to_owned(), open: Mutex::default(), damaged: Mutex::default() };
+        let folder =
+            EventDirectory { path: path.to_owned(), open: Mutex::default(), damaged: Mutex::default() };
         Shelf {
             archive: Arc::new(Archive::new(folder)),
             readers: Arc::new(Semaphore::new(READERS)),
@@ -237,8 +238,11 @@ mod tests {
                 break;
             }
         }
-        let open =
-            || EventDirectory { path: folder.path().to_owned(), open: Mutex::default(), damaged: Mutex::default() };
+        let open = || EventDirectory {
+            path: folder.path().to_owned(),
+            open: Mutex::default(),
+            damaged: Mutex::default(),
+        };
         let (files, name) = (open(), folder.path().join(file_name(3)));
         assert_eq!(files.read(3, 5, 3).unwrap(), "was");
         assert_eq!(files.read(3, 5, 30).unwrap_err().number, 3);

@@ -38,8 +38,8 @@ use wire::event_store::client::{StreamIdentifier, Timestamp};
 
 use crate::convert;
 use crate::errors::{Error, answered, broken, deleted};
-use crate::metrics::{Figures, Metric, Subscription};
 use crate::files::{Job, Shelf};
+use crate::metrics::{Figures, Metric, Subscription};
 use crate::notifier::{Listener, Notifier};
 
 /// The interval at which an idle subscription checks for new events, even without a notification.

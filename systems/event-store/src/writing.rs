@@ -25,10 +25,10 @@ use crate::args::MAX_APPEND_SIZE;
 use crate::auth::LocalAccess;
 use crate::deletion_features::DeletionFeatures;
 use crate::errors::{Error, answered};
-use crate::metrics::{Figures, Metric};
 use crate::file_size::FileSize;
 use crate::files::{Job, Shelf};
 use crate::incomplete::Incomplete;
+use crate::metrics::{Figures, Metric};
 use crate::projections::Outputs;
 
 /// How much memory the appends in progress may take, in KiB.
@@ -305,7 +305,12 @@ impl Writer {
 
     /// Checks whether a rejected append is a retry. If an earlier attempt was applied, returns that attempt's
     /// result.
-    async fn resolve_retry(&self, append: &Append, refusal: Refusal, expected: Expected) -> Result<Place, Error> {
+    async fn resolve_retry(
+        &self,
+        append: &Append,
+        refusal: Refusal,
+        expected: Expected,
+    ) -> Result<Place, Error> {
         if let Refusal::Unexpected { ref stream, since, last: Some(_) } = refusal
             && *stream == append.writes[0].stream
             && matches!(expected, Expected::Exactly(_) | Expected::NoStream)

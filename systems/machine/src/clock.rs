@@ -154,7 +154,10 @@ impl ClockFiles {
     /// Opens the files in a directory, creating them if necessary.
     pub fn open(directory: &Path) -> io::Result<ClockFiles> {
         fs::create_dir_all(directory)?;
-        Ok(ClockFiles { wrong: Record::open(&directory.join(FAULTS_FILE))?, used: Record::open(&directory.join(USAGE_FILE))? })
+        Ok(ClockFiles {
+            wrong: Record::open(&directory.join(FAULTS_FILE))?,
+            used: Record::open(&directory.join(USAGE_FILE))?,
+        })
     }
 
     /// Reads the current clock faults.

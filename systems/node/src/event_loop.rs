@@ -98,7 +98,8 @@ enum Stop {
 impl<M: Machine> EventLoop<M> {
     /// Runs until the node is asked to stop or halts. `effects` come from opening the replica.
     pub(crate) async fn run(mut self, mut effects: Effects<M::Reply>) -> End {
-        let mut turn = Turn { requests: Vec::with_capacity(MAX_REQUESTS), reports: Vec::new(), removed: false };
+        let mut turn =
+            Turn { requests: Vec::with_capacity(MAX_REQUESTS), reports: Vec::new(), removed: false };
         let mut signals = Signals::new(self.stop.clone(), Arc::clone(&self.shared.links));
         let mut now = self.clock.now();
         loop {

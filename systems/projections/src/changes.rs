@@ -145,7 +145,9 @@ impl<'a> Changes<'a> {
             check_type(kind)?;
             let size = data.len() + self.emitted.iter().map(|event| event.data.len()).sum::<usize>();
             if size > MAX_EMITTED_BYTES || self.emitted.len() == MAX_EMITTED_EVENTS {
-                return Err(format!("one event can emit at most {MAX_EMITTED_EVENTS} events with {MAX_EMITTED_BYTES} bytes"));
+                return Err(format!(
+                    "one event can emit at most {MAX_EMITTED_EVENTS} events with {MAX_EMITTED_BYTES} bytes"
+                ));
             }
             self.emitted.push(Emitted { kind: Bytes::copy_from_slice(kind.as_bytes()), data: data.into() });
         }

@@ -10,7 +10,7 @@ use raft::{Mono, Wall};
 use crate::code::Codes;
 use crate::fold::Fold;
 use crate::mutants;
-use crate::outbox::{Outbox, AppendSchedule};
+use crate::outbox::{AppendSchedule, Outbox};
 use crate::rebuild::{Rebuild, RebuildState};
 use crate::registry::{Change, Named, Registry};
 use crate::scope::Scope;

@@ -309,7 +309,9 @@ fn layer_with<S, T, W>(state: Arc<T>, wrap: fn(S, Arc<T>) -> W) -> impl tower::L
 }
 
 fn bounded_kv(api: &Api) -> KvServer<Api> {
-    KvServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_RESPONSE_SIZE)
+    KvServer::new(api.clone())
+        .max_decoding_message_size(MAX_MESSAGE)
+        .max_encoding_message_size(MAX_RESPONSE_SIZE)
 }
 
 /// Waits until the first API server ends.

@@ -30,11 +30,11 @@
 #![forbid(unsafe_code)]
 
 pub mod attachment;
+mod directory;
 pub mod disk;
 mod error;
 mod failures;
 mod files;
-mod directory;
 mod group;
 pub mod hard;
 mod hardware;
@@ -48,9 +48,9 @@ pub mod recovery;
 pub mod segment;
 pub mod snapshot;
 
+pub use directory::{FolderDisk, FolderError, SyncTimes};
 pub use disk::{Disk, FileId, Ticket};
 pub use error::{Corrupt, Failure, OpenError, Reason, is_for_lack_of_room};
-pub use directory::{FolderDisk, FolderError, SyncTimes};
 pub use group::Group;
 pub use hard::Mark;
 pub use hardware::Hardware;

@@ -37,9 +37,9 @@ use std::time::Duration;
 
 use machine::disk::Request;
 
+use crate::directory::{FolderDisk, FolderError, SyncTimes};
 use crate::disk::{Change, DRAFT, Disk, Edit, FileId, Ticket};
 use crate::failures::Failures;
-use crate::directory::{FolderDisk, FolderError, SyncTimes};
 use crate::hardware::Hardware;
 
 /// The name of the file that holds the number of unsynced bytes, as decimal text.

@@ -509,7 +509,8 @@ impl<D: Disk> Pieces<'_, D> {
     fn piece(&mut self, stored: &Stored) -> Result<Option<Bytes>, OpenError> {
         let name = file_name(stored.checkpoint.id);
         let reading = |error| Failure::new(format!("reading {name}"), &error);
-        let corruption = |offset| Corrupt { file: name.clone(), offset, entry: None, reason: Reason::Snapshot };
+        let corruption =
+            |offset| Corrupt { file: name.clone(), offset, entry: None, reason: Reason::Snapshot };
         let front = self.disk.read_at(stored.file, self.offset, 8).map_err(reading)?;
         let Ok(front) = <[u8; 8]>::try_from(front) else { return Err(corruption(self.offset).into()) };
         let mut front = &front[..];

@@ -210,7 +210,6 @@ pub(super) enum Conflict {
     Cycle(u32),
 }
 
-
 /// Collects the ops of a contradiction.
 pub(super) struct Evidence<'s, 'a, O: Operation> {
     chain: &'s Chain,

@@ -104,7 +104,6 @@ impl<'s, 'a> Offsets<'s, 'a> {
         }))
     }
 
-
     fn place_appends(&mut self) -> Result<(), Culprits> {
         for (number, span) in (0..).zip(self.spans) {
             if let Some(Ret::Offset(offset)) = span.ret() {
@@ -224,7 +223,6 @@ impl<'s, 'a> Offsets<'s, 'a> {
         lengths.sort_unstable();
         lengths
     }
-
 
     fn lay_out(&mut self) -> Vec<Item> {
         self.reads.sort_unstable();

@@ -86,7 +86,6 @@ fn decide_unambiguous(
 /// The cluster of the initial empty string.
 const EMPTY: u32 = 0;
 
-
 /// The tokens that were put or appended. No token is a proper prefix of another.
 struct Tokens<'s> {
     /// The clusters of the ops that wrote each token, in invocation order.
@@ -138,7 +137,6 @@ fn written<'s>(span: &'s Span<'_, Op>) -> Option<&'s str> {
         Op::Put(text) | Op::Append(text) => Some(text),
     }
 }
-
 
 /// Parses the results of gets and links their tokens into a chain.
 struct Reading<'s, 'a> {
@@ -282,7 +280,6 @@ impl<'s, 'a> Reading<'s, 'a> {
         self.chain.of[get as usize] = cluster;
         self.chain.clusters[cluster as usize].add(get, from, to);
     }
-
 
     /// Builds the contradiction for a result that can't be parsed into tokens. The get alone is enough
     /// evidence.

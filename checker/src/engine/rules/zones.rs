@@ -160,7 +160,6 @@ impl Lines {
     }
 }
 
-
 /// A pass over the completions that finds the earliest contradiction.
 struct EndSweep<'s, 'a> {
     spans: &'s [Span<'a, Op>],

@@ -29,7 +29,7 @@ use std::time::Duration;
 use fencing::Fencing;
 use history::{Answered, Asked, Attempt, History, Key, Operation, Unreadable};
 use serde_json::Value;
-use turns::{Order, LockEvent, turns};
+use turns::{LockEvent, Order, turns};
 
 use crate::TimeUse;
 use crate::assessment::Assessment;

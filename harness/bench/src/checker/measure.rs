@@ -7,7 +7,7 @@ use runner::report::figures::median;
 use terminal::memory::{self, Mark};
 
 use super::report::{RowReport, maximum};
-use super::rows::{self, Checks, Row, Targets, Measurement};
+use super::rows::{self, Checks, Measurement, Row, Targets};
 use super::typed_history::TypedHistory;
 
 /// The checker's configuration and limits, and the number of times to repeat each check.

@@ -195,20 +195,12 @@ impl Common {
 
     /// Returns `--time-limit`, which must not exceed `max`. The default is one second after the schedule's
     /// last heal, or `TIME_LIMIT` without a schedule.
-    pub(crate) fn time_limit(
-        &self,
-        schedule: Option<&Schedule>,
-        max: Duration,
-    ) -> Result<Duration, Refusal> {
+    pub(crate) fn time_limit(&self, schedule: Option<&Schedule>, max: Duration) -> Result<Duration, Refusal> {
         self.time_limit_for(schedule.and_then(Schedule::last), max)
     }
 
     /// Like `time_limit`, but takes the time of the schedule's last heal instead of the schedule.
-    pub(crate) fn time_limit_for(
-        &self,
-        last_heal: Option<Time>,
-        max: Duration,
-    ) -> Result<Duration, Refusal> {
+    pub(crate) fn time_limit_for(&self, last_heal: Option<Time>, max: Duration) -> Result<Duration, Refusal> {
         match (self.time_limit, last_heal) {
             (Some(limit), _) => seconds("--time-limit", limit, max),
             // Add a second, so that clients observe the system after the last heal.

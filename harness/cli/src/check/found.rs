@@ -258,7 +258,11 @@ fn audit<O: Operation>(
     reject_if_unsupported(checker.audit().and_then(|audit| audit(history)), checker.name(), path)
 }
 
-fn reject_if_unsupported(caveat: Option<Caveat>, model: &str, path: &Path) -> Result<Option<String>, Refusal> {
+fn reject_if_unsupported(
+    caveat: Option<Caveat>,
+    model: &str,
+    path: &Path,
+) -> Result<Option<String>, Refusal> {
     match caveat {
         None => Ok(None),
         Some(Caveat::Unchecked(why)) => Ok(Some(why)),

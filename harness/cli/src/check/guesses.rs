@@ -105,7 +105,8 @@ pub(super) fn require_same_verdict<O: Operation>(
     }
     // For a valid history, add the checker's first remark to the error, because it lists the durations that
     // the model assumed.
-    let assumed = assessment.remarks.first().filter(|_| effective_verdict(assessment) == engine::Verdict::Valid);
+    let assumed =
+        assessment.remarks.first().filter(|_| effective_verdict(assessment) == engine::Verdict::Valid);
     let notes = assumed.map(|remark| format!("; {remark}"));
     Err(source::refuse(path, itertools::chain([ask_for_unit((guessed, other))], notes).collect::<String>()))
 }

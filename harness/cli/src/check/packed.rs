@@ -11,7 +11,7 @@ use history::{History, Txn};
 use terminal::source::Source;
 use transactions::{Check, Packed};
 
-use super::found::{Findings, Loaded, read_lines, notes_with_unused_flags};
+use super::found::{Findings, Loaded, notes_with_unused_flags, read_lines};
 use crate::args::CheckArgs;
 
 /// Returns `Break` with the findings if the packed history can be proven valid, and otherwise `Continue` with

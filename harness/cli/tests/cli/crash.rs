@@ -339,7 +339,8 @@ fn daemons_end_with_their_command() {
     }
     let workspace = Workspace::new();
     let daemon = "echo $(setsid sh -c 'echo $$; exec sleep 600 > /dev/null' &) >> pids";
-    let report = workspace.report("valid", &[], &format!("{daemon} # {{data}}"), &format!("{WRITE}; {daemon}"));
+    let report =
+        workspace.report("valid", &[], &format!("{daemon} # {{data}}"), &format!("{WRITE}; {daemon}"));
     assert_contains(&report["notes"], "the program's other processes");
     let pids = fs::read_to_string(workspace.path("pids")).unwrap();
     assert!(

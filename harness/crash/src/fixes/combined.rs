@@ -33,7 +33,8 @@ pub(crate) fn combine<'a>(
     explorer: &Explorer<'_>,
     max_states: usize,
 ) -> Result<Option<CombinedSyncs>, Refusal> {
-    let lists: Vec<&[AddedSync]> = remedies.map(SuggestedFix::syncs).filter(|syncs| !syncs.is_empty()).collect();
+    let lists: Vec<&[AddedSync]> =
+        remedies.map(SuggestedFix::syncs).filter(|syncs| !syncs.is_empty()).collect();
     if lists.is_empty() {
         return Ok(None);
     }
@@ -73,7 +74,8 @@ impl Verification {
     /// True if all states were checked, and every remaining kind of failure also remains in `other`. A sample
     /// isn't enough, since it could miss a failure.
     fn is_as_good_as(&self, other: &Verification) -> bool {
-        let remains_in_other = |kind: &str| other.remaining.iter().any(|check_failure| check_failure.kind == kind);
+        let remains_in_other =
+            |kind: &str| other.remaining.iter().any(|check_failure| check_failure.kind == kind);
         self.is_complete && self.remaining.iter().all(|check_failure| remains_in_other(&check_failure.kind))
     }
 }

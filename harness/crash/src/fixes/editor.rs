@@ -6,8 +6,8 @@ use std::collections::{BTreeSet, HashMap};
 
 use faulty_disk::model::{Inode, Op, WHOLE_FILE};
 
-use crate::explore::Explored;
 use crate::crash_points::without_digits;
+use crate::explore::Explored;
 use crate::recording::Recording;
 use crate::steps::Action;
 

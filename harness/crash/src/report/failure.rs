@@ -10,9 +10,9 @@ use super::trace::{self, Trace};
 use super::{Finding, count};
 use crate::args::{DATA, OUTPUT, Settings};
 use crate::explore::Example;
+use crate::fixes::AddedSync;
 use crate::record::Recorded;
 use crate::recording::position;
-use crate::fixes::AddedSync;
 use crate::steps::{Action, Step};
 
 #[derive(Serialize)]

@@ -13,9 +13,9 @@ use itertools::Itertools as _;
 
 use super::count;
 use crate::explore::Example;
+use crate::fixes::AddedSync;
 use crate::record::Recorded;
 use crate::recording::position;
-use crate::fixes::AddedSync;
 use crate::steps::{Action, Step};
 
 /// How many characters of a printed line are shown.

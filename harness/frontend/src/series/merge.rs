@@ -128,7 +128,10 @@ fn find(folder: &Path, depth: usize, records: &mut Vec<(Record, PathBuf)>, summa
 
 /// Returns the parts with the most common series definition and version, and reports the others. Ties favor
 /// this program's version. Failures that a different version found in the same series still count.
-fn keep_most_common_series(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) -> Vec<(Record, PathBuf)> {
+fn keep_most_common_series(
+    mut records: Vec<(Record, PathBuf)>,
+    summary: &mut Summary,
+) -> Vec<(Record, PathBuf)> {
     fn identity(record: &Record) -> (&str, &Definition, u32) {
         (&record.version, &record.definition, record.part.count)
     }

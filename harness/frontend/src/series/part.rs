@@ -95,7 +95,9 @@ impl PartArgs {
     /// one seed.
     pub fn part(&self, seeds: &Range<u64>) -> Result<Option<Part>, Refusal> {
         match self.part.as_deref() {
-            None if length(seeds) > 1 => part_from_scheduler(&|name| env::var(name).ok()).map_err(Refusal::wrong),
+            None if length(seeds) > 1 => {
+                part_from_scheduler(&|name| env::var(name).ok()).map_err(Refusal::wrong)
+            }
             None | Some("none") => Ok(None),
             Some(text) => Part::try_from(text.to_owned())
                 .map(Some)

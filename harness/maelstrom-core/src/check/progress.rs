@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 
 use history::{Asked, Outcome};
 
-use super::typed::PlainAttempt;
 use super::most_common_failure;
+use super::typed::PlainAttempt;
 use crate::SECOND;
 use crate::random::real;
 use crate::record::Record;

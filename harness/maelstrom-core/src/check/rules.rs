@@ -49,14 +49,17 @@ pub(super) fn apply(
         }
         Workload::LinKv => {
             if settings.strict {
-                let attempts = history.attempts.iter().map(|attempt| with_errors_as_results(attempt, error_codes));
+                let attempts =
+                    history.attempts.iter().map(|attempt| with_errors_as_results(attempt, error_codes));
                 let attempts = attempts.map(Cow::into_owned).collect();
                 results.strict_history =
                     Some(History { attempts, nemesis: history.nemesis.clone(), ..*history });
             }
             let lenient = Job { view: &without_empty_reads, ..job("linearizability") }.by_workload(name, &[]);
-            let strict =
-                Job { view: &|attempt| Some(with_errors_as_results(attempt, error_codes)), ..job("linearizability") };
+            let strict = Job {
+                view: &|attempt| Some(with_errors_as_results(attempt, error_codes)),
+                ..job("linearizability")
+            };
             (lenient, Some(strict.by_workload(name, &[])))
         }
         Workload::Kafka => {

@@ -53,7 +53,12 @@ impl<'a> Source<'a> {
         if script.ops.is_none() && settings.rate > 0.0 {
             let generator = Generator::new(settings);
             let pace = Stream::Pace.of(settings.seed);
-            return Source::Generated(Box::new(Generated { generator, pace, due: 0, burst: VecDeque::new() }));
+            return Source::Generated(Box::new(Generated {
+                generator,
+                pace,
+                due: 0,
+                burst: VecDeque::new(),
+            }));
         }
         let mut queues = vec![VecDeque::new(); settings.concurrency];
         for op in script.ops.iter().flatten() {

@@ -26,7 +26,9 @@ impl RequiredProgress {
     pub(crate) fn check(self, record: &Record) -> Option<Finding> {
         let partition = self.stalled_partitions(record, MAJORITY_TIME).next()?;
         let (rule, failure) = match self {
-            RequiredProgress::Elect => ("no-leader", "had no leader: none of them sent `append` with its `term`"),
+            RequiredProgress::Elect => {
+                ("no-leader", "had no leader: none of them sent `append` with its `term`")
+            }
             RequiredProgress::Commit => ("no-commit", "acknowledged no write"),
         };
         let nodes = majority(partition)?.join(" and ");

@@ -18,7 +18,7 @@ use frontend::{bugs, flags, render};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-pub(crate) use self::majority::{RequiredProgress, MAJORITY_TIME, extended, has_served_without_minority};
+pub(crate) use self::majority::{MAJORITY_TIME, RequiredProgress, extended, has_served_without_minority};
 pub(crate) use self::rules::Rule;
 use crate::args::CommonArgs;
 use crate::case::NodeCase;

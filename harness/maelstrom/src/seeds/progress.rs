@@ -7,7 +7,7 @@ use maelstrom_core::{Ending, Finding, PlannedFault, Record, SECOND, Stall, Verdi
 use maelstrom_search::{Case, Run};
 
 use super::trials::Trials;
-use crate::course::{self, RequiredProgress, MAJORITY_TIME};
+use crate::course::{self, MAJORITY_TIME, RequiredProgress};
 
 /// The length of the first extension of a partition whose majority has stalled.
 const SHORT_EXTENSION: u64 = 5 * SECOND;
@@ -66,7 +66,9 @@ impl Trials<'_> {
     pub(super) fn await_majorities(&self, case: &Case, run: &Run) -> Result<Option<(Case, Run)>, Refusal> {
         let is_strict_register = case.settings.strict && case.settings.workload == Workload::LinKv;
         let is_implied = is_strict_register && self.test.is_mixed && self.test.rules.is_empty();
-        let Some(duty) = self.test.majority.or(is_implied.then_some(RequiredProgress::Commit)) else { return Ok(None) };
+        let Some(duty) = self.test.majority.or(is_implied.then_some(RequiredProgress::Commit)) else {
+            return Ok(None);
+        };
         if run.finding().is_some() || run.record.ending != Ending::Complete {
             return Ok(None);
         }

@@ -82,7 +82,9 @@ impl fmt::Display for Failure {
                 write!(f, "the results of shard {shard} are not linearizable: {ops}")
             }
             Failure::Fault(node, why) => write!(f, "{node} halted: {why}"),
-            Failure::Asserted(node, panic_message) => write!(f, "an assertion failed on {node}: {panic_message}"),
+            Failure::Asserted(node, panic_message) => {
+                write!(f, "an assertion failed on {node}: {panic_message}")
+            }
             Failure::Lost(shard) => write!(f, "shard {shard} lost its last copy"),
             Failure::Stuck(how) => {
                 write!(f, "the cluster made no progress after all faults were healed: {how}")

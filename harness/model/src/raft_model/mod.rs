@@ -105,7 +105,9 @@ impl fmt::Display for Failure {
         match self {
             Failure::Broken(violation) => violation.fmt(f),
             Failure::Halted(node, why) => write!(f, "{node} halted: {why}"),
-            Failure::Asserted(node, panic_message) => write!(f, "an assertion failed on {node}: {panic_message}"),
+            Failure::Asserted(node, panic_message) => {
+                write!(f, "an assertion failed on {node}: {panic_message}")
+            }
             Failure::Stuck(nodes) => {
                 write!(f, "the cluster made no progress after all faults were healed: {nodes}")
             }

@@ -137,11 +137,13 @@ impl Item {
                 let resolved =
                     WrittenUrl::parse(url)?.resolve_recorded(password.clone(), &process_environment())?;
                 let client = clients(resolved.url.protocol()).ok_or(UndoError::NoClient)?;
-                let data =
-                    ForeignData::new(Remote::new(resolved), prefix.clone(), client).ok_or(UndoError::NoClient)?;
+                let data = ForeignData::new(Remote::new(resolved), prefix.clone(), client)
+                    .ok_or(UndoError::NoClient)?;
                 match remove_data(&data, run_folder, retry_for).await {
                     Ok(()) => Ok(format!("removed {data}")),
-                    Err(why) => Err(UndoError::Because { what: data.to_string(), why: data.remote.explain(&why) }),
+                    Err(why) => {
+                        Err(UndoError::Because { what: data.to_string(), why: data.remote.explain(&why) })
+                    }
                 }
             }
         }

@@ -23,7 +23,10 @@ const FOLLOWERS_FIRST: Duration = Duration::from_millis(250);
 
 impl Cluster {
     /// Restores these links, and returns how much traffic was blocked on each.
-    pub(super) fn restore_in_order(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+    pub(super) fn restore_in_order(
+        &mut self,
+        links: &BTreeSet<Link>,
+    ) -> io::Result<BTreeMap<Link, LinkCounts>> {
         // Restore all links together unless each pair of nodes has its own proxies. With shared proxies, a
         // link may carry traffic in both directions, so the order can't be controlled.
         if self.system.links() != Links::PerPair {

@@ -3,7 +3,6 @@
 
 mod aftermath;
 mod any_history;
-pub(crate) mod phases;
 mod coverage;
 pub(crate) mod doubt;
 pub mod drive;
@@ -20,6 +19,7 @@ pub(crate) mod open_op;
 pub(crate) mod ops;
 pub(crate) mod outcome;
 mod own_faults;
+pub(crate) mod phases;
 pub mod play;
 pub mod progress;
 mod rare_operations;

@@ -12,7 +12,7 @@ use toml::Spanned;
 use workload::application::{Argument, Idempotency, OpSpec, Ops};
 
 use super::reader::{Keys, Names, Reader};
-use super::requests::{Headers, REQUEST_KEYS, RequestEntry, RequestContext, names_in_braces};
+use super::requests::{Headers, REQUEST_KEYS, RequestContext, RequestEntry, names_in_braces};
 use super::sql_text::{self, Part};
 use crate::application::{Application, HTTP};
 use crate::description::Speaks;

@@ -13,6 +13,7 @@
 
 pub(crate) mod content;
 mod crash;
+mod describe;
 mod file;
 pub(crate) mod image;
 mod names;
@@ -22,7 +23,6 @@ mod real_file_systems;
 mod sync;
 #[cfg(test)]
 mod tests;
-mod describe;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -347,8 +347,15 @@ impl FileSystem {
             }
         }
         let slots = slots.iter().map(|&(name, to)| (name.clone(), to)).collect();
-        let change =
-            Change { op: self.ops, time, description, slots, removed_directory, destination, former_mode: None };
+        let change = Change {
+            op: self.ops,
+            time,
+            description,
+            slots,
+            removed_directory,
+            destination,
+            former_mode: None,
+        };
         self.names.pending.push(change);
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rand::{Rng, RngExt as _};
 
-use super::{lasting_for, pick, disables_one_node};
+use super::{disables_one_node, lasting_for, pick};
 use crate::aim::random::magnitude;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};

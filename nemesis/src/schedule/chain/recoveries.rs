@@ -9,7 +9,7 @@ use std::time::Duration;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng, RngExt as _};
 
-use super::{lasting, lasting_for, disables_one_node};
+use super::{disables_one_node, lasting, lasting_for};
 use crate::aim::random::magnitude;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};

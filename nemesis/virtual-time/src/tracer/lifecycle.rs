@@ -15,9 +15,9 @@ use nix::unistd::Pid;
 
 use super::Tracer;
 use super::call::{Answer, Call, Reply, int};
-use super::unsupported::MissingFeature;
 use super::returns::Return;
 use super::signals::has_signal;
+use super::unsupported::MissingFeature;
 use super::vdso::Clock;
 use super::waits::Wait;
 use crate::process::End;

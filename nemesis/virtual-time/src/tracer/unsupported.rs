@@ -60,9 +60,11 @@ impl Tracer {
 
     pub(crate) fn suspected_hang(&self) -> Option<String> {
         let hosts = self.hosts.as_ref()?;
-        let of_running = self.members.iter().filter_map(|member| Some((member.host, *member.missing_features.last()?)));
+        let of_running =
+            self.members.iter().filter_map(|member| Some((member.host, *member.missing_features.last()?)));
         let of_failed = hosts.fatal_features.iter().map(|(host, feature)| (*host, *feature));
-        let (host, feature) = of_running.chain(of_failed).find(|(host, feature)| self.is_hanging(*host, *feature))?;
+        let (host, feature) =
+            of_running.chain(of_failed).find(|(host, feature)| self.is_hanging(*host, *feature))?;
         Some(format!("{} {}", hosts.cluster.names[&host], explain(HANG_SYMPTOM, feature.what)))
     }
 

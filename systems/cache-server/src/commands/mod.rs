@@ -246,7 +246,9 @@ impl<'a> Turn<'a> {
             // Replace `MOVED` with a plain error. A script's errors get its location appended, which clients
             // would parse as part of the address.
             Err(Refusal::Error(text)) if text.starts_with("MOVED") => {
-                self.reply_with_error(&error("ERR Script attempted to access a non local key in a cluster node"));
+                self.reply_with_error(&error(
+                    "ERR Script attempted to access a non local key in a cluster node",
+                ));
             }
             Err(refusal) => self.reply_with_error(&refusal),
         }

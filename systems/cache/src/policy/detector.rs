@@ -190,8 +190,9 @@ impl Policy {
     }
 
     fn silent_for(&self, time: Duration, now: Duration) -> impl Iterator<Item = NodeId> {
-        let is_silent =
-            move |health: &PeerHealth| health.waiting.is_some_and(|(_, since)| now.saturating_sub(since) > time);
+        let is_silent = move |health: &PeerHealth| {
+            health.waiting.is_some_and(|(_, since)| now.saturating_sub(since) > time)
+        };
         self.peers.iter().filter(move |(_, health)| is_silent(health)).map(|(peer, _)| *peer)
     }
 }

@@ -33,8 +33,12 @@ impl Policy {
         now: Duration,
         copies: &mut usize,
     ) -> Option<Change> {
-        let silent: Vec<NodeId> =
-            known.members.iter().copied().filter(|peer| !self.is_self_or_responsive(node, *peer, now)).collect();
+        let silent: Vec<NodeId> = known
+            .members
+            .iter()
+            .copied()
+            .filter(|peer| !self.is_self_or_responsive(node, *peer, now))
+            .collect();
         let heard = known.members.len() - silent.len();
         let can_remove_silent = !silent.is_empty() && heard >= node.map().min_in_sync;
         // Finish or cancel a copy that is in progress before starting anything else. The exception is a

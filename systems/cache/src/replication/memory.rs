@@ -201,7 +201,8 @@ impl Node {
     pub(super) fn asks_for_memory(&mut self) -> bool {
         let Limit { bytes, .. } = self.memory.limit;
         self.memory.beats += 1;
-        if bytes == 0 && self.peers.values().all(|peer| peer.sent_share == 0) || self.memory.beats < INTERVAL {
+        if bytes == 0 && self.peers.values().all(|peer| peer.sent_share == 0) || self.memory.beats < INTERVAL
+        {
             return false;
         }
         let used = self.counted_memory();

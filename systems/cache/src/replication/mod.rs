@@ -48,9 +48,9 @@
 mod copy;
 mod early;
 mod expiry;
+mod leadership;
 mod memory;
 pub(crate) mod message;
-mod leadership;
 mod primary;
 mod publications;
 mod replica;

@@ -150,7 +150,13 @@ impl Node {
 
     /// Executes a command for one shard. Returns whether it changed something, apart from keys that had
     /// expired or were evicted.
-    fn execute_on_shard(&mut self, shard: usize, spec: &Spec, words: &[&[u8]], context: &mut Context<'_>) -> bool {
+    fn execute_on_shard(
+        &mut self,
+        shard: usize,
+        spec: &Spec,
+        words: &[&[u8]],
+        context: &mut Context<'_>,
+    ) -> bool {
         let holding = &mut self.shards[shard];
         let (Some(data), Some(lead)) = (&mut holding.data, &mut holding.lead) else { return false };
         let before = lead.effects.len();

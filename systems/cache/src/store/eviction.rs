@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::Millis;
-use super::entries::{Place, AccessStamp, Use};
+use super::entries::{AccessStamp, Place, Use};
 use super::table::Table;
 
 /// The number of keys sampled per eviction. The least recently or least frequently used sample is evicted.

@@ -140,7 +140,11 @@ fn moved_part_invalidates_its_keys_only() {
     let lost = take_notices(&mut tracking, 1);
     let expected = keys.iter().filter(|key| slot(key) / (SLOTS / 4) == 2).count();
     assert!(expected > 0 && lost.len() == expected && tracking.counts()[2] == 100 - expected);
-    assert_eq!(take_notices(&mut tracking, 2), [Notice::Everything], "the server does not know what it has read");
+    assert_eq!(
+        take_notices(&mut tracking, 2),
+        [Notice::Everything],
+        "the server does not know what it has read"
+    );
     tracking.clear();
     assert_eq!(take_notices(&mut tracking, 1), [Notice::Everything]);
 }

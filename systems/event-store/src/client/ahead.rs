@@ -24,7 +24,8 @@ pub(super) async fn warn(channel: Channel, as_of: Option<At>) {
     let Some(At::Time(asked)) = as_of else { return };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
     let now = u64::try_from(now).unwrap_or(u64::MAX);
-    let Some(last) = last_time(channel).await.filter(|last| *last > asked.max(now.saturating_add(MAX_SKEW_NANOS)))
+    let Some(last) =
+        last_time(channel).await.filter(|last| *last > asked.max(now.saturating_add(MAX_SKEW_NANOS)))
     else {
         return;
     };

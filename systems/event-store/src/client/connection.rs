@@ -14,7 +14,7 @@ use wire::event_store::client::Empty;
 use wire::event_store::client::gossip::gossip_client::GossipClient;
 
 use super::url::{NodeList, UrlParser};
-use super::{REQUEST_TIMEOUT, root_cause, error_message};
+use super::{REQUEST_TIMEOUT, error_message, root_cause};
 use crate::auth::{Login, Secret};
 
 /// The time that a node has to accept a connection and report a leader, before the next node is tried.

@@ -29,7 +29,7 @@ use wire::read_models::queries_client::QueriesClient;
 use wire::read_models::{LocateRequest, Moment};
 
 use super::time::{moment, shown};
-use super::{Channel, Node, REQUEST_TIMEOUT, ahead, connect, print, error_message};
+use super::{Channel, Node, REQUEST_TIMEOUT, ahead, connect, error_message, print};
 use crate::convert;
 
 /// The name of the stream that contains every event.
@@ -321,7 +321,9 @@ impl Read {
                 Err(ReadError::Request(status)) => status,
             };
             let why = match next {
-                Some(next) if self.follow => format!("{}; continue with --from {next}", error_message(&status)),
+                Some(next) if self.follow => {
+                    format!("{}; continue with --from {next}", error_message(&status))
+                }
                 _ => error_message(&status),
             };
             // Fail over on a transient error or a broken connection. Only transport errors have a `source`.

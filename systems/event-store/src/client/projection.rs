@@ -13,7 +13,7 @@ use wire::read_models::{
 };
 
 use super::snapshots::Snapshots;
-use super::{Node, connect, print_exactly, rebuild, error_message};
+use super::{Node, connect, error_message, print_exactly, rebuild};
 
 /// The maximum size of a projection definition file, in bytes.
 const MAX_DEFINITION_SIZE: u64 = 1 << 20;

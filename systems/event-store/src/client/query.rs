@@ -8,7 +8,7 @@ use wire::read_models::queries_client::QueriesClient;
 use wire::read_models::{Found, GetRequest, GetResponse, Moment, RangeRequest, Row, Wanted};
 
 use super::time::moment;
-use super::{Node, connect, print, error_message};
+use super::{Node, connect, error_message, print};
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Query {

@@ -27,7 +27,10 @@ pub(super) async fn run(name: &str, node: &Node) -> Result<String, String> {
         let nodes = nodes.map_err(|status| match status.code() {
             tonic::Code::Aborted => error_message(&status),
             _ => {
-                format!("cannot follow the rebuild, which continues without this command: {}", error_message(&status))
+                format!(
+                    "cannot follow the rebuild, which continues without this command: {}",
+                    error_message(&status)
+                )
             }
         })?;
         let Some(progress) = progress(&nodes) else { return result(name, &nodes) };

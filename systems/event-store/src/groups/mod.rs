@@ -35,8 +35,8 @@ pub(crate) use self::parked::ParkedAction;
 pub(crate) use self::report::{GroupReport, GroupStatus};
 use self::task::Running;
 use crate::errors::{Error, exception, not_leader};
-use crate::metrics::Figures;
 use crate::gossip::member_end_point;
+use crate::metrics::Figures;
 use crate::notifier::Notifier;
 use crate::streams::Service;
 

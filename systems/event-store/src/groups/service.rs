@@ -17,7 +17,7 @@ use wire::event_store::client::groups::{
 use super::info::{Client, describe};
 use super::report::scan_deadline;
 use super::requests::{definition, group_id};
-use super::{Groups, ParkedAction, consumer, missing, group_error};
+use super::{Groups, ParkedAction, consumer, group_error, missing};
 use crate::auth::caller;
 use crate::errors::{Error, missing_part};
 use crate::reading::check_served;

@@ -15,8 +15,8 @@ use tokio::time::timeout;
 
 use super::snapshots::SnapshotRequest;
 use super::{Projections, StateFiles};
-use crate::metrics::{Figures, Metric};
 use crate::files::Shelf;
+use crate::metrics::{Figures, Metric};
 use crate::notifier::Notifier;
 use crate::writing::Writer;
 

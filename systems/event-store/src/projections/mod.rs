@@ -180,7 +180,8 @@ impl Projections {
             (id, PublishedState { fold: fold.without_records(), whole, records, waiting, rebuild })
         };
         let folds = runner.folds().map(shown).collect();
-        let mut latest = Published { registry: runner.registry().clone(), folds, position: runner.position() };
+        let mut latest =
+            Published { registry: runner.registry().clone(), folds, position: runner.position() };
         let mut known = self.known();
         for (id, shown) in &mut latest.folds {
             // Carry over the previously published records, which another request may still need. Drop them if

@@ -26,7 +26,7 @@ use wire::read_models::{
 
 use super::definitions::ReadRegistry;
 use super::state_files::StateFiles;
-use super::{Published, Listings, Projections, PublishedState};
+use super::{Listings, Projections, Published, PublishedState};
 use crate::auth::caller;
 use crate::errors::{Error, broken};
 use crate::metrics::Figures;
@@ -224,7 +224,8 @@ impl projections_server::Projections for Service {
     async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListResponse>, Status> {
         let ListRequest { digests, definitions } = request.into_inner();
         let needed = if digests { 0 } else { u64::MAX };
-        let Published { registry, folds, .. } = self.projections.latest(self.figures.position(), needed).await;
+        let Published { registry, folds, .. } =
+            self.projections.latest(self.figures.position(), needed).await;
         let progress = move |((name, version), shown): (Id, PublishedState)| {
             // Computing a digest needs the records, so use `whole`, even though it may be older than
             // `shown.fold`.
@@ -440,7 +441,9 @@ impl io::Write for Bounded {
 fn json(record: &Record) -> Result<String, Error> {
     let mut json = Bounded(Vec::with_capacity(128));
     serde_json::to_writer(&mut json, record).map_err(|why| match why.io_error_kind() {
-        Some(_) => Error::Request(format!("a record exceeds the response limit of {} MiB", MAX_RECORD_SIZE >> 20)),
+        Some(_) => {
+            Error::Request(format!("a record exceeds the response limit of {} MiB", MAX_RECORD_SIZE >> 20))
+        }
         None => broken(&why),
     })?;
     String::from_utf8(json.0).map_err(|why| broken(&why))

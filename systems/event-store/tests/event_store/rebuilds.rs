@@ -9,7 +9,8 @@ const MAILS: &str = "name = 'mails'\n[[rule]]\ntype = 'placed'\ncount = 'orders'
 
 /// The snapshots of `mails` on a node.
 fn snapshots(node: &Running) -> Vec<Value> {
-    let listed: Value = serde_json::from_str(&run_with_retries(node, "projection snapshots mails --json", "")).unwrap();
+    let listed: Value =
+        serde_json::from_str(&run_with_retries(node, "projection snapshots mails --json", "")).unwrap();
     listed["snapshots"].as_array().unwrap().clone()
 }
 

@@ -35,7 +35,14 @@ fn store_files(store: &mut Store, folder: &mut MemoryFiles) {
 }
 
 /// Runs a read to completion, and returns the events of all its pages.
-fn read(view: &View, folder: &MemoryFiles, source: Source, begin: Begin, is_back: bool, most: u64) -> Vec<Event> {
+fn read(
+    view: &View,
+    folder: &MemoryFiles,
+    source: Source,
+    begin: Begin,
+    is_back: bool,
+    most: u64,
+) -> Vec<Event> {
     let Ok(mut cursor) = Cursor::read(view, source, begin, is_back, most, None) else {
         return Vec::new();
     };

@@ -85,7 +85,9 @@ fn read_directory(directory: &File) -> Result<Vec<Content>, BadTls> {
         }
     }
     if certificates.is_empty() {
-        return Err(directory.error("this directory has no .crt or .pem file with a certificate in PEM format"));
+        return Err(
+            directory.error("this directory has no .crt or .pem file with a certificate in PEM format")
+        );
     }
     Ok(certificates)
 }

@@ -193,7 +193,8 @@ async fn translate(
     let method = method_at(head.uri.path()).filter(|_| head.method == Method::POST).ok_or_else(|| {
         Status::not_found(format!("raft-node does not support {} {}", head.method, head.uri.path()))
     })?;
-    let body = Limited::new(body, MAX_JSON_BYTES).collect().await.map_err(|_| crate::refusal::Rejected::TooLarge)?;
+    let body =
+        Limited::new(body, MAX_JSON_BYTES).collect().await.map_err(|_| crate::refusal::Rejected::TooLarge)?;
     let body = body.to_bytes();
     let body = compute(body.len(), move || messages(method.request, &body)).await?;
     let mut call = Request::new(Body::new(Full::new(body)));
@@ -291,8 +292,9 @@ impl Results {
             if let Some(length) = length.filter(|length| *length <= self.bytes.len()) {
                 let (kind, message) = (self.kind, self.bytes.split_to(length));
                 let schema_error = || Status::internal("a response does not match its schema");
-                let decode =
-                    move || Ok(Some(json::decode(kind, &message[HEAD..]).ok_or_else(schema_error)?.to_string()));
+                let decode = move || {
+                    Ok(Some(json::decode(kind, &message[HEAD..]).ok_or_else(schema_error)?.to_string()))
+                };
                 return compute(length, decode).await;
             }
             match self.body.frame().await.transpose()?.map(Frame::into_data) {

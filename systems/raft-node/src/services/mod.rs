@@ -59,7 +59,8 @@ impl Services {
         F: Future<Output = Result<T, Status>>,
     {
         let deadline = Instant::now() + timeout;
-        let is_transient = |error: &Status| matches!(error.code(), Code::Unavailable | Code::ResourceExhausted);
+        let is_transient =
+            |error: &Status| matches!(error.code(), Code::Unavailable | Code::ResourceExhausted);
         loop {
             match attempt().await {
                 Err(error) if is_transient(&error) && Instant::now() < deadline => {

@@ -11,7 +11,7 @@ use wire::etcdserverpb as pb;
 
 use crate::cluster::{Cluster, Node};
 use crate::fixtures::wait::eventually;
-use crate::lifecycle::{put, put_with_retry, usage_error, run, value, value_with_retry};
+use crate::lifecycle::{put, put_with_retry, run, usage_error, value, value_with_retry};
 
 async fn list(node: &Node) -> Vec<pb::Member> {
     let ask = || async {

@@ -269,7 +269,8 @@ async fn saved_file_is_recovered_into_a_new_cluster() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("watchers can miss writes"), "{output:?}");
     let again = [flags[0], ("--data-dir", &format!("{new}-again"))];
     assert_eq!(recover(&again).status.code(), Some(0));
-    let cluster_in = |directory: &str| wal::Identity::in_folder(Path::new(directory)).unwrap().unwrap().cluster;
+    let cluster_in =
+        |directory: &str| wal::Identity::in_folder(Path::new(directory)).unwrap().unwrap().cluster;
     assert_ne!(cluster_in(&new), cluster_in(&format!("{new}-again")), "two recoveries, two clusters");
     assert!(usage_error(&recover(&flags)).contains("already exists"), "not twice");
     alone.start();

@@ -91,8 +91,8 @@ fn record_panics() {
         panic::set_hook(Box::new(move |info| {
             let is_check = info.location().is_some_and(|place| place.file().contains("tests/replicas/"));
             let message = if is_check { info.payload_as_str().unwrap_or("a failed check") } else { "" };
-            let is_recording =
-                LAST_PANIC.with_borrow_mut(|last| last.as_mut().map(|last| message.clone_into(last)).is_some());
+            let is_recording = LAST_PANIC
+                .with_borrow_mut(|last| last.as_mut().map(|last| message.clone_into(last)).is_some());
             if !is_recording {
                 usual(info);
             }

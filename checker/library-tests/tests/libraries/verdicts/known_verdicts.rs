@@ -50,7 +50,9 @@ impl Known {
         let result = match self.format {
             Format::PorcupineKv => self.check(directory, &kv::kv(), &Kv::plain()),
             Format::JepsenEdn if self.mutex => self.check(directory, &mutex::mutex(), &Mutex),
-            Format::JepsenLog | Format::JepsenEdn => self.check(directory, &register::cas_register(), &Register),
+            Format::JepsenLog | Format::JepsenEdn => {
+                self.check(directory, &register::cas_register(), &Register)
+            }
             Format::JsonLines => unreachable!("no line of the index has this format"),
         };
         result.err().map(|why| format!("{}: {why}", self.file))

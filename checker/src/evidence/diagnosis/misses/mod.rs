@@ -255,10 +255,17 @@ impl KeyHistory<'_> {
         }
     }
 
-    fn fate(&self, reads: &Reads, position: usize, write: &Write, visibility: &dyn Fn(usize) -> Visibility) -> Fate {
+    fn fate(
+        &self,
+        reads: &Reads,
+        position: usize,
+        write: &Write,
+        visibility: &dyn Fn(usize) -> Visibility,
+    ) -> Fate {
         // Check the final reads first. The write is lost only if all of them miss it, because a single node
         // may just be lagging.
-        if !reads.finals.is_empty() && reads.finals.iter().all(|&read| visibility(read) == Visibility::Misses) {
+        if !reads.finals.is_empty() && reads.finals.iter().all(|&read| visibility(read) == Visibility::Misses)
+        {
             return Fate::Lost;
         }
         if self.proof_of_survival(reads, position, write, visibility).is_some() {
@@ -289,7 +296,8 @@ impl KeyHistory<'_> {
         let following = (position + 1..last).take(MAX_LATER_READS).chain([last]);
         let trusted = following.filter(|&other| reads.all[other].node == read.node || !may_be_split);
         let mut candidates = reads.finals.iter().copied().chain(trusted);
-        candidates.find(|&other| reads.all[other].invoked > read.ended && visibility(other) == Visibility::Shows)
+        candidates
+            .find(|&other| reads.all[other].invoked > read.ended && visibility(other) == Visibility::Shows)
     }
 
     /// Builds the [`Miss`] for two reads that disagree on the order of concurrent writes: `showing` returned

@@ -62,7 +62,8 @@ fn in_rounds(bank: Bank, initial: &Balances, spans: &[Span<'_, Op>], meter: &Met
 }
 
 fn has_many_unanswered(spans: &[Span<'_, Op>]) -> bool {
-    spans.iter().filter(|span| span.attempt.is_open() && span.attempt.op != Op::Read).count() >= MIN_UNANSWERED
+    spans.iter().filter(|span| span.attempt.is_open() && span.attempt.op != Op::Read).count()
+        >= MIN_UNANSWERED
 }
 
 /// Tries to prove that no subset of the transfers explains the culprit's balances. Returns `Some(Some(read))`

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
-use super::{FILE_SURVIVES, IS_EMPTY, Workspace, WRITE, assert_contains, has_fuse, of_failures, report};
+use super::{FILE_SURVIVES, IS_EMPTY, WRITE, Workspace, assert_contains, has_fuse, of_failures, report};
 
 #[test]
 fn title_is_the_message_of_a_panic_or_exception() {
@@ -96,7 +96,8 @@ fn failures_with_one_cause_share_a_trace_and_an_fsync() {
                  { test -s {data}/file && echo zeros || echo empty; exit 1; }";
     let workspace = Workspace::new();
 
-    let report = workspace.report("invalid", &[], check, "echo new > {data}/next; mv {data}/next {data}/file");
+    let report =
+        workspace.report("invalid", &[], check, "echo new > {data}/next; mv {data}/next {data}/file");
 
     assert_eq!(of_failures(&report, "same_as"), json!([null, 1]));
     assert_eq!(report["missing_syncs"], json!([{ "sync": "sync next", "after_op": 2 }]));

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{FILE_SURVIVES, Workspace, WRITE, assert_contains, harness_command, has_fuse};
+use super::{FILE_SURVIVES, WRITE, Workspace, assert_contains, harness_command, has_fuse};
 
 /// Rechecks the latest run, and returns the result for its finding.
 fn recheck(workspace: &Workspace, arguments: &[&str]) -> Value {

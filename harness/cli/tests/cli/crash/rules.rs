@@ -114,7 +114,12 @@ ctypes.CDLL(None).sync_file_range(file, ctypes.c_long(0), ctypes.c_long(0), 7)
 if os.fork() == 0: os.fdatasync(file)
 else: os.wait()";
     let workspace = Workspace::new();
-    workspace.report("valid", &[&SETUP[..], &["--max-states", "2"]].concat(), "test -d {data}", &python(script));
+    workspace.report(
+        "valid",
+        &[&SETUP[..], &["--max-states", "2"]].concat(),
+        "test -d {data}",
+        &python(script),
+    );
     let ops = fs::read_to_string(workspace.path("runs/latest/ops.txt")).unwrap();
     let expected = [
         "2 write 8092 bytes to file at 100  (python3: write)",

@@ -7,7 +7,7 @@ use std::process::{Child, Stdio};
 
 use tempfile::TempDir;
 
-use super::processes::{await_clients, becomes_true, process_tree, listeners, runs};
+use super::processes::{await_clients, becomes_true, listeners, process_tree, runs};
 use super::{command, has_namespaces, has_postgres, is_installed, test_dir};
 
 /// A run whose clients have begun. It is killed when it is dropped.

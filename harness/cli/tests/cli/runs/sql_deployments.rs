@@ -174,7 +174,10 @@ start = ["sh", "-c", """
     let Some(dir) = deployment("mysql", keys, "") else { return };
     let follow = "CHANGE MASTER TO MASTER_HOST = 'n1', MASTER_USER = 'root', MASTER_CONNECT_RETRY = 1;\nSTART SLAVE;\n";
     fs::write(dir.path().join("follow.sql"), follow).unwrap();
-    assert_rejected(&run(&dir, RUN_WITH_LONG_TIMEOUTS), "n2 is read-only, but the user `root` may write to it");
+    assert_rejected(
+        &run(&dir, RUN_WITH_LONG_TIMEOUTS),
+        "n2 is read-only, but the user `root` may write to it",
+    );
 }
 
 #[test]

@@ -110,7 +110,8 @@ fn kill_hits_a_recovery_and_broken_maintenance_is_reported() {
 fn run_without_the_promised_failover_is_unknown() {
     let Some(dir) = system(ELECTION) else { return };
     let flags = "--system system.toml --nemesis kill --set takeover=1000 --failover-timeout 1 --time-limit 7";
-    let run = repeat_until(&mut command(dir.path(), flags), |run| run.ineffective_faults(&["kill"]).is_empty());
+    let run =
+        repeat_until(&mut command(dir.path(), flags), |run| run.ineffective_faults(&["kill"]).is_empty());
 
     assert_eq!(run.ineffective_faults(&["kill"]), [""; 0], "{run}");
     run.assert_verdict("unknown");

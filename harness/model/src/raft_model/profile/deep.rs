@@ -1,7 +1,7 @@
 //! The `deep` profiles, for occasional longer searches.
 
 use super::super::milestone::Milestone;
-use super::setups::{CLOCKS, ESTABLISHED, UNREPLICATED_WRITE, OFFERED, SWAP};
+use super::setups::{CLOCKS, ESTABLISHED, OFFERED, SWAP, UNREPLICATED_WRITE};
 use super::{Budget, NONE, PLAIN, Profile};
 
 /// Scenarios like those of `ci`, with larger budgets. They need about 15 minutes and 5 GB of memory.

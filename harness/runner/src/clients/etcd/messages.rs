@@ -32,7 +32,9 @@ pub(super) fn txn_request(Txn { conditions, steps }: Txn) -> TxnRequest {
     let step = |step| match step {
         Step::Range(keys) => StepRequest::RequestRange(range_request(keys)),
         Step::Put(put) => StepRequest::RequestPut(put_request(put)),
-        Step::PutWith(put, lease) => StepRequest::RequestPut(PutRequest { lease: lease.0, ..put_request(put) }),
+        Step::PutWith(put, lease) => {
+            StepRequest::RequestPut(PutRequest { lease: lease.0, ..put_request(put) })
+        }
         Step::Delete(key) => {
             StepRequest::RequestDeleteRange(DeleteRangeRequest { key, ..DeleteRangeRequest::default() })
         }
@@ -151,7 +153,10 @@ mod tests {
         let kv = KeyValue { key: bytes("k1/3"), value: bytes("4"), modified: Revision(7), version: 5 };
         let answers = vec![Answer::Range(vec![kv])];
         let answer = Answer::Txn(TxnAnswer { succeeded: true, answers });
-        assert_eq!(txn_reply(txn(StepResponse::ResponseRange(found))), Ok(Reply { revision: Revision(9), answer }));
+        assert_eq!(
+            txn_reply(txn(StepResponse::ResponseRange(found))),
+            Ok(Reply { revision: Revision(9), answer })
+        );
         let strange = txn(StepResponse::ResponseTxn(TxnResponse::default()));
         assert!(txn_reply(strange).is_err());
         assert_eq!(put_reply(&PutResponse::default()).revision, Revision(0));

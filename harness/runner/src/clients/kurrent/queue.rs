@@ -27,7 +27,7 @@ use wire::event_store::client::{Empty, StreamIdentifier, Uuid};
 use workload::store::InvalidResponse;
 
 use super::login::AuthorizedChannel;
-use super::{Client, OpOutcome, is_rejection, read, error_message};
+use super::{Client, OpOutcome, error_message, is_rejection, read};
 use crate::clients::etcd::was_sent;
 use crate::cluster::interface::protocol::{ClientError, PendingOp};
 
@@ -96,7 +96,9 @@ impl Queue {
         };
         match self.appends.append_records(request).await {
             Ok(_) => OpOutcome::Answer(message.into()),
-            Err(status) if !was_sent(&status) || is_rejection(&status) => OpOutcome::Failed(error_message(&status)),
+            Err(status) if !was_sent(&status) || is_rejection(&status) => {
+                OpOutcome::Failed(error_message(&status))
+            }
             Err(status) => OpOutcome::Indeterminate(error_message(&status)),
         }
     }

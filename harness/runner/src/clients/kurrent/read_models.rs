@@ -15,7 +15,7 @@ use wire::read_models::queries_client::QueriesClient;
 use wire::read_models::{CreateRequest, GetRequest, ReplaceRequest, Wanted};
 use workload::store::InvalidResponse;
 
-use super::{Client, OpOutcome, READ_ALL_TIMEOUT, append_of, read, error_message};
+use super::{Client, OpOutcome, READ_ALL_TIMEOUT, append_of, error_message, read};
 use crate::clients::grpc::{CREATE, REPLACE};
 use crate::settings::plan::Reads;
 
@@ -107,11 +107,15 @@ impl Client {
     ) -> Result<OpOutcome<Ret>, InvalidResponse> {
         match op {
             Op::Transfer(transfer) => self.transfer(key, transfer, limit).await,
-            Op::Query { .. } if key.as_str() == ALL => match timeout(READ_ALL_TIMEOUT, self.transfers()).await {
-                Ok(Ok(all)) => Ok(OpOutcome::Answer(Ret::Transfers(Arc::new(all?)))),
-                Ok(Err(status)) => Ok(OpOutcome::Failed(error_message(&status))),
-                Err(_elapsed) => Ok(OpOutcome::Failed(format!("no response within {READ_ALL_TIMEOUT:?}"))),
-            },
+            Op::Query { .. } if key.as_str() == ALL => {
+                match timeout(READ_ALL_TIMEOUT, self.transfers()).await {
+                    Ok(Ok(all)) => Ok(OpOutcome::Answer(Ret::Transfers(Arc::new(all?)))),
+                    Ok(Err(status)) => Ok(OpOutcome::Failed(error_message(&status))),
+                    Err(_elapsed) => {
+                        Ok(OpOutcome::Failed(format!("no response within {READ_ALL_TIMEOUT:?}")))
+                    }
+                }
+            }
             Op::Query { after } => match timeout(limit, self.read_models.balance(key, *after)).await {
                 Ok(Ok((record, position))) => {
                     let record = record.map(|text| serde_json::from_str::<Value>(&text)).transpose();
@@ -142,7 +146,9 @@ impl Client {
             Err(_elapsed) => OpOutcome::Indeterminate(format!("no response within {limit:?}")),
         };
         match heard {
-            OpOutcome::Answer(Event::Appended { position, .. }) => Ok(OpOutcome::Answer(Ret::Appended { position })),
+            OpOutcome::Answer(Event::Appended { position, .. }) => {
+                Ok(OpOutcome::Answer(Ret::Appended { position }))
+            }
             OpOutcome::Answer(_) => Err(invalid("an unconditional append was rejected")),
             OpOutcome::Failed(why) => Ok(OpOutcome::Failed(why)),
             OpOutcome::Indeterminate(why) => Ok(OpOutcome::Indeterminate(why)),

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use wire::event_store::client::streams::read_req::{options, stream_options};
 
-use super::{Client, OpOutcome, append, read, error_message};
+use super::{Client, OpOutcome, append, error_message, read};
 use crate::cluster::interface::protocol::{ClientError, PendingOp};
 
 /// The maximum number of events that a poll returns.

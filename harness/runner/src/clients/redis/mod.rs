@@ -4,8 +4,8 @@
 //! before it executes anything. After any other error, a command that could change something is `info`.
 
 pub mod cache;
-mod identity;
 mod client_cache;
+mod identity;
 mod logged_in;
 mod probe;
 mod replicas;
@@ -20,10 +20,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use client_cache::ClientCache;
 use connection::{Login, Stream};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use client_cache::ClientCache;
 use nemesis::NodeId;
 use tokio::time::{Instant, timeout_at};
 pub use workload::redis::DEFINITE;
@@ -108,7 +108,8 @@ impl Protocol for Redis {
         &'a self,
         nodes: &'a BTreeMap<NodeId, SocketAddr>,
     ) -> BoxFuture<'a, Result<(), NoAgreement>> {
-        async { replicas::agreement(nodes, &Login::default(), &replicas::TargetOffsets::default()).await }.boxed()
+        async { replicas::agreement(nodes, &Login::default(), &replicas::TargetOffsets::default()).await }
+            .boxed()
     }
 }
 

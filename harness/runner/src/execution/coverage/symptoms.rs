@@ -56,8 +56,13 @@ pub(crate) fn symptom(
         is_error: !refusals.is_served(op),
         count: op.count as usize,
     };
-    let calm =
-        before.iter().rev().filter(|op| op.phase == Phase::Calm).take(MAX_BASELINE_OPS).map(sample).collect_vec();
+    let calm = before
+        .iter()
+        .rev()
+        .filter(|op| op.phase == Phase::Calm)
+        .take(MAX_BASELINE_OPS)
+        .map(sample)
+        .collect_vec();
     let median = calm.iter().map(|op| op.latency).sorted().nth(calm.len() / 2)?;
     let limit = MIN_SLOW_LATENCY.max(median * SLOWDOWN);
     let hanging = open.iter().filter(|(_, age)| *age > limit);

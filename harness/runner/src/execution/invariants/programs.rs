@@ -18,8 +18,8 @@ use workload::application::{Call, Finding, Ruling, merge_retries, text_of};
 
 use super::model;
 use super::unredacted::Unredacted;
-use crate::cluster::status_commands::last_line;
 use crate::cluster::programs::Programs;
+use crate::cluster::status_commands::last_line;
 use crate::execution::resources::check_budget;
 
 /// The JSON object that an invariant's program prints as its last line.

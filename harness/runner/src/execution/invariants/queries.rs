@@ -282,7 +282,9 @@ impl Watched {
     fn quoted(&self, rows: &[Row]) -> String {
         let cell = |(column, text): &(String, Option<String>)| {
             let text = match text {
-                Some(text) if self.secrets.is_named(column) => self.secrets.register_value(&text.as_str().into()),
+                Some(text) if self.secrets.is_named(column) => {
+                    self.secrets.register_value(&text.as_str().into())
+                }
                 Some(text) => self.secrets.concealed(text),
                 None => "NULL".to_owned(),
             };

@@ -136,7 +136,8 @@ pub(super) fn database<'a>(
         let login = system.running.login(&role.spec.name).cloned().unwrap_or_else(of_file);
         databases.push((role, sql, login));
     }
-    let example = databases.first().map(|(role, ..)| role.spec.name.clone()).ok_or(ConfigError::NoDatabase)?;
+    let example =
+        databases.first().map(|(role, ..)| role.spec.name.clone()).ok_or(ConfigError::NoDatabase)?;
     let roles = databases.iter().map(|(role, ..)| &role.spec.name).join(", ");
     databases.retain(|(role, ..)| on.is_none_or(|on| on == role.spec.name));
     databases.into_iter().exactly_one().map_err(|_| ConfigError::WhichDatabase { roles, example })

@@ -130,7 +130,11 @@ impl LeaderCheck {
     }
 }
 
-async fn ask(question: Arc<NodeCheck>, protocol: Arc<dyn Probe>, mut version: Option<String>) -> LeaderResult {
+async fn ask(
+    question: Arc<NodeCheck>,
+    protocol: Arc<dyn Probe>,
+    mut version: Option<String>,
+) -> LeaderResult {
     if version.is_none() {
         version = protocol.status().await.map(|status| status.version);
     }

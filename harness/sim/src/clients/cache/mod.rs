@@ -4,9 +4,9 @@
 //! node that serves the key. The data lives outside Raft, in each [cache process](process). The Raft log
 //! contains only the cluster map.
 
+mod caching_client;
 mod collections;
 mod databases;
-mod caching_client;
 mod machine;
 mod observer;
 mod process;

@@ -20,8 +20,8 @@ use litemap::LiteMap;
 use raft::{Index, NodeId, Now};
 use replica::{Call, CallId};
 
-use super::collections::{self, Blocked};
 use super::caching_client::CachingClient;
+use super::collections::{self, Blocked};
 use super::machine::{Cluster, Query, Reply};
 use super::observer::{self, Observer};
 use super::random_proposals::RandomProposals;

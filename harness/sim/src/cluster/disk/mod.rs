@@ -46,7 +46,7 @@ use rand_chacha::ChaCha8Rng;
 use wal::disk::Change;
 use wal::{Disk, FileId, Ticket};
 
-use self::state::{State, DiskFaults};
+use self::state::{DiskFaults, State};
 
 /// A handle to a simulated disk. Clones share the same disk, so the replica and the simulator can each hold
 /// one.

@@ -38,11 +38,15 @@ impl<'a> Analysis<'a> {
     /// outcome must have taken to explain the delivery order.
     pub(in crate::queue) fn find_missing(&self, taken_unseen: usize, findings: &mut Findings) {
         let ending = self.ending();
-        let is_kept =
-            |position: usize, entry: &Entry<'a>| entry.delivery.is_some() && !self.needs_redelivery(position, &ending);
+        let is_kept = |position: usize, entry: &Entry<'a>| {
+            entry.delivery.is_some() && !self.needs_redelivery(position, &ending)
+        };
         let missing = self.ledger.undelivered(is_kept, findings);
         let timeouts = self.timeouts(missing.len(), taken_unseen, &ending);
-        if self.queue.is_at_most_once && timeouts.explanation == Explanation::Holds && ending.last_empty.is_some() {
+        if self.queue.is_at_most_once
+            && timeouts.explanation == Explanation::Holds
+            && ending.last_empty.is_some()
+        {
             return;
         }
         for (position, send) in missing {
@@ -118,7 +122,10 @@ impl<'a> Analysis<'a> {
             all.add(&self.attempts[op], self.largest_batch);
         }
         let explanation = by_itself.max(all.explains(missing + taken_unseen));
-        Timeouts { explanation, are_used_up: by_itself != Explanation::None && explanation == Explanation::None }
+        Timeouts {
+            explanation,
+            are_used_up: by_itself != Explanation::None && explanation == Explanation::None,
+        }
     }
 
     /// Computes how many missing messages the dequeues with an unknown outcome can explain.

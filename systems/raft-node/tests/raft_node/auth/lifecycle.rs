@@ -179,7 +179,8 @@ async fn no_password_or_token_reaches_a_file_or_an_error() {
     cluster.nodes[0].signal(nix::sys::signal::Signal::SIGTERM);
     cluster.nodes[0].exit().await;
 
-    let files = files_in(cluster.directory.path()).into_iter().map(|path| (std::fs::read(&path).unwrap(), path));
+    let files =
+        files_in(cluster.directory.path()).into_iter().map(|path| (std::fs::read(&path).unwrap(), path));
     let files: Vec<_> =
         files.map(|(bytes, path)| (String::from_utf8_lossy(&bytes).into_owned(), path)).collect();
     let containing = |text: &str| -> Vec<&PathBuf> {

@@ -39,8 +39,11 @@ impl Id {
 
 /// Quotes a value in a finding. `name` is the name of its field or column.
 pub(super) fn quote(name: &str, text: &str, secrets: &Secrets) -> String {
-    let text =
-        if secrets.is_named(name) { secrets.register_value(&text.into()) } else { secrets.concealed_output(text) };
+    let text = if secrets.is_named(name) {
+        secrets.register_value(&text.into())
+    } else {
+        secrets.concealed_output(text)
+    };
     format!("{text:.80}")
 }
 

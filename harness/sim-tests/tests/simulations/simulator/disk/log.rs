@@ -156,7 +156,10 @@ fn cut_everywhere(seed: u64, acknowledge: Acknowledge) -> (u64, u64) {
                 open(&disk).is_ok_and(|(_, found)| expected.allows(&found))
             }
             Err(error) => {
-                assert!(acknowledge == Acknowledge::Immediately, "seed {seed}, cut after {calls} calls: {error}");
+                assert!(
+                    acknowledge == Acknowledge::Immediately,
+                    "seed {seed}, cut after {calls} calls: {error}"
+                );
                 false
             }
             Ok((_, found)) => expected.allows(&found),
