@@ -231,8 +231,13 @@ fn cluster_moves_from_requirepass_to_users_one_node_at_a_time() {
     expect(&mut shop, &[("GET a", "-NOPERM"), ("GET b", "-NOPERM"), ("CLUSTER FORGET n1", "-NOPERM")]);
     expect(&mut shop, &[("SUBSCRIBE __keyevent@0__:set", "*3 subscribe")]);
     let mut old_client = Client::of(old.address);
-    old_client.ask("AUTH old-sesame; PUBLISH __keyevent@0__:set bank:1; PUBLISH __keyevent@0__:set {shop}:1");
-    assert_eq!(shop.receive().line(), "*3 message __keyevent@0__:set {shop}:1");
+    old_client.ask("AUTH old-sesame");
+    // A node drops messages for a peer that has been slow to respond, so a single message may never arrive.
+    let first_message = until("a message reaches the other node", || {
+        old_client.ask("PUBLISH __keyevent@0__:set bank:1; PUBLISH __keyevent@0__:set {shop}:1");
+        Some(shop.ask("PING")).filter(|reply| !reply.contains("pong"))
+    });
+    assert_eq!(first_message, "*3 message __keyevent@0__:set {shop}:1");
 
     // `SCAN` is filtered after the replies of all shards are combined.
     until("the node stores a key", || (0..20).find(|key| admin.ask(&format!("SET {key} x")) == "+OK"));
