@@ -11,6 +11,7 @@ use std::{mem, thread};
 
 use crate::flat_steps::StepParser;
 use crate::json::JsonLine;
+use crate::keys::KeyCache;
 use crate::reader::Flaw;
 use crate::records::decode_json;
 
@@ -109,6 +110,8 @@ impl Worker {
 
 impl Chunk {
     fn parse(&mut self, mut parser: Option<&mut StepParser>) {
+        // Each chunk gets its own keys, so that threads never contend for a key's reference count.
+        let mut keys = KeyCache::new();
         let mut text = self.text.as_slice();
         while !text.is_empty() {
             // `skip_until` is faster than a byte-by-byte scan.
@@ -118,7 +121,7 @@ impl Chunk {
             self.lines.push_back(if is_blank {
                 Ok(None)
             } else {
-                decode_json(line, parser.as_deref_mut()).map(Some)
+                decode_json(line, &mut keys, parser.as_deref_mut()).map(Some)
             });
         }
     }

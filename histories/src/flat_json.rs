@@ -11,44 +11,50 @@ use serde_json::Value;
 use crate::details::{self, Extras};
 use crate::flat_steps::StepParser;
 use crate::json::{Actor, JsonLine, RawLine, Type};
-use crate::names::{Key, NodeId, Process};
+use crate::keys::KeyCache;
+use crate::names::{NodeId, Process};
 use crate::times::Written;
 
 /// Parses a line, or returns `None` to fall back to `serde_json`. Transaction steps require a `parser`.
-pub(crate) fn read(line: &[u8], mut parser: Option<&mut StepParser>) -> Option<JsonLine> {
-    let mut rest = Rest(str::from_utf8(line).ok()?);
+pub(crate) fn read(
+    line: &[u8],
+    keys: &mut KeyCache,
+    mut parser: Option<&mut StepParser>,
+) -> Option<JsonLine> {
+    let mut cursor = Cursor { line: str::from_utf8(line).ok()?, at: 0 };
     let (mut index, mut time, mut process, mut kind, mut f) = (None, None, None, None, None);
     let (mut key, mut value, mut result, mut error, mut node) = (None, None, None, None, None);
     let mut has_steps = false;
     let mut details = Vec::new();
-    rest.take(b'{')?;
+    cursor.take(b'{')?;
     loop {
-        let name = rest.text()?;
-        rest.take(b':')?;
-        match packed(name.as_bytes()) {
-            INDEX => once(&mut index, rest.number()?)?,
-            TIME => once(&mut time, rest.time()?)?,
-            PROCESS => once(&mut process, Actor::Client(Process(rest.number()?)))?,
-            TYPE => once(&mut kind, Type::named(rest.text()?)?)?,
-            F => once(&mut f, rest.text()?)?,
-            KEY => once(&mut key, Key::new(rest.text()?))?,
-            VALUE if trim(rest.0).starts_with('[') => {
-                rest.0 = parser.as_mut()?.parse::<false>(rest.0)?;
+        let name = cursor.text()?;
+        cursor.take(b':')?;
+        match name {
+            "index" => once(&mut index, cursor.number()?)?,
+            "time" => once(&mut time, cursor.time()?)?,
+            "process" => once(&mut process, Actor::Client(Process(cursor.number()?)))?,
+            "type" => once(&mut kind, Type::named(cursor.text()?)?)?,
+            "f" => once(&mut f, cursor.text()?)?,
+            "key" => once(&mut key, keys.named(cursor.text()?))?,
+            "value" if parser.is_some() && cursor.peek()? == b'[' => {
+                let after_steps = parser.as_mut()?.parse::<false>(cursor.rest())?;
+                cursor.at = line.len() - after_steps.len();
                 once(&mut value, Value::Null)?;
                 has_steps = true;
             }
-            VALUE => once(&mut value, rest.value()?)?,
-            RESULT => once(&mut result, rest.value()?)?,
-            ERROR => once(&mut error, rest.text()?.to_owned())?,
-            NODE => once(&mut node, NodeId::named(rest.text()?))?,
-            _ => details.push((details::named(name)?, rest.value()?)),
+            "value" => once(&mut value, cursor.value()?)?,
+            "result" => once(&mut result, cursor.value()?)?,
+            "error" => once(&mut error, cursor.text()?.to_owned())?,
+            "node" => once(&mut node, NodeId::named(cursor.text()?))?,
+            _ => details.push((details::named(name)?, cursor.value()?)),
         }
-        if rest.take(b',').is_none() {
+        if cursor.take(b',').is_none() {
             break;
         }
     }
-    rest.take(b'}')?;
-    if !rest.0.is_empty() {
+    cursor.take(b'}')?;
+    if cursor.at < line.len() {
         return None;
     }
     let (kind, f) = (kind?, f.or(has_steps.then_some("txn"))?);
@@ -82,74 +88,78 @@ fn name_of_op(name: &str) -> Cow<'static, str> {
     USUAL.into_iter().find(|usual| *usual == name).map_or_else(|| name.to_owned().into(), Cow::Borrowed)
 }
 
-/// Field names are packed into integers, which compare faster than strings.
-const INDEX: u64 = packed(b"index");
-const TIME: u64 = packed(b"time");
-const PROCESS: u64 = packed(b"process");
-const TYPE: u64 = packed(b"type");
-const F: u64 = packed(b"f");
-const KEY: u64 = packed(b"key");
-const VALUE: u64 = packed(b"value");
-const RESULT: u64 = packed(b"result");
-const ERROR: u64 = packed(b"error");
-const NODE: u64 = packed(b"node");
-
-/// Packs a name of up to 8 bytes into an integer. Returns 0 for longer names.
-const fn packed(name: &[u8]) -> u64 {
-    let (mut number, mut at) = (0, 0);
-    while at < name.len() {
-        if at == 8 {
-            return 0;
-        }
-        number = number << 8 | name[at] as u64;
-        at += 1;
-    }
-    number
-}
-
 /// Sets a field. Returns `None` if it was already set.
 pub(crate) fn once<T>(field: &mut Option<T>, value: T) -> Option<()> {
-    field.replace(value).is_none().then_some(())
+    if field.is_some() {
+        return None;
+    }
+    *field = Some(value);
+    Some(())
 }
 
-/// Strips leading JSON whitespace.
-fn trim(text: &str) -> &str {
-    text.trim_start_matches([' ', '\t', '\n', '\r'])
+/// A position in a line. It scans bytes, because decoding characters would take most of the parser's time.
+struct Cursor<'a> {
+    line: &'a str,
+    at: usize,
 }
 
-/// The unparsed remainder of the line.
-struct Rest<'a>(&'a str);
+impl<'a> Cursor<'a> {
+    fn rest(&self) -> &'a str {
+        &self.line[self.at..]
+    }
 
-impl<'a> Rest<'a> {
-    /// Skips whitespace and consumes the ASCII character `sign`.
-    fn take(&mut self, sign: u8) -> Option<()> {
-        if self.0.as_bytes().first() != Some(&sign) {
-            self.0 = trim(self.0);
+    /// Skips whitespace, and returns the next byte without consuming it.
+    #[inline]
+    fn peek(&mut self) -> Option<u8> {
+        loop {
+            match *self.line.as_bytes().get(self.at)? {
+                b' ' | b'\t' | b'\n' | b'\r' => self.at += 1,
+                byte => return Some(byte),
+            }
         }
-        self.0 = self.0.get(1..).filter(|_| self.0.as_bytes()[0] == sign)?;
+    }
+
+    /// Skips whitespace and consumes the ASCII character `sign`.
+    #[inline]
+    fn take(&mut self, sign: u8) -> Option<()> {
+        if self.line.as_bytes().get(self.at) != Some(&sign) && self.peek()? != sign {
+            return None;
+        }
+        self.at += 1;
         Some(())
     }
 
     /// Parses a string that has no escapes or control characters.
+    #[inline]
     fn text(&mut self) -> Option<&'a str> {
         self.take(b'"')?;
-        let length = self.0.bytes().position(|byte| byte == b'"' || byte == b'\\' || byte < b' ')?;
-        let (text, behind) = self.0.split_at(length);
-        self.0 = behind.get(1..).filter(|_| behind.as_bytes()[0] == b'"')?;
-        Some(text)
+        let start = self.at;
+        let bytes = self.line.as_bytes().get(start..)?;
+        let length = bytes.iter().position(|&byte| byte == b'"' || byte == b'\\' || byte < b' ')?;
+        if bytes[length] != b'"' {
+            return None;
+        }
+        self.at = start + length + 1;
+        self.line.get(start..start + length)
     }
 
     /// Parses an unsigned integer of up to 19 digits, which always fits in a `u64`.
+    #[inline]
     fn number(&mut self) -> Option<u64> {
-        let text = trim(self.0);
-        let length = text.bytes().position(|byte| !byte.is_ascii_digit())?;
-        let (digits, behind) = text.split_at(length);
-        let is_plain = (1..=19).contains(&length) && (length == 1 || !digits.starts_with('0'));
-        if !is_plain || behind.starts_with(['.', 'e', 'E']) {
+        let first = self.peek()?;
+        let bytes = self.line.as_bytes().get(self.at..)?;
+        let mut number = 0_u64;
+        let mut length = 0;
+        while let digit @ b'0'..=b'9' = *bytes.get(length)? {
+            number = number.wrapping_mul(10).wrapping_add(u64::from(digit - b'0'));
+            length += 1;
+        }
+        let is_plain = (1..=19).contains(&length) && (length == 1 || first != b'0');
+        if !is_plain || matches!(bytes[length], b'.' | b'e' | b'E') {
             return None;
         }
-        self.0 = behind;
-        Some(digits.bytes().fold(0, |number, digit| number * 10 + u64::from(digit - b'0')))
+        self.at += length;
+        Some(number)
     }
 
     /// Parses an integer or floating-point timestamp.
@@ -157,23 +167,41 @@ impl<'a> Rest<'a> {
         if let Some(time) = self.number() {
             return Some(Written::Whole(time));
         }
-        let (number, behind) = self.0.split_at(self.0.find([',', '}'])?);
-        self.0 = behind;
+        let (number, _) = self.rest().split_once([',', '}'])?;
+        self.at += number.len();
         serde_json::from_str(number).ok()
     }
 
-    /// Parses a scalar value.
+    /// Parses a scalar, or a non-empty list of scalars such as the `[from, to]` of a compare-and-set.
     fn value(&mut self) -> Option<Value> {
-        let text = trim(self.0);
-        let (word, value) = match text.as_bytes().first()? {
-            b'"' => return self.text().map(Value::from),
-            b'n' => ("null", Value::Null),
-            b't' => ("true", Value::Bool(true)),
-            b'f' => ("false", Value::Bool(false)),
-            _ => return self.number().map(Value::from),
-        };
-        self.0 = text.strip_prefix(word)?;
-        Some(value)
+        if self.take(b'[').is_none() {
+            return self.scalar();
+        }
+        let mut elements = Vec::with_capacity(2);
+        loop {
+            elements.push(self.scalar()?);
+            if self.take(b',').is_none() {
+                self.take(b']')?;
+                return Some(Value::Array(elements));
+            }
+        }
+    }
+
+    fn scalar(&mut self) -> Option<Value> {
+        match self.peek()? {
+            b'"' => self.text().map(Value::from),
+            b'n' => self.keyword("null").map(|()| Value::Null),
+            b't' => self.keyword("true").map(|()| Value::Bool(true)),
+            b'f' => self.keyword("false").map(|()| Value::Bool(false)),
+            _ => self.number().map(Value::from),
+        }
+    }
+
+    #[inline]
+    fn keyword(&mut self, word: &str) -> Option<()> {
+        self.rest().strip_prefix(word)?;
+        self.at += word.len();
+        Some(())
     }
 }
 
@@ -183,7 +211,9 @@ mod tests {
 
     /// Returns whether the fast path accepts the line. If it does, asserts that `serde_json` agrees.
     fn agrees(line: &str) -> bool {
-        let Some(JsonLine { index, rest }) = read(line.as_bytes(), None) else { return false };
+        let Some(JsonLine { index, rest }) = read(line.as_bytes(), &mut KeyCache::new(), None) else {
+            return false;
+        };
         let other: JsonLine = serde_json::from_str(line).unwrap_or_else(|error| panic!("{line}: {error}"));
         assert_eq!((index, format!("{rest:?}")), (other.index, format!("{:?}", other.rest)), "{line}");
         true
@@ -205,13 +235,12 @@ mod tests {
     /// Mutates a valid line by inserting, replacing or deleting bytes at each position.
     #[test]
     fn fast_path_matches_serde_on_mutated_lines() {
-        let line =
-            r#"{"index":10,"time":20,"process":2,"type":"ok","f":"cas","key":"k","value":"x","result":true}"#;
+        let line = r#"{"index":10,"time":20,"process":2,"type":"ok","f":"cas","key":"k","value":["x",7],"result":true}"#;
         let mut read = 0;
         for at in 0..line.len() {
             for new in [
-                "", "0", "1", "9", "\"", "\\", ",", ":", "}", "{", "[", ".", "e", "-", " ", "\t", "\u{1}",
-                "ü", "null", "kk", "\u{c}",
+                "", "0", "1", "9", "\"", "\\", ",", ":", "}", "{", "[", "]", ".", "e", "-", " ", "\t",
+                "\u{1}", "ü", "null", "kk", "\u{c}",
             ] {
                 for skipped in 0..2 {
                     let changed = format!("{}{new}{}", &line[..at], &line[at + skipped..]);

@@ -78,7 +78,12 @@ impl Type {
 
     /// The type with this name, in upper or lower case.
     pub(crate) fn named(name: &str) -> Option<Type> {
-        Type::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name.trim()))
+        match name {
+            // Nearly every line has one of these spellings, so skip the slower comparison for them.
+            "invoke" => Some(Type::Invoke),
+            "ok" => Some(Type::Ok),
+            _ => Type::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name.trim())),
+        }
     }
 }
 

@@ -5,36 +5,56 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::names::Key;
 
-/// The size of the per-clone cache, which avoids taking the lock.
+/// The number of slots in a [`KeyCache`].
 const CACHE_SIZE: usize = 256;
 
 /// The interned keys of one history. Clones share the set and may be used on other threads.
 #[derive(Clone, Debug)]
 pub(crate) struct Keys {
     all: Arc<Mutex<HashSet<Arc<str>>>>,
-    /// A direct-mapped cache of recently used keys.
-    recent: Vec<Option<Key>>,
+    /// The keys that this clone can return without taking the lock.
+    recent: KeyCache,
 }
 
 impl Keys {
     pub(crate) fn new() -> Keys {
-        Keys { all: Arc::default(), recent: vec![None; CACHE_SIZE] }
+        Keys { all: Arc::default(), recent: KeyCache::new() }
     }
 
-    /// Returns the key with this name, interning it on first use.
+    /// Returns the key with this name, and interns it if it is new.
     pub(crate) fn named(&mut self, name: &str) -> Key {
+        self.recent.get_or_create(name, || {
+            // An insertion cannot be interrupted halfway, so the data behind a poisoned lock is intact.
+            let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+            let text = all.get(name).cloned().unwrap_or_else(|| {
+                let text = Arc::<str>::from(name);
+                all.insert(Arc::clone(&text));
+                text
+            });
+            Key::new(text)
+        })
+    }
+}
+
+/// A direct-mapped cache of recently used keys.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyCache(Vec<Option<Key>>);
+
+impl KeyCache {
+    pub(crate) fn new() -> KeyCache {
+        KeyCache(vec![None; CACHE_SIZE])
+    }
+
+    /// Returns a key with this name. Allocates only if the name isn't in the cache.
+    pub(crate) fn named(&mut self, name: &str) -> Key {
+        self.get_or_create(name, || Key::new(name))
+    }
+
+    fn get_or_create(&mut self, name: &str, create: impl FnOnce() -> Key) -> Key {
         let hash = name.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(11).wrapping_add(byte.into()));
-        let recent = &mut self.recent[hash % CACHE_SIZE];
-        if let Some(key) = recent.as_ref().filter(|key| key.as_str() == name) {
-            return key.clone();
+        match &mut self.0[hash % CACHE_SIZE] {
+            Some(key) if key.as_str() == name => key.clone(),
+            slot => slot.insert(create()).clone(),
         }
-        // An insertion cannot be interrupted halfway, so the data behind a poisoned lock is intact.
-        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
-        let text = all.get(name).cloned().unwrap_or_else(|| {
-            let text = Arc::<str>::from(name);
-            all.insert(Arc::clone(&text));
-            text
-        });
-        recent.insert(Key::new(text)).clone()
     }
 }

@@ -450,14 +450,14 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         if O::TXN.is_some() {
             ops::split_tuple(raw);
         }
-        let details = std::mem::take(&mut raw.extras.details);
+        let details = &mut raw.extras.details;
         if let Some(extras) = &mut self.extras {
-            extras.details = details;
+            extras.details = std::mem::take(details);
             extras.modifiers.append(&mut raw.extras.modifiers);
         } else if O::HAS_DETAILS && raw.kind == Type::Ok {
-            raw.result = with_details(raw.result.take(), details).map_err(Flaw::Malformed)?;
-        } else {
-            raw.unknown.extend(details.into_iter().map(|(name, _)| name.to_owned()));
+            raw.result = with_details(raw.result.take(), details.drain(..)).map_err(Flaw::Malformed)?;
+        } else if !details.is_empty() {
+            raw.unknown.extend(details.drain(..).map(|(name, _)| name.to_owned()));
         }
         self.check_fields(raw)
     }
@@ -550,7 +550,9 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         raw: &mut RawLine,
         at: Option<u64>,
     ) -> Result<Observation<O, O::Ret>, Flaw> {
-        self.add_late_modifiers(process, raw)?;
+        if !raw.extras.modifiers.is_empty() {
+            self.add_late_modifiers(process, raw)?;
+        }
         let open = self.rules.check_end(process)?;
         open.check_matches(raw)?;
         let Begun { invocation, node, key, began, .. } = &open.data;

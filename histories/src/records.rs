@@ -20,6 +20,7 @@ use crate::formats::porcupine_kv;
 use crate::formats::reading::Reading;
 use crate::input::Input;
 use crate::json::{self, Actor, JsonLine, RawLine};
+use crate::keys::KeyCache;
 use crate::lines::{MAX_LINE_BYTES, read_line};
 use crate::reader::Flaw;
 use crate::{flat_edn, flat_json};
@@ -30,6 +31,7 @@ pub(crate) struct Records<R> {
     from: Source<R>,
     format: Format,
     reading: Option<Reading>,
+    keys: KeyCache,
     /// The fast-path step parser, if the ops are transactions.
     pub(crate) parser: Option<StepParser>,
     /// The number of the last line read, from 1.
@@ -69,6 +71,7 @@ impl<R: BufRead> Records<R> {
             from,
             format,
             reading: None,
+            keys: KeyCache::new(),
             parser: None,
             line: 0,
             column: None,
@@ -187,9 +190,8 @@ impl<R: BufRead> Records<R> {
         let text = || str::from_utf8(bytes).map_err(|_| NotALine::NotText);
         let decoded = match format {
             _ if bytes.len() > MAX_LINE_BYTES => return Err(foreign(NotALine::TooLong).1),
-            Format::JsonLines => {
-                decode_json(bytes, self.parser.as_mut()).map(|line| Some(line.with_index(next)))
-            }
+            Format::JsonLines => decode_json(bytes, &mut self.keys, self.parser.as_mut())
+                .map(|line| Some(line.with_index(next))),
             Format::PorcupineKv => {
                 text().and_then(porcupine_kv::read).map(|found| Some(found.at(next))).map_err(foreign)
             }
@@ -298,13 +300,14 @@ fn is_complete(format: Format, line: &[u8]) -> bool {
 /// Parses a JSON line. An error includes the column.
 pub(crate) fn decode_json(
     line: &[u8],
+    keys: &mut KeyCache,
     parser: Option<&mut StepParser>,
 ) -> Result<JsonLine, (Option<u64>, Flaw)> {
     // Strip the newline so that serde reports a column on this line. Also strip a trailing comma, which is
     // left when lines are copied out of an array.
     let line = line.trim_ascii_end();
     let line = line.strip_suffix(b",").unwrap_or(line);
-    if let Some(line) = flat_json::read(line, parser) {
+    if let Some(line) = flat_json::read(line, keys, parser) {
         return Ok(line);
     }
     serde_json::from_slice(line).map_err(|error| {

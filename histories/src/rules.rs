@@ -86,7 +86,8 @@ pub enum Breach {
 pub(crate) struct Rules<T> {
     next: u64,
     time: u64,
-    open: BTreeMap<Process, Open<T>>,
+    /// The open ops are boxed, because the map moves its values on every insertion and removal.
+    open: BTreeMap<Process, Box<Open<T>>>,
     retired: BTreeMap<Process, u64>,
 }
 
@@ -141,7 +142,8 @@ impl<T> Rules<T> {
     /// Checks that the process has an op to complete, and returns that op.
     pub(crate) fn check_end(&self, process: Process) -> Result<&Open<T>, Breach> {
         self.check_not_retired(process)?;
-        self.open.get(&process).ok_or(Breach::NothingOpen { process })
+        let Some(open) = self.open.get(&process) else { return Err(Breach::NothingOpen { process }) };
+        Ok(open)
     }
 
     /// The data stored for the process's open op.
@@ -164,7 +166,7 @@ impl<T> Rules<T> {
 
     /// Records an invocation.
     pub(crate) fn began(&mut self, index: u64, process: Process, data: T) {
-        self.open.insert(process, Open { index, data });
+        self.open.insert(process, Box::new(Open { index, data }));
     }
 
     /// Records a completion. An `info` also retires the process.
