@@ -177,8 +177,12 @@ pub(super) fn check_whole<O: Operation>(
     let doubt = if ignores_times { Some("some of its lines have no time") } else { remarks.doubt };
     let has_all_times = remarks.has_times && !remarks.lacks_some_times;
     let mut notes = notes_with_unused_flags(args, remarks);
-    if has_all_times && !args.together && run.is_none() {
-        notes.extend(ties::note_on_line_order(&history.untyped(), verdict));
+    if let Verdict::Invalid { witness } = verdict
+        && has_all_times
+        && !args.together
+        && run.is_none()
+    {
+        notes.extend(ties::note_on_line_order(&history.untyped(), witness));
     }
     if let Some(doubt) = doubt {
         if times != TimeUse::None && unchecked.is_some() {

@@ -170,8 +170,7 @@ fn clients_with_consecutive_ops(tick: &[Event]) -> Vec<Process> {
 
 /// Returns a note that suggests `--together` if a violation involves two ops with equal timestamps, which are
 /// ordered only by their position in the file.
-pub(super) fn note_on_line_order(history: &History<Untyped<'_>, ()>, verdict: &Verdict) -> Option<String> {
-    let Verdict::Invalid { witness } = verdict else { return None };
+pub(super) fn note_on_line_order(history: &History<Untyped<'_>, ()>, witness: &Witness) -> Option<String> {
     let is_evidence = |attempt: &&Attempt<Untyped<'_>, ()>| {
         witness.ops.iter().any(|op| op.invoked == attempt.invoked.index && (op.needed || op.named))
     };
