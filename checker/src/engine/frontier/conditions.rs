@@ -41,3 +41,8 @@ pub(super) fn acknowledge(word: u64, bit: u64, mutant: Mutant) -> Option<u64> {
 pub(super) fn dominates(one: u32, two: u32, within: impl Fn(u32, u32) -> bool, mutant: Mutant) -> bool {
     if mutant.is(Mutant::DominanceInverted) { within(two, one) } else { within(one, two) }
 }
+
+/// Returns the eager ops that can't change the state, which are all of them unless a bug is enabled.
+pub(super) fn read_only<const W: usize>(eager: [u64; W], mutant: Mutant) -> [u64; W] {
+    if mutant.is(Mutant::GreedyForAll) { [0; W] } else { eager }
+}

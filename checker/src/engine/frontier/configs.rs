@@ -1,9 +1,9 @@
 //! A set of configurations, which are the states of the frontier search.
 //!
 //! A configuration records which open ops took effect (its bits), the model state, and which unanswered ops
-//! it used. Configurations with the same bits and state form a group. Within a group, a configuration
-//! *dominates* those that used a superset of its unanswered ops. A hash table finds the group on insertion,
-//! so dominated configurations are pruned immediately.
+//! it used. Configurations form a group if they have the same state, and the same bits apart from those for
+//! read-only ops. Within a group, A *dominates* B if A has applied all of B's read-only ops and used a subset
+//! of B's unanswered ops. A hash table finds the group on insertion, so B is pruned immediately.
 
 use std::hash::Hasher;
 
@@ -11,6 +11,7 @@ use hashbrown::HashTable;
 use rustc_hash::FxHasher;
 
 use super::conditions;
+use super::open::without;
 use super::used::{UsedId, UsedSets};
 use crate::engine::meter::{Meter, Reserved, Stop, table_bytes};
 use crate::engine::numbering::StateId;
@@ -33,23 +34,22 @@ pub(crate) struct Config<const W: usize> {
     pub node: u32,
 }
 
-/// A configuration, as a node in the linked list of configurations with the same bits and state.
+/// A configuration, as a node in its group's linked list.
 #[derive(Clone, Copy, Debug)]
 struct Entry<const W: usize> {
     config: Config<W>,
-    /// The next entry with the same bits and state.
+    /// The next entry of the same group.
     next_in_group: At,
-    /// True if the entry is redundant, because another entry in its group used a subset of its unanswered
-    /// ops.
+    /// True if the entry is redundant, because another entry in its group dominates it.
     dominated: bool,
 }
 
-/// The policy for pruning configurations that have the same bits and state.
+/// The policy for pruning the configurations of a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Keep {
     /// Whether to drop dominated configurations.
     pub dominance: bool,
-    /// The maximum size of a group. A full group rejects new configurations.
+    /// The maximum number of configurations with the same bits and state. Further ones are rejected.
     pub most: usize,
     pub mutant: Mutant,
 }
@@ -58,14 +58,23 @@ pub(crate) struct Configs<'m, const W: usize> {
     reserved: Reserved<'m>,
     keep: Keep,
     all: Vec<Entry<W>>,
-    /// The first entry of each group. A group's configurations have the same bits and state.
+    /// The first entry of each group.
     groups: HashTable<At>,
+    /// The bits of the open read-only ops. Configurations that differ only in these bits share a group.
+    read_only: [u64; W],
     live: usize,
 }
 
 impl<'m, const W: usize> Configs<'m, W> {
     pub(crate) fn new(meter: &'m Meter, keep: Keep) -> Configs<'m, W> {
-        Configs { reserved: Reserved::none(meter), keep, all: Vec::new(), groups: HashTable::new(), live: 0 }
+        Configs {
+            reserved: Reserved::none(meter),
+            keep,
+            all: Vec::new(),
+            groups: HashTable::new(),
+            read_only: [0; W],
+            live: 0,
+        }
     }
 
     /// Returns the number of configurations, including dominated ones.
@@ -91,6 +100,14 @@ impl<'m, const W: usize> Configs<'m, W> {
 
     /// Removes all configurations.
     pub(crate) fn clear(&mut self) {
+        self.reset([0; W]);
+    }
+
+    /// Removes all configurations, and sets the bits of the open ops that are read-only.
+    pub(crate) fn reset(&mut self, read_only: [u64; W]) {
+        if self.keep.dominance {
+            self.read_only = read_only;
+        }
         // Clearing takes time in proportion to the capacity, so a table that was large once is replaced.
         if self.groups.capacity() > 64 && self.all.len() * 8 < self.groups.capacity() {
             let bytes = table_bytes::<At>(self.groups.capacity());
@@ -102,13 +119,14 @@ impl<'m, const W: usize> Configs<'m, W> {
         self.live = 0;
     }
 
-    /// Inserts a configuration. Returns false if it is dominated by another one, or its group is full.
+    /// Inserts a configuration. Returns false if it is dominated by another one, or exceeds `Keep::most`.
     pub(crate) fn insert(&mut self, config: Config<W>, used_sets: &UsedSets<'_>) -> Result<bool, Stop> {
         let all = &mut self.all;
-        let hash = hash_of(&config);
+        let read_only = self.read_only;
+        let hash = hash_of(&config, read_only);
         let same = |&at: &At| {
             let other = &all[at as usize].config;
-            other.state == config.state && other.bits == config.bits
+            other.state == config.state && without(other.bits, read_only) == without(config.bits, read_only)
         };
         let head = self.groups.find(hash, same).copied();
         let mut at = head.unwrap_or(END_OF_GROUP);
@@ -119,13 +137,13 @@ impl<'m, const W: usize> Configs<'m, W> {
             if other.dominated {
                 continue;
             }
-            if self.keep.dominates(other.config.used, config.used, used_sets) {
+            if self.keep.dominates(&other.config, &config, used_sets) {
                 return Ok(false);
             }
-            if self.keep.dominates(config.used, other.config.used, used_sets) {
+            if self.keep.dominates(&config, &other.config, used_sets) {
                 other.dominated = true;
                 self.live -= 1;
-            } else {
+            } else if other.config.bits == config.bits {
                 kept += 1;
             }
         }
@@ -142,7 +160,7 @@ impl<'m, const W: usize> Configs<'m, W> {
         self.live += 1;
         if head.is_none() {
             let all = &self.all;
-            self.groups.insert_unique(hash, new, |&at| hash_of(&all[at as usize].config));
+            self.groups.insert_unique(hash, new, |&at| hash_of(&all[at as usize].config, self.read_only));
         }
         Ok(true)
     }
@@ -160,7 +178,8 @@ impl<'m, const W: usize> Configs<'m, W> {
             let (old, new) = (self.groups.capacity(), (2 * self.groups.capacity()).max(28));
             self.reserved.charge(table_bytes::<At>(new))?;
             let all = &self.all;
-            self.groups.reserve(new - self.groups.len(), |&at| hash_of(&all[at as usize].config));
+            self.groups
+                .reserve(new - self.groups.len(), |&at| hash_of(&all[at as usize].config, self.read_only));
             self.reserved.release(table_bytes::<At>(old));
         }
         Ok(())
@@ -168,18 +187,20 @@ impl<'m, const W: usize> Configs<'m, W> {
 }
 
 impl Keep {
-    /// True if a configuration that used the ops in `one` dominates a configuration that used the ops in
-    /// `two`.
-    fn dominates(self, one: UsedId, two: UsedId, used_sets: &UsedSets<'_>) -> bool {
+    /// True if `one` dominates `two`, which is in the same group: `one` has applied every op that `two` has
+    /// applied, and has used no other unanswered ops.
+    #[inline]
+    fn dominates<const W: usize>(self, one: &Config<W>, two: &Config<W>, used_sets: &UsedSets<'_>) -> bool {
         let within = |one, two| one == two || (self.dominance && used_sets.within(one, two));
-        conditions::dominates(one, two, within, self.mutant)
+        without(two.bits, one.bits) == [0; W]
+            && conditions::dominates(one.used, two.used, within, self.mutant)
     }
 }
 
-fn hash_of<const W: usize>(config: &Config<W>) -> u64 {
+fn hash_of<const W: usize>(config: &Config<W>, read_only: [u64; W]) -> u64 {
     let mut hasher = FxHasher::default();
     hasher.write_u32(config.state);
-    for &word in &config.bits {
+    for word in without(config.bits, read_only) {
         hasher.write_u64(word);
     }
     hasher.finish()

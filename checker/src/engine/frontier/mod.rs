@@ -21,6 +21,7 @@
 //!    power of two.
 //! 2. *Dominance.* Suppose that configurations A and B have the same state and bits, and A used no more ops
 //!    of any class than B. Then A allows every continuation that B allows, so B is dropped.
+//!    The same holds if A has also applied read-only ops that B has not, because A can skip them.
 //! 3. *Greed.* A read-only op takes effect as soon as its result matches the state, because it can't affect
 //!    later ops. Unanswered read-only ops are ignored.
 //! 4. *Laziness.* A sequence of unanswered ops is applied only directly before an op with a known result,

@@ -56,11 +56,12 @@ impl<const W: usize> Open<W> {
 }
 
 /// Iterates over the indexes of the set bits in ascending order.
-pub(super) fn bits<const W: usize>(words: [u64; W]) -> impl Iterator<Item = usize> {
-    words.into_iter().enumerate().flat_map(|(number, word)| {
-        let rest = |&rest: &u64| Some(rest & (rest - 1)).filter(|&rest| rest != 0);
-        let words = std::iter::successors(Some(word).filter(|&word| word != 0), rest);
-        words.map(move |word| 64 * number + word.trailing_zeros() as usize)
+pub(super) fn bits<const W: usize>(mut words: [u64; W]) -> impl Iterator<Item = usize> {
+    std::iter::from_fn(move || {
+        let number = words.iter().position(|&word| word != 0)?;
+        let bit = words[number].trailing_zeros() as usize;
+        words[number] &= words[number] - 1;
+        Some(64 * number + bit)
     })
 }
 

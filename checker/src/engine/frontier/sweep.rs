@@ -238,8 +238,9 @@ impl<'a, const W: usize> Sweep<'a, W> {
     /// Processes an acknowledgement. The frontier is unchanged if the result is `Stuck` or `TooLarge`.
     pub(crate) fn acknowledge(&mut self, number: u32) -> Result<Progress, Stop> {
         let acknowledged = self.open.bit(number).expect("only an invoked op is acknowledged");
-        self.next.clear();
-        self.pending.clear();
+        let read_only = conditions::read_only(self.open.eager, self.mutant);
+        self.next.reset(read_only);
+        self.pending.reset(read_only);
         for at in 0..self.now.len() {
             if let Some(config) = self.now.get(at) {
                 self.add(acknowledged, config)?;
@@ -268,9 +269,11 @@ impl<'a, const W: usize> Sweep<'a, W> {
 
     /// Adds the successors of `from`, trying each open op as the next to take effect.
     fn apply_open_ops(&mut self, acknowledged: usize, from: Config<W>) -> Result<(), Stop> {
-        for bit in bits(self.waiting(&from)) {
+        // `add` has already applied every read-only op that matches this state.
+        let read_only = conditions::read_only(self.open.eager, self.mutant);
+        for bit in bits(without(self.waiting(&from), read_only)) {
             let slot = self.open.slots[bit];
-            for state in self.transitions.next(from.state, slot.class)? {
+            for &state in &self.transitions.next(from.state, slot.class)? {
                 let node = self.node(from.node, TraceStep::Span(slot.span))?;
                 self.add(acknowledged, Config { bits: with(from.bits, bit), state, node, ..from })?;
             }
@@ -423,19 +426,25 @@ impl<'a, const W: usize> Sweep<'a, W> {
     }
 
     /// Returns the read-only ops whose results match `state`. The bitset is cached until the open ops change.
+    #[inline]
     fn fits(&mut self, state: StateId) -> Result<[u64; W], Stop> {
+        match self.fits.get(state as usize) {
+            Some(fits) if fits.at == self.changes => Ok(fits.bits),
+            _ => self.compute_fits(state),
+        }
+    }
+
+    #[inline(never)]
+    fn compute_fits(&mut self, state: StateId) -> Result<[u64; W], Stop> {
         let place = state as usize;
         if place >= self.fits.len() {
             let more = place + 1 + self.fits.len() / 2;
             self.meter.charge((more - self.fits.len()) * size_of::<Fits<W>>())?;
             self.fits.resize(more, Fits { bits: [0; W], at: u64::MAX });
         }
-        if self.fits[place].at == self.changes {
-            return Ok(self.fits[place].bits);
-        }
         let mut fits = [0; W];
         for bit in bits(self.open.eager) {
-            if self.transitions.next(state, self.open.slots[bit].class)?.contains(&state) {
+            if self.transitions.keeps(state, self.open.slots[bit].class)? {
                 set(&mut fits, bit);
             }
         }
@@ -443,6 +452,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
         Ok(fits)
     }
 
+    #[inline]
     fn node(&mut self, before: u32, step: TraceStep) -> Result<u32, Stop> {
         let Some(nodes) = &mut self.nodes else { return Ok(0) };
         if nodes.len() == nodes.capacity() {

@@ -40,19 +40,34 @@ impl<'a> Transitions<'a> {
     }
 
     /// Returns the states that an op of this class can lead to. Empty if its result is impossible in `state`.
+    #[inline]
     pub(crate) fn next(&mut self, state: StateId, class: ClassId) -> Result<Next, Stop> {
-        let place = state as usize * self.row + class as usize;
-        let known = if (class as usize) < self.row && place < self.dense.len() {
-            Some(self.dense[place]).filter(|&known| known != UNKNOWN)
-        } else {
-            self.sparse.get(&(state, class)).copied()
-        };
-        Ok(match known {
+        Ok(match self.cached(state, class) {
             None => self.ask(state, class)?,
             Some(NONE) => Next::new(),
             Some(one) if one < SEVERAL => Next::from_buf([one]),
             Some(some) => self.several[(some - SEVERAL) as usize].clone(),
         })
+    }
+
+    /// Returns true if an op of this class can return its result in `state`, and leave the state unchanged.
+    #[inline]
+    pub(crate) fn keeps(&mut self, state: StateId, class: ClassId) -> Result<bool, Stop> {
+        match self.cached(state, class) {
+            Some(code) if code == NONE || code < SEVERAL => Ok(code == state),
+            _ => Ok(self.next(state, class)?.contains(&state)),
+        }
+    }
+
+    /// Returns the encoded transition, if it has been computed.
+    #[inline]
+    fn cached(&self, state: StateId, class: ClassId) -> Option<u32> {
+        let place = state as usize * self.row + class as usize;
+        if (class as usize) < self.row && place < self.dense.len() {
+            Some(self.dense[place]).filter(|&known| known != UNKNOWN)
+        } else {
+            self.sparse.get(&(state, class)).copied()
+        }
     }
 
     #[cold]
