@@ -260,7 +260,11 @@ impl Batch {
         }
         // Add a fixed overhead per message, so that messages without events also count toward the limit.
         self.size += MESSAGE + message.proposed_messages.iter().map(weight).sum::<usize>();
-        self.sent.extend(message.proposed_messages);
+        if self.sent.is_empty() {
+            self.sent = message.proposed_messages;
+        } else {
+            self.sent.extend(message.proposed_messages);
+        }
         // Reject early only at twice the limit, because `size` is an estimate. The exact size is checked once
         // the append is complete.
         if self.size > 2 * most {

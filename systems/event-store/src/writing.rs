@@ -273,17 +273,23 @@ impl Writer {
         let expected = write.expected;
         let append = Append { writes: vec![write], checks };
         append.check(most)?;
-        let command = match self.checked(&append).await? {
-            Ok(append) => self.encode(&Command::Append(append)).await?,
-            Err(refusal) => return Box::pin(self.resolve_retry(&append, refusal, expected)).await,
+        let command = Command::Append(append);
+        let Command::Append(append) = &command else { unreachable!("the command was just built") };
+        let encoded = if self.bugs.has(Bug::ExpectationBeforeLog) {
+            match Box::pin(self.check_before_log(append.clone())).await? {
+                Ok(unconditional) => self.encode(&Command::Append(unconditional)).await?,
+                Err(refusal) => return Box::pin(self.resolve_retry(append, refusal, expected)).await,
+            }
+        } else {
+            self.encode(&command).await?
         };
-        match self.propose(caller, command).await? {
+        match self.propose(caller, encoded).await? {
             Reply::Done { revisions, position } => {
                 self.figures.add(Metric::Appended, append.writes[0].events.len());
                 Ok((revisions.first().copied().flatten(), position))
             }
             Reply::Refused(refusal) => {
-                let found = Box::pin(self.resolve_retry(&append, refusal, expected)).await;
+                let found = Box::pin(self.resolve_retry(append, refusal, expected)).await;
                 self.figures.add(Metric::Refused, usize::from(matches!(found, Err(Error::Refused(..)))));
                 found
             }
@@ -291,12 +297,9 @@ impl Writer {
         }
     }
 
-    /// Returns the append to propose, which is unchanged unless `Bug::ExpectationBeforeLog` is enabled.
-    async fn checked(&self, append: &Append) -> Result<Result<Append, Refusal>, Error> {
-        let append = append.clone();
-        if !self.bugs.has(Bug::ExpectationBeforeLog) {
-            return Ok(Ok(append));
-        }
+    /// Implements `Bug::ExpectationBeforeLog`: checks the expectations against this node's view, and returns
+    /// the append without them.
+    async fn check_before_log(&self, append: Append) -> Result<Result<Append, Refusal>, Error> {
         match answered(Box::pin(self.handle.stale(())).await)? {
             Reply::View(view) => Ok(append.checked_before_log(&view)),
             other => Err(unexpected_reply(&other)),

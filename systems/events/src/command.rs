@@ -133,6 +133,22 @@ pub(crate) fn get_event(from: &mut Bytes) -> Result<NewEvent, Malformed> {
     Ok(NewEvent { id, kind, is_json, metadata, data })
 }
 
+/// Checks a list of events as [`get_event`] does, but returns none of them.
+fn skip_events(from: &mut Bytes) -> Result<Vec<NewEvent>, Malformed> {
+    for _ in 0..from.try_get_u32_le()? {
+        get_id(from)?;
+        get_flag(from)?;
+        // The type, the metadata and the data each start with their length.
+        for length_bytes in [2, 4, 4] {
+            match usize::try_from(from.try_get_uint_le(length_bytes)?) {
+                Ok(length) if length <= from.len() => from.advance(length),
+                _ => return Err(Malformed::Short),
+            }
+        }
+    }
+    Ok(Vec::new())
+}
+
 fn get_id(from: &mut Bytes) -> Result<EventId, Malformed> {
     let mut id = EventId::default();
     from.try_copy_to_slice(&mut id.0)?;
@@ -209,7 +225,8 @@ impl Command {
     /// Returns the feature level that an encoded command requires. Fails if it has a version, a kind or a
     /// field that this build does not know.
     pub(crate) fn level_of(command: &Bytes) -> Result<u32, Malformed> {
-        match Command::read(command.clone()) {
+        // This runs twice before a command is applied, and needs none of its events.
+        match Command::read_with(command.clone(), skip_events) {
             Ok(logged) => Ok(logged.level()),
             Err(Malformed::Short) if command.first() == Some(&WITH_CALLER) => Ok(access::LEVEL),
             // A truncated command needs no upgrade, because every release rejects it.
@@ -219,7 +236,14 @@ impl Command {
     }
 
     /// Decodes a command of any level, with its version-dependent fields.
-    pub(crate) fn read(mut from: Bytes) -> Result<Logged, Malformed> {
+    pub(crate) fn read(from: Bytes) -> Result<Logged, Malformed> {
+        Command::read_with(from, |from| get_list(from, get_event))
+    }
+
+    fn read_with(
+        mut from: Bytes,
+        get_events: fn(&mut Bytes) -> Result<Vec<NewEvent>, Malformed>,
+    ) -> Result<Logged, Malformed> {
         let from = &mut from;
         let caller = Caller::detach(from)?;
         let version = from.try_get_u8()?;
@@ -234,7 +258,7 @@ impl Command {
             APPEND => {
                 let writes = get_list(from, |from| {
                     let (stream, expected) = (get_short(from)?, Expected::decode(from)?);
-                    Ok(Write { stream, expected, events: get_list(from, get_event)? })
+                    Ok(Write { stream, expected, events: get_events(from)? })
                 })?;
                 let checks = get_list(from, |from| Ok((get_short(from)?, Expected::decode(from)?)))?;
                 AnyCommand::Level0(Command::Append(Append { writes, checks }))
@@ -252,5 +276,28 @@ impl Command {
             _ => return Err(Malformed::Unknown("kind")),
         };
         at_end(Logged { command, caller, limits, renews_deleted: version == OLD_WITH_LIMITS }, from)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skipping_events_finds_the_same_errors_as_decoding_them() {
+        let event =
+            NewEvent { kind: "k".into(), metadata: "me".into(), data: "dat".into(), ..NewEvent::default() };
+        let write = Write { stream: "s".into(), expected: Expected::Any, events: vec![event; 2] };
+        let valid = Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode();
+        for at in 0..valid.len() {
+            for byte in [0, 1, 2, 255] {
+                let mut changed = valid.to_vec();
+                changed[at] = byte;
+                for command in [changed.into(), valid.slice(..at)] {
+                    let skipped = Command::read_with(command.clone(), skip_events);
+                    assert_eq!(skipped.err(), Command::read(command).err(), "byte {at}");
+                }
+            }
+        }
     }
 }
