@@ -132,7 +132,9 @@ impl fmt::Display for Figure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Figure { name, value, unit, target, .. } = self;
         write!(f, "{name:<24} {:>10} {unit}", number(*value))?;
-        if let (Some(target), Some(holds)) = (target, self.holds) {
+        // A time depends on the machine, so a fixed target says little. The JSON output still has it.
+        let is_time = unit == "ms";
+        if !is_time && let (Some(target), Some(holds)) = (target, self.holds) {
             let word = if holds { "holds" } else { "MISSED" };
             write!(f, ", target {target} {unit}: {word}")?;
         }
@@ -170,7 +172,7 @@ mod tests {
             [Some(true), Some(false)]
         );
         let text = row.to_string();
-        assert!(text.contains("7 ops, valid") && text.contains("target 2 ms: holds"), "{text}");
+        assert!(text.contains("7 ops, valid") && text.contains(" 2 ms\n"), "{text}");
         assert!(text.contains("2.10 B/op, target 2 B/op: MISSED"), "{text}");
     }
 }

@@ -92,9 +92,10 @@ impl fmt::Display for Load {
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes = count(self.nodes.into(), "node");
+        let width = self.rows.iter().map(|row| row.load.len()).max().unwrap_or(0);
         writeln!(
             f,
-            "{:<34}{:>16}{:>12}{:>8}",
+            "{:<width$}{:>16}{:>12}{:>8}",
             format!("events/s, {nodes}"),
             "event-store",
             "redis",
@@ -105,7 +106,7 @@ impl fmt::Display for Table {
         };
         for Row { load, event_store, redis, ratio } in &self.rows {
             let (redis, ratio) = (shown(*redis, 0), shown(*ratio, 2));
-            writeln!(f, "{load:<34}{event_store:>16.0}{redis:>12}{ratio:>8}")?;
+            writeln!(f, "{load:<width$}{event_store:>16.0}{redis:>12}{ratio:>8}")?;
         }
         Ok(())
     }
