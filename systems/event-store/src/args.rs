@@ -47,8 +47,8 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 
-    /// Maximum size of an append, such as 16mb; values above 30mb are capped at 30mb. The Python client
-    /// cannot read events larger than 17mb
+    /// Maximum size of an append, such as 16mb; values from 30mb to 256mb are capped at 30mb. The Python
+    /// client cannot read events larger than 17mb
     #[arg(long, value_name = "BYTES", default_value = "8mb", value_parser = size(1 << 10..=1 << 28))]
     max_append_size: u64,
 

@@ -141,7 +141,7 @@ crate::bugs! {
     CompactUnapplied "compact-unapplied" "R23":
         "compaction discards entries that are not applied yet"
         => "a wrong entry applied";
-    /// (violates Raft dissertation §4.1)
+    /// (violates Ongaro's 2015 correction to Raft dissertation §4.1)
     ChangeBeforeOwnCommit "change-before-own-commit" "R25":
         "a new leader changes the members before an entry of its term is committed"
         => "two leaders in a term";

@@ -1,5 +1,5 @@
-//! Converts results that have no `format` into a record: the runs of release 0.1.5 and earlier, and the
-//! summaries of series.
+//! Converts JSON results without a `format` key into a run record. The key is missing from runs saved by
+//! release 0.1.5 and earlier, and from the summary of a series of runs.
 //!
 //! Each release added keys, so a missing key gets its default. A key of the wrong type is still an error.
 

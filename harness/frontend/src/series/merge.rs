@@ -126,8 +126,11 @@ fn find(folder: &Path, depth: usize, records: &mut Vec<(Record, PathBuf)>, summa
     }
 }
 
-/// Returns the parts with the most common series definition and version, and reports the others. Ties favor
-/// this program's version. Failures that a different version found in the same series still count.
+/// Returns the largest group of parts that share a harness version, series definition and part count. On a
+/// tie, prefers the running harness's version.
+///
+/// Other parts are reported as gaps in `summary`. If such a part's definition describes the same runs, its
+/// failures are still added to `summary`.
 fn keep_most_common_series(
     mut records: Vec<(Record, PathBuf)>,
     summary: &mut Summary,

@@ -9,7 +9,7 @@ pub struct Budget {
     pub passes: u8,
     /// Client writes.
     pub writes: u8,
-    /// Membership changes that nodes other than the primary propose.
+    /// Changes to a shard's primary or members, proposed by a node other than its current primary.
     pub changes: u8,
     /// Copies of a shard to nodes that do not hold it.
     pub copies: u8,

@@ -379,7 +379,7 @@ impl Cluster {
         self.spawn(node)
     }
 
-    /// Starts a process of this node, and returns its id.
+    /// Starts the node's process and returns its PID.
     pub(crate) fn spawn(&mut self, node: NodeId) -> io::Result<u32> {
         self.forget_disk_errors(node);
         let member = self.members.get_mut(&node).ok_or_else(|| unknown(node))?;

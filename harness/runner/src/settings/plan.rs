@@ -16,7 +16,7 @@ use workload::Isolation;
 pub struct Plan {
     /// The name of the system under test, the path of its file, or its URL.
     pub system: String,
-    /// The workload of the clients, unless [`Overrides`](crate::Overrides) name one.
+    /// The workload that the clients run. A workload in [`Overrides`](crate::Overrides) replaces it.
     pub workload: workload::Name,
     /// The built-in kinds of fault that are injected at random, unless [`Overrides`](crate::Overrides) name
     /// faults.

@@ -19,7 +19,7 @@ use crate::{redis, store};
 pub enum Via {
     /// JSON lines sent to a user's client program.
     Program,
-    /// Calls to a [store].
+    /// Calls to an etcd-like key-value [store].
     Store,
     /// Commands for [Redis](redis).
     Redis,

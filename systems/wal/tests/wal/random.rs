@@ -1,5 +1,5 @@
-//! Random sequences of groups, truncations and crashes at any moment, with unsynced pages kept or lost at
-//! random. After every crash, everything that was reported as durable must be there, and the rest must be a
+//! Tests recovery with random sequences of batched appends, truncations and crashes. A crash may lose any
+//! unsynced page. The recovered log must contain everything that was reported as durable, and must match a
 //! state that the log once had.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
