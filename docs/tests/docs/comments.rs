@@ -35,6 +35,7 @@ fn comment(line: &str) -> Option<&str> {
         return Some(text);
     }
     let (code, text) = line.rsplit_once(" // ")?;
+    let code = code.replace(r"\\", "").replace("\\\"", "").replace("'\"'", "");
     let is_in_string = code.matches('"').count() % 2 == 1;
     (!is_in_string).then_some(text)
 }
@@ -49,7 +50,7 @@ fn test_name<'a>(lines: &[&'a str]) -> Option<&'a str> {
     signature.split('(').next()
 }
 
-/// Returns the problems in a file, each with its line number.
+/// Returns the problems in a file, each with a line number. A term is reported on its comment's last line.
 fn problems(source: &str, max_width: usize) -> Vec<(usize, String)> {
     let lines: Vec<&str> = source.lines().collect();
     let mut problems = Vec::new();
@@ -61,6 +62,7 @@ fn problems(source: &str, max_width: usize) -> Vec<(usize, String)> {
             if line.chars().count() > max_width {
                 problems.push((index + 1, format!("the comment is wider than {max_width} columns")));
             }
+            prose.push(' ');
             prose += text;
             // Check a comment as a whole, because a phrase or a code block may span its lines.
             if lines.get(index + 1).is_some_and(|next| comment(next).is_some()) {
@@ -101,7 +103,8 @@ fn comments_and_test_names_follow_the_style() {
 fn problems_are_found_in_comments_and_test_names_only() {
     let lines = |source| problems(source, 40).into_iter().map(|(line, _)| line).collect::<Vec<_>>();
     assert_eq!(lines("/// Stops at\n/// once.\nfn stop() {}"), [2]);
-    assert_eq!(lines("open(path); // the folder"), [1]);
+    assert_eq!(lines("open(path); // the folder\nread(); // is empty"), [2]);
+    assert_eq!(lines("skip('\"'); // the folder"), [1]);
     assert_eq!(lines("#[test]\n#[ignore]\nfn input_is_refused() {}"), [1]);
     assert_eq!(lines("// This line has more than forty characters."), [1]);
     assert_eq!(lines("/// Returns a [`Refusal`].\nfn refuse(folder: &str) { \"a // folder\" }"), [0; 0]);

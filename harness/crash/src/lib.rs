@@ -260,7 +260,7 @@ fn examine_failure(
     let Example { outcome, point, .. } = &finding.example;
     match checker.check_again(&outcome.image, point.printed)? {
         CheckResult::Failed(check_failure) if check_failure.is_undecided => {
-            finding.example.check_failure = check_failure
+            finding.example.check_failure = check_failure;
         }
         CheckResult::Failed(_) => {
             finding.is_certain = true;
