@@ -99,7 +99,7 @@ fn five_bugs_are_five_findings_and_each_reduced_case_shows_its_own() {
     let findings = search(&dir, &["--reduce-for", "60m"]);
     assert_eq!(findings.keys().collect::<Vec<_>>(), NAMES);
 
-    let elsewhere = super::test_dir(&[]);
+    let elsewhere = test_dir(&[]);
     for (name, finding) in &findings {
         let words = shlex::split(finding["repeat"].as_str().unwrap()).unwrap();
         let repeat =
