@@ -15,7 +15,7 @@ use crate::verdict::{By, Standing, Verdict, Why, Witness, WitnessOp};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Assessment {
-    /// Whether the history has a contradiction.
+    /// Whether the history is valid, invalid or unknown.
     pub verdict: Verdict,
     /// Human-readable remarks.
     pub remarks: Vec<String>,
@@ -33,8 +33,8 @@ pub struct Assessment {
     /// The display names of the clients and nodes. Checkers leave the default, and the test runner sets the
     /// names afterwards.
     pub names: Names,
-    /// The name and witness of each violated rule, most severe first. Empty unless the checker reports its
-    /// rules separately, through [`Assessment::with_violation`].
+    /// The name and witness of each violated correctness rule, most severe first. Empty unless the checker
+    /// calls [`Assessment::with_violation`].
     pub(crate) violations: Vec<(String, Witness)>,
     /// The result of a read before the first write. Null if keys start empty or the checker doesn't specify a
     /// value.
@@ -42,8 +42,8 @@ pub struct Assessment {
     /// True if the keys are linearizable registers, sets, logs or counters. The diagnosis understands these
     /// ops, so it can search the history for anomalies beyond those that the checker reported.
     pub(crate) has_standard_model: bool,
-    /// The index of the last line that was checked, or `u64::MAX` for all lines. A run skips the part of a
-    /// history in which the system is allowed to lose data.
+    /// The index of the last line that was checked, or `u64::MAX` for all lines. The test runner doesn't
+    /// check the part of a history in which the system is allowed to lose data.
     pub(crate) checked_until: u64,
     /// Further contradictions besides the verdict's witness, each with its isolation anomaly, if any. Used by
     /// checkers that don't fill `violations`.
@@ -51,7 +51,7 @@ pub struct Assessment {
 }
 
 impl Assessment {
-    /// A verdict with remarks.
+    /// Creates an assessment from a verdict and remarks, with no further details.
     pub fn new(verdict: Verdict, remarks: Vec<String>) -> Assessment {
         Assessment {
             verdict,
@@ -138,7 +138,8 @@ pub struct Property {
     pub(crate) description: String,
 }
 
-/// Counts of the acknowledged writes that survived or were lost. The remaining writes could not be checked.
+/// Counts of the acknowledged writes that survived or were lost. A write that is in neither `kept` nor `lost`
+/// could not be checked.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Fates {

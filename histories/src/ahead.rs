@@ -71,7 +71,7 @@ impl Ahead {
 
     /// Reads the next chunk of complete lines.
     fn read(&mut self, from: &mut impl Read) -> Option<Chunk> {
-        // Errors can be ignored here: the caller resumes at the same position and hits the error again.
+        // Ignore read errors here. The caller resumes reading at the same position and hits the error again.
         self.rest.reserve(CHUNK_BYTES);
         let _ = Read::take(&mut *from, CHUNK_BYTES as u64).read_to_end(&mut self.rest);
         let end = self.rest.iter().rposition(|&byte| byte == b'\n')? + 1;
@@ -110,7 +110,8 @@ impl Worker {
 
 impl Chunk {
     fn parse(&mut self, mut parser: Option<&mut StepParser>) {
-        // Each chunk gets its own keys, so that threads never contend for a key's reference count.
+        // Use a new key cache for each chunk, so that threads don't contend for the reference count of a
+        // shared key.
         let mut keys = KeyCache::new();
         let mut text = self.text.as_slice();
         while !text.is_empty() {

@@ -19,7 +19,8 @@ pub const DETAILS: &[&str] = &["offset", "redelivered", "confirmed"];
 /// The names and values of the [`DETAILS`] fields that a line has.
 pub(crate) type Details = Vec<(&'static str, Value)>;
 
-/// Fields that are not part of a line's op, but that a converted history must preserve for checkers.
+/// The extra fields of a line, such as `offset` or `final?`. They are not part of the op, but checkers use
+/// them, so converting a history to another format must preserve them.
 #[derive(Clone, Debug, Default)]
 pub struct Extras {
     pub(crate) details: Details,
@@ -36,8 +37,8 @@ impl Extras {
         details.chain(self.modifiers.iter().map(|name| (name.as_str(), Value::Bool(true))))
     }
 
-    /// Moves the details into the line's result, for formats that store only ops and results. Fails if such a
-    /// format would lose information that a checker uses.
+    /// Moves detail fields such as `offset` into the line's result, for formats that store only ops and
+    /// results. Fails if such a format would lose information that a checker uses.
     pub fn merge_into(self, line: &mut Line<Plain, Answered>) -> Result<(), String> {
         let Line::Client(Observation { index, kind, .. }) = line else { return Ok(()) };
         if self.time.is_some() {

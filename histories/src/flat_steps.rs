@@ -88,7 +88,7 @@ impl StepParser {
     }
 }
 
-/// Moves all items into a new vector.
+/// Moves all items into a new, exactly sized vector. `items` keeps its capacity for reuse.
 fn without_spare_capacity<T>(items: &mut Vec<T>) -> Vec<T> {
     let mut exact = Vec::with_capacity(items.len());
     exact.append(items);

@@ -54,7 +54,7 @@ pub(crate) struct RawLine {
     pub(crate) is_ambiguous: bool,
 }
 
-/// Jepsen's types of lines.
+/// The `type` field of a history line, with Jepsen's four values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Type {
@@ -105,7 +105,7 @@ impl Serialize for Actor {
     }
 }
 
-/// A line as it was read: the index may be missing.
+/// A parsed JSON line, with its `index` field if the file gave one.
 #[derive(Debug)]
 pub(crate) struct JsonLine {
     pub(crate) index: Option<u64>,

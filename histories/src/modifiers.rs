@@ -8,7 +8,7 @@
 /// The field that marks a read after the system has had time to converge.
 pub const FINAL_READ: &str = "final?";
 
-/// The field that marks an `assign` that also moves to the start of each log.
+/// The field that marks a log consumer's `assign` op as also seeking to the start of each assigned log.
 pub const SEEK_TO_BEGINNING: &str = "seek-to-beginning?";
 
 /// The modifiers that at least one op supports.
@@ -20,11 +20,12 @@ pub(crate) const GUESSED_SECONDS: &str = "guessed-seconds?";
 /// In a converted history, marks a line that originally had no timestamp, although earlier lines did.
 pub(crate) const UNTIMED: &str = "untimed?";
 
-/// In a converted history, marks the first line that originally had a timestamp, if earlier lines had none.
+/// A marker that format conversion adds to the first line with a timestamp, if the client lines before it had
+/// none.
 pub(crate) const AFTER_UNTIMED: &str = "after-untimed?";
 
-/// In a converted history, marks a line whose timestamp goes backwards although the original format requires
-/// exact timestamps.
+/// A marker that format conversion adds to a line whose timestamp is earlier than the previous line's, if the
+/// source format doesn't allow timestamps to decrease.
 pub(crate) const TIME_DECREASES: &str = "time-decreases?";
 
 /// The markers that format conversion adds to a line to record problems with its original timestamp.

@@ -78,11 +78,11 @@ impl<'de> Deserialize<'de> for NodeId {
     }
 }
 
-/// A client with at most one op open. After an `info` its number is never used again: the client that
-/// replaces it has the number `old + concurrency`.
+/// The ID of a logical client, which runs one op at a time. After an op ends with `info` (unknown outcome),
+/// the ID is retired and the client continues as `old + concurrency`.
 ///
-/// The nemesis is not a process in this sense. Its lines have `"process":"nemesis"` and their own type,
-/// [`NemesisOp`](crate::NemesisOp), so that no generator can give it an op.
+/// The nemesis has no such ID. Its lines have `"process":"nemesis"` and their own type,
+/// [`NemesisOp`](crate::NemesisOp).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(transparent)]
 pub struct Process(pub u64);
@@ -111,7 +111,7 @@ impl std::hash::Hash for Key {
 }
 
 impl Key {
-    /// The key with this name.
+    /// Creates a key with the given name.
     pub fn new(name: impl Into<Arc<str>>) -> Key {
         Key(name.into())
     }
@@ -175,7 +175,7 @@ impl<'de> Deserialize<'de> for Key {
 /// The time is for display and for time-dependent models.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Moment {
-    /// The line's index, counted consecutively from 0.
+    /// The line's index, counted from 0. Histories from other tools may have gaps.
     pub index: u64,
     /// Nanoseconds since the start of the run, by a monotonic clock.
     pub time: u64,

@@ -77,7 +77,8 @@ pub struct NemesisOp {
     pub time: u64,
     /// The name of the fault.
     pub f: String,
-    /// The fault's targets and parameters. On the second line, this holds its effect and the evidence.
+    /// The fault's targets and parameters. The line written after the action holds the observed effect and
+    /// its evidence.
     pub value: Value,
     /// The error, if the action failed.
     pub error: Option<String>,

@@ -54,7 +54,8 @@ pub struct Reader<R, O> {
     /// The invocation index and updated op for each op whose completion added a modifier, such as `final?`.
     /// [`Reader::finish`] applies these updates.
     revised: Vec<(u64, O)>,
-    /// The extra fields of the last line. `Some` only if the history is being copied.
+    /// The extra fields of the last line, such as `offset`. `Some` only while converting a history (see
+    /// `for_copying`).
     extras: Option<Extras>,
     takes_impossible_answers: bool,
     impossible_answer: Option<Attempt<Plain, Answered>>,
@@ -149,7 +150,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         Reader::of(Format::JsonLines, from)
     }
 
-    /// Reads a file in this format.
+    /// Creates a reader for a history in the given format.
     pub fn of(format: Format, from: R) -> Reader<R, O> {
         let mut records = Records::of(format, from);
         let keys = Keys::new();
@@ -183,7 +184,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         Reader { records: self.records.by(reading), ..self }
     }
 
-    /// Reads times in this unit.
+    /// Sets the unit of the file's timestamps, instead of inferring it.
     #[must_use]
     pub fn in_unit(mut self, unit: TimeUnit) -> Reader<R, O> {
         self.times.unit = Some(unit);
@@ -273,7 +274,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         self.has_ambiguous_lines
     }
 
-    /// Notes for the user about assumptions that affect the verdict.
+    /// Returns notes for the user about assumptions that the reader made and that can affect the verdict.
     pub fn remarks(&self) -> Vec<String> {
         let mut remarks = self.cas_errors.remarks();
         if self.has_skipped_ambiguous_lines {
@@ -399,7 +400,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         Ok(line)
     }
 
-    /// True if the line's timestamp is exact, and so is expected not to decrease.
+    /// True if the line's timestamp is expected not to decrease. This holds for an integer timestamp from a
+    /// format that writes its lines in time order.
     fn has_exact_time(&self, raw: &RawLine) -> bool {
         let has = |modifier: &str| raw.extras.modifiers.iter().any(|name| name == modifier);
         let was_whole =
@@ -536,7 +538,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
             } else if modifiers::KNOWN.contains(&modifier.as_str()) {
                 self.unread_modifiers.entry(modifier).or_insert(index);
             } else {
-                // Treat it as an ordinary unknown field, because a flag on a completion most likely describes
+                // Report an unrecognized flag as an unknown field. On a completion, it most likely describes
                 // the result and doesn't change the op.
                 self.unknown.insert(modifier);
             }

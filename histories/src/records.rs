@@ -80,7 +80,7 @@ impl<R: BufRead> Records<R> {
         }
     }
 
-    /// Overrides the interpretation of ambiguous lines.
+    /// Overrides the interpretation of failed compare-and-sets and reads of `nil`.
     pub(crate) fn by(self, reading: Reading) -> Records<R> {
         Records { reading: Some(reading), ..self }
     }
@@ -94,7 +94,8 @@ impl<R: BufRead> Records<R> {
         }
     }
 
-    /// How ambiguous lines are interpreted.
+    /// Returns the interpretation of failed compare-and-sets and reads of `nil`: the override, or else the
+    /// format's default.
     pub(crate) fn reading(&self) -> Reading {
         let usual = match &self.from {
             Source::Lines { log, .. } if self.format == Format::JepsenLog => log.reading(),

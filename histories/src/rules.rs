@@ -1,7 +1,8 @@
 //! The well-formedness rules of a history.
 //!
 //! Both the writer and the reader enforce them:
-//! - Indexes are consecutive from 0 or 1, and timestamps never decrease.
+//! - Indexes are consecutive from 0 or 1, and timestamps never decrease. The reader relaxes this rule for
+//!   some inputs, such as Jepsen's EDN.
 //! - A process has at most one open op, and only an open op can complete.
 //! - A completion has the same `f`, key and node as its invocation. The invocation may omit the node.
 //! - A process is never reused after an `info`. Its op may still take effect, so a later op of the same
@@ -57,14 +58,14 @@ pub enum Breach {
         /// The process.
         process: Process,
     },
-    /// A process is used after its `info`.
+    /// A process appears again after one of its ops ended with `info` (unknown outcome).
     #[error(
         "uses process {process} after its `info` at index {since}: the client needs a new process number"
     )]
     Retired {
         /// The process.
         process: Process,
-        /// The index of its `info`.
+        /// The index of the process's `info` line.
         since: u64,
     },
     /// A completion does not match the process's open op.
@@ -72,9 +73,9 @@ pub enum Breach {
     OtherOp {
         /// The field that differs: `f`, `key` or `node`.
         field: &'static str,
-        /// Its value in the open op.
+        /// The field's value in the invocation.
         expected: String,
-        /// Its value on this line.
+        /// The field's value in the completion.
         found: String,
         /// The index of the line that invoked the open op.
         since: u64,
@@ -86,7 +87,7 @@ pub enum Breach {
 pub(crate) struct Rules<T> {
     next: u64,
     time: u64,
-    /// The open ops are boxed, because the map moves its values on every insertion and removal.
+    /// Each process's open op. The ops are boxed, because the map moves its values on insertion and removal.
     open: BTreeMap<Process, Box<Open<T>>>,
     retired: BTreeMap<Process, u64>,
 }

@@ -12,7 +12,7 @@ use std::ops::Range;
 /// The unit of the times in a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TimeUnit {
-    /// The unit of our own format.
+    /// A billionth of a second. Our own history format uses this unit.
     Nanoseconds,
     /// A millionth of a second.
     Microseconds,
@@ -73,8 +73,8 @@ pub(crate) struct Times {
     has_whole: bool,
     /// The latest invocation among the ops that have succeeded.
     latest: Option<Begin>,
-    /// The number of successful ops. Among them, `shorter` counts those below each of the [`LIMITS`], and
-    /// `timeless` counts those without timestamps.
+    /// The number of successful ops. `shorter[i]` counts the successful ops that took less than `LIMITS[i]`,
+    /// and `timeless` counts the successful ops without timestamps.
     ended: u64,
     shorter: [u64; LIMITS.len()],
     timeless: u64,
@@ -179,7 +179,8 @@ impl Times {
         self.timeless += 1;
     }
 
-    /// Whether most ops with times were shorter than each of the [`LIMITS`].
+    /// For each of the [`LIMITS`], returns whether more than half of the successful ops with timestamps took
+    /// less time.
     fn mostly_shorter(&self) -> [bool; LIMITS.len()] {
         self.shorter.map(|count| count > (self.ended - self.timeless) / 2)
     }

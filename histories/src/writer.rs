@@ -64,7 +64,7 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
         Writer { edn: Some(jepsen_edn::Encoder::default()), ..Writer::new(out) }
     }
 
-    /// Adds a line that was read elsewhere. It gets the next index.
+    /// Appends a line from another history, renumbering it with this writer's next index.
     pub fn line(&mut self, line: Line<O, O::Ret>) -> Result<(), WriteError> {
         let Observation { time, process, node, key, kind, .. } = match line {
             Line::Client(seen) => seen,

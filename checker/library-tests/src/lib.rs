@@ -1,3 +1,4 @@
-//! Integration tests for `checker` and `history`, in `tests/`.
+//! Integration tests for the `checker` and `history` crates, in `tests/`.
 //!
-//! Cargo would optimize these tests if they were part of those crates, which makes them slower to build.
+//! Those crates are compiled with optimizations. The tests have their own package so that they aren't, which
+//! makes them faster to build.

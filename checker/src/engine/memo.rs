@@ -50,7 +50,8 @@ impl Bits {
         }
     }
 
-    /// The words after the full ones and before the empty ones. Together with `low` they define the set.
+    /// Returns the words between the leading all-ones words and the trailing zero words. Together with `low`,
+    /// they identify the set.
     fn window(&self) -> &[u64] {
         &self.words[self.low..self.top.max(self.low)]
     }
@@ -62,8 +63,9 @@ pub(crate) struct Memo<'m> {
     reserved: Reserved<'m>,
     /// The position of each entry in `entries`.
     table: HashTable<u32>,
-    /// For each entry, two words of header (state and number of full words; lengths of both windows), then
-    /// the windows.
+    /// The encoded configurations. Each starts with two header words: the state and the number of leading
+    /// all-ones words, then the lengths of the two bitsets. The bitsets of the required ops and the open ops
+    /// follow.
     entries: Vec<u64>,
     scratch: Vec<u64>,
 }

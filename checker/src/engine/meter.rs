@@ -26,7 +26,7 @@ impl Stop {
 /// The number of search steps between budget checks.
 pub(crate) const STRIDE: u32 = 256;
 
-/// Counts time, steps and memory of one check.
+/// Tracks a check's time, search steps and memory against its budget.
 #[derive(Debug)]
 pub(crate) struct Meter {
     started: Instant,
@@ -123,7 +123,8 @@ impl Meter {
         Err(Stop::Budget(Why::OutOfMemory))
     }
 
-    /// Lends 1/`part` of the remaining memory, steps and time to an attempt that may fail.
+    /// Lends 1/`part` of the remaining memory, steps and time to a search, so that budget remains if that
+    /// search gives up.
     pub(crate) fn lend(&self, part: u32) -> Result<Lent<'_>, Stop> {
         let left = self.memory.saturating_sub(self.used.load(Ordering::Relaxed));
         let memory = left / part as usize;
@@ -161,7 +162,7 @@ impl Meter {
         self.invalid.load(Ordering::Relaxed) < turn
     }
 
-    /// A new meter that shares the counter of steps.
+    /// Creates a meter with its own time and memory limits that shares this meter's step counter.
     fn meter_for(&self, time: Duration, memory: usize) -> Meter {
         let steps = Arc::clone(&self.steps);
         Meter { steps, ..Meter::new(&Budget { time, memory, steps: self.max_steps }) }

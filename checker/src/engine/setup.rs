@@ -39,7 +39,7 @@ pub enum Choice {
 }
 
 impl Choice {
-    /// Describes, for reports, the engine that runs if no rule applies.
+    /// Describes, for reports, the search that runs if no specialized algorithm applies.
     pub(crate) fn by(self) -> By {
         let (engine, since) = match self {
             Choice::Auto | Choice::Frontier => ("frontier", "no rule applies"),
@@ -49,13 +49,15 @@ impl Choice {
     }
 }
 
-/// The reductions of the frontier engine. All are on by default; benchmarks switch them off.
+/// The optimizations that prune the frontier search. All are on by default, and benchmarks disable them to
+/// measure their effect.
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Reductions {
     /// Unanswered ops with the same arguments are interchangeable, so only their count is tracked.
     pub classes: bool,
-    /// A configuration is dropped if another one reached the same state with fewer unanswered ops.
+    /// A search configuration is dropped if another reached the same state using a subset of its unanswered
+    /// ops.
     pub dominance: bool,
     /// A read-only op takes effect as soon as its result matches the state.
     pub greedy: bool,
@@ -66,7 +68,7 @@ pub struct Reductions {
 }
 
 impl Reductions {
-    /// All switched off.
+    /// Disables all optimizations.
     pub const NONE: Reductions =
         Reductions { classes: false, dominance: false, greedy: false, lazy: false, race: false };
 }

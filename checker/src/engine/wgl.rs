@@ -53,7 +53,7 @@ pub(crate) fn search(problem: &Problem<'_>) -> Result<Solution, Stop> {
     Ok(search.no_order())
 }
 
-/// An op that was removed from the list.
+/// An entry of the backtracking stack: an op that the search has tentatively linearized.
 struct Choice {
     op: u32,
     /// The state before the op.

@@ -14,7 +14,7 @@ use crate::verdict::{Standing, WitnessOp};
 
 /// A prefix of one key's ops that is not linearizable.
 pub struct Refuted<'a, M: Model> {
-    /// The model.
+    /// The model that the ops were checked against.
     pub model: &'a M,
     /// The key's state before the first op.
     pub initial: M::State,

@@ -7,9 +7,9 @@ use crate::evidence::explain::{Explanation, Refuted, by_listing_ops};
 use crate::interface::Model;
 use crate::span::Span;
 
-/// Up to this many ops are listed one by one.
+/// A contradiction of at most this many ops is explained by listing the ops.
 const FEW_OPS: usize = 5;
-/// Up to this many states are named.
+/// The maximum number of possible states that an explanation lists instead of the ops.
 const FEW_STATES: usize = 4;
 
 /// Lists the contradicting ops, unless there are many ops and only a few possible states to list instead.

@@ -23,7 +23,7 @@ pub struct IsolationAnomaly {
     /// For a proof by cases, the statement that one of the cases must hold. Each case assumes the first
     /// dependency of its cycle.
     pub premise: Option<String>,
-    /// True if a lost write or a stale read can cause this kind of anomaly. It can't cause a garbage read,
+    /// True if a lost write or a stale read can cause this kind of anomaly. This is false for a garbage read,
     /// for example.
     pub can_follow_from_missed_write: bool,
     /// True if the checked level requires a read to see every commit that was acknowledged before it began.

@@ -1,4 +1,4 @@
-//! The names that evidence gives to clients and nodes.
+//! The display names of clients and nodes in explanations and reports.
 //!
 //! A history only has process numbers and node IDs. A client gets a new process number after each timeout, so
 //! a run with six clients can have a process 21. The run knows that this is client 3, and that `n2` is the

@@ -28,8 +28,8 @@ use serde_json::Value;
 use crate::events::ALL;
 pub use excerpt::Excerpt;
 
-/// Returns the reason why a history is too weak to count as valid, or `None` if it could have shown a
-/// violation.
+/// Returns the reason why a history is inconclusive, such as "no write returned". Returns `None` if enough
+/// ops succeeded for a *valid* verdict to be meaningful.
 pub fn unproven<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
     missing_successes(history).or_else(|| hidden_events(history)).or_else(|| idle_under_faults(history))
 }
@@ -124,7 +124,8 @@ impl Tally {
         self.acknowledged.read && self.acknowledged.write
     }
 
-    /// The reason why ops acknowledged so far prove nothing, if there is one.
+    /// Returns the reason why the ops so far are inconclusive, such as "no write returned", or `None` if
+    /// enough kinds of op succeeded.
     pub fn missing(self) -> Option<String> {
         let Tally { asked, acknowledged, refused } = self;
         let what = if !asked.any {

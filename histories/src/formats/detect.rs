@@ -64,7 +64,7 @@ impl Format {
         }
     }
 
-    /// How ambiguous lines of this format are interpreted by default.
+    /// Returns this format's default interpretation of failed compare-and-sets and reads of `nil`.
     pub fn reading(self) -> Reading {
         match self {
             Format::JsonLines | Format::JepsenLog | Format::PorcupineKv => Reading::Literal,
@@ -108,8 +108,8 @@ impl fmt::Display for Format {
     }
 }
 
-/// The buffered start of a history, used to detect its format and ops. Both are needed to create a reader,
-/// because the ops determine the workload.
+/// The buffered start of a history file. Callers inspect it to choose the format and the op type before they
+/// create a reader.
 #[derive(Debug)]
 pub struct Opening<R> {
     /// All bytes that were taken from the source, unchanged.
@@ -186,7 +186,8 @@ impl<R: BufRead> Opening<R> {
         self.format
     }
 
-    /// How ambiguous lines are interpreted by default.
+    /// Returns the file's default interpretation of failed compare-and-sets and reads of `nil`, or `None` if
+    /// the format is unknown.
     pub fn reading(&self) -> Option<Reading> {
         self.reading
     }
@@ -206,7 +207,8 @@ impl<R: BufRead> Opening<R> {
         self.untimed
     }
 
-    /// True if any read is marked as final. Final reads come last, so this buffers the whole file.
+    /// True if the history has a final read, which runs after the system has had time to converge. Final
+    /// reads come last, so this buffers the whole file.
     pub fn has_final_reads(&mut self) -> io::Result<bool> {
         self.rest.read_to_end(&mut self.bytes)?;
         // Skip parsing if the word "final" is absent. The search can't see the word in UTF-16, so always
@@ -232,7 +234,7 @@ impl<R: BufRead> Opening<R> {
         step_lines::read(Cursor::new(self.bytes).chain(self.rest))
     }
 
-    /// Reads the whole history, from its start, in this format.
+    /// Creates a reader that parses the whole history in `format`, including the buffered start.
     pub fn into_reader<O: Operation>(self, format: Format) -> Reader<Chain<Cursor<Vec<u8>>, R>, O> {
         Reader::of(format, Cursor::new(self.bytes).chain(self.rest))
     }

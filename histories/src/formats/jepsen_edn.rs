@@ -241,7 +241,8 @@ fn fault_name(f: Option<&Edn>) -> String {
     f.map_or_else(|| "nil".to_owned(), |f| f.name().map_or_else(|| f.to_string(), str::to_owned))
 }
 
-/// Splits a tuple into key and value.
+/// Splits Jepsen's `[key value]` or `[key old new]` tuple into its key and the rest. Any other value is
+/// returned unchanged, with no key.
 fn split_tuple(value: Edn) -> (Option<Key>, Edn) {
     match value {
         Edn::Vector(mut all) if all.len() == 2 || all.len() == 3 => {

@@ -90,7 +90,7 @@ pub(crate) fn matches(line: &[u8]) -> bool {
 }
 
 impl Log {
-    /// How ambiguous lines are interpreted by default.
+    /// Returns this log's default interpretation of failed compare-and-sets and reads of `nil`.
     pub(crate) fn reading(&self) -> Reading {
         if matches!(self.kind, None | Some(Kind::Log2014)) { Reading::Literal } else { Reading::Knossos }
     }
@@ -132,7 +132,8 @@ impl Log {
     }
 }
 
-/// True if the line looks like an op, even a malformed one. Skipping it could lose a completion.
+/// True if the line starts with a process number, like an op. Such a line must not be skipped as part of a
+/// multi-line error message, because it may be a malformed completion.
 fn begins_with_process(line: &str) -> bool {
     let first_column = line.split_once('\t').map(|(first, _)| first.trim());
     first_column.is_some_and(|first| first.parse::<u64>().is_ok()) || misspelt_type(line).is_some()
@@ -157,7 +158,8 @@ fn columns(line: &str) -> Result<Option<Vec<(Edn, Edn)>>, NotALine> {
     let rest = rest.trim();
     let mut data = Vec::new();
     let mut error = None;
-    // Split at the first two tabs only, because the third column is an error message in free text.
+    // Split the rest of the line into `f`, value and error. Use only the first two tabs, because the error is
+    // free text and may contain more.
     let mut parts = rest.splitn(3, '\t');
     if let (Some(f), Some(value)) = (parts.next(), parts.next()) {
         data.extend(Edn::read_all(f).map_err(|error| error.why)?);

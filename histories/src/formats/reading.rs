@@ -39,8 +39,8 @@ impl Reading {
     }
 }
 
-/// Substrings of errors that indicate a cause other than a value mismatch. We list these because clients have
-/// too many different names for a mismatch.
+/// Substrings of error messages which show that a compare-and-set failed for a reason other than a value
+/// mismatch. We can't list the mismatch errors instead, because clients word them in too many ways.
 const OTHER_CAUSES: &[&str] = &[
     "abort",
     "busy",

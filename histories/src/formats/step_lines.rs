@@ -65,7 +65,7 @@ impl Step {
     }
 }
 
-/// The transactions so far.
+/// The transactions parsed so far.
 struct Transactions {
     attempts: Vec<Attempt<Txn, TxnRead>>,
     /// Maps each committed transaction's ID to its position in `attempts`.
@@ -101,8 +101,8 @@ pub(crate) fn read(from: impl BufRead) -> Result<History<Txn, TxnRead>, ReadErro
     Ok(history)
 }
 
-/// Interleaves the sessions' completions evenly if the file lists one session after another. Completion order
-/// has no meaning here, but it is the first order that the search tries.
+/// Interleaves the sessions' completions evenly if the file lists one session after another. This format has
+/// no real-time order, but the checker tries the completion order first when it searches for a serial order.
 fn interleave_completions(attempts: &mut [Attempt<Txn, TxnRead>]) {
     let mut committed: Vec<_> = attempts.iter_mut().filter(|attempt| !attempt.failed()).collect();
     let mut sessions = HashSet::new();

@@ -80,8 +80,8 @@ pub trait Operation: Sized + Clone {
         !self.is_write()
     }
 
-    /// True if the result means that the op was rejected, so it neither wrote nor read what it requested. By
-    /// default, this holds for a write that returned `false`.
+    /// True if the result means that the system rejected the op, like a compare-and-set that found a
+    /// different value. By default, this holds for a write that returned `false`.
     fn is_refused(&self, ret: &Self::Ret) -> bool {
         self.is_write() && self.answer(ret).result == Some(Value::Bool(false))
     }

@@ -1,4 +1,4 @@
-//! Ops that are not interpreted.
+//! An op type that keeps the raw JSON fields, so that it can represent the ops of any workload.
 
 use crate::ops::{Answered, Asked, Operation, Unreadable};
 

@@ -23,7 +23,7 @@ impl LockLabels {
         }
     }
 
-    /// True if the ops had different strings.
+    /// True if more than one distinct label was seen.
     pub(super) fn differ(&self) -> bool {
         self.users.len() > 1
     }

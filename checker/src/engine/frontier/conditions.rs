@@ -1,4 +1,5 @@
-//! The correctness conditions of the frontier search, each with the deliberate bugs that break it.
+//! The correctness conditions of the frontier search, each with deliberate bugs (mutants) that tests can
+//! enable to break it.
 //!
 //! Outside of tests, [`Mutant::is`] is false for every bug, and only the conditions are left.
 
@@ -28,8 +29,8 @@ pub(super) fn continues_route(mutant: Mutant) -> bool {
     !mutant.is(Mutant::UsesOpsOneByOne)
 }
 
-/// An acknowledged op must have taken effect. Returns `word` with the op's bit cleared for reuse, or `None`
-/// if the bit wasn't set.
+/// Checks that a configuration has applied the acknowledged op. Returns `word` with the op's `bit` cleared
+/// for reuse, or `None` if the bit wasn't set.
 pub(super) fn acknowledge(word: u64, bit: u64, mutant: Mutant) -> Option<u64> {
     let took_effect = word & bit != 0 || mutant.is(Mutant::IgnoresAcknowledgements);
     took_effect.then_some(if mutant.is(Mutant::KeepsBitSet) { word } else { word & !bit })
@@ -42,7 +43,8 @@ pub(super) fn dominates(one: u32, two: u32, within: impl Fn(u32, u32) -> bool, m
     if mutant.is(Mutant::DominanceInverted) { within(two, one) } else { within(one, two) }
 }
 
-/// Returns the eager ops that can't change the state, which are all of them unless a bug is enabled.
+/// Returns the bitset of open read-only ops, given the ops that `is_eager` accepted. The two sets are equal
+/// unless a test enables a mutant.
 pub(super) fn read_only<const W: usize>(eager: [u64; W], mutant: Mutant) -> [u64; W] {
     if mutant.is(Mutant::GreedyForAll) { [0; W] } else { eager }
 }

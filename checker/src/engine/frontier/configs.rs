@@ -23,14 +23,16 @@ type At = u32;
 /// Terminates the linked list formed by `Entry::next_in_group`.
 const END_OF_GROUP: At = At::MAX;
 
-/// One possible configuration after the events so far. The `W` words hold one bit per concurrently open op.
+/// A state of the search: the model state, and which of the ops still in flight have taken effect. The `W`
+/// words hold one bit per concurrently open op.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Config<const W: usize> {
     /// Which of the open ops took effect.
     pub bits: [u64; W],
     pub state: StateId,
     pub used: UsedId,
-    /// The trace node that leads to this configuration. Only meaningful while tracing.
+    /// This configuration's node in the trace tree, which records the order of the applied ops. Only
+    /// meaningful while reconstructing a linearization.
     pub node: u32,
 }
 
@@ -44,7 +46,7 @@ struct Entry<const W: usize> {
     dominated: bool,
 }
 
-/// The policy for pruning the configurations of a group.
+/// The policy for pruning redundant configurations from a `Configs` set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Keep {
     /// Whether to drop dominated configurations.
@@ -187,8 +189,9 @@ impl<'m, const W: usize> Configs<'m, W> {
 }
 
 impl Keep {
-    /// True if `one` dominates `two`, which is in the same group: `one` has applied every op that `two` has
-    /// applied, and has used no other unanswered ops.
+    /// True if configuration `one` makes `two` redundant. That holds if `one` has applied every open op that
+    /// `two` has, and has used a subset of the unanswered ops that `two` has used. Both must have the same
+    /// model state.
     #[inline]
     fn dominates<const W: usize>(self, one: &Config<W>, two: &Config<W>, used_sets: &UsedSets<'_>) -> bool {
         let within = |one, two| one == two || (self.dominance && used_sets.within(one, two));

@@ -117,8 +117,8 @@ fn max_open(problem: &Problem<'_>) -> usize {
 /// Searches for a linearization, using a bitset of `W` words for the open ops.
 fn search_with<const W: usize>(problem: &Problem<'_>) -> Result<Solution, Stop> {
     let race = problem.setup.reductions.race;
-    // Bounds from the cheap sweeps. The history is linearizable before the response of `good`, and the
-    // relaxed sweep found a contradiction at the response of `bad`.
+    // `good` and `bad` are op indexes that bracket the first violation. The beam sweep linearized everything
+    // before the response of `good`, and the relaxed sweep found a contradiction at the response of `bad`.
     let (mut good, mut bad) = (None, None);
     if race && problem.ops.iter().any(|op| op.is_open) {
         match cheap_sweep::<W>(problem, Precision::Beam(BEAM_WIDTH))? {
@@ -135,12 +135,13 @@ fn search_with<const W: usize>(problem: &Problem<'_>) -> Result<Solution, Stop> 
             bad = Some(op);
         }
     }
-    // Once the verdict is certain, the exact sweep can only find an earlier contradiction. Limit it, to leave
-    // time for building the witness.
+    // If the relaxed sweep has proved the history invalid, the exact sweep can only find an earlier
+    // contradiction. Limit the exact sweep's time in that case, to leave time for building the witness.
     let limited = bad.map(|_| problem.meter.part(problem.meter.elapsed().max(MIN_TIME_AFTER_VERDICT)));
     let problem = &Problem { meter: limited.as_ref().unwrap_or(problem.meter), ..*problem };
     let swept = match sweep::<W>(problem, Precision::Exact, race) {
-        // A depth-first search may find an order with less memory.
+        // The frontier grew too large. Look for a result that is impossible in every state, and then try a
+        // depth-first search, which may need less memory.
         Ok(Swept::TooLarge) | Err(Stop::Budget(Why::OutOfMemory)) if race => {
             if let Some(op) = reachable::first_impossible_answer(problem)? {
                 return Ok(no_order(problem, good, op, false));

@@ -1,8 +1,10 @@
-//! The open ops of a sweep. Each op that will be acknowledged is assigned a bit.
+//! Tracks the ops that are in flight at the current point of the frontier search. Each op that will be
+//! acknowledged is assigned a bit.
 
 use crate::engine::numbering::ClassId;
 
-/// An op that is open now and acknowledged later.
+/// An in-flight op that will be acknowledged later. `span` is its index, and `class` identifies its arguments
+/// and result.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Slot {
     pub span: u32,

@@ -52,7 +52,7 @@ struct Reachable<'a> {
     transitions: Transitions<'a>,
     /// The reachable states.
     states: Vec<StateId>,
-    /// The classes of the ops invoked so far.
+    /// The distinct ops invoked so far. Ops with the same arguments and result share a class ID.
     classes: Vec<ClassId>,
 }
 

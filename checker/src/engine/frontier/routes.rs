@@ -1,8 +1,9 @@
-//! The states that unanswered ops can lead to.
+//! Caches the model states that the frontier search can reach by applying unanswered ops (ops with unknown
+//! outcomes).
 //!
-//! A *route* is a sequence of unanswered ops. The routes from a configuration depend only on its state and on
-//! the unanswered ops that it has used. Many configurations differ only in their bits, so routes are cached
-//! until the next unanswered op is invoked.
+//! A *route* is a sequence of unanswered ops. The routes from a configuration depend only on its model state
+//! and on the unanswered ops that it has already used. Many configurations agree on both, so routes are
+//! cached until the next unanswered op is invoked.
 
 use std::ops::Range;
 
@@ -77,7 +78,7 @@ impl<'m> Routes<'m> {
         range
     }
 
-    /// The classes used along a route, the last step first.
+    /// Iterates over a route's ops from last to first, as indexes into `Open::unanswered`.
     pub(crate) fn steps(&self, route: Route) -> impl Iterator<Item = u32> {
         let before = |route: &Route| route.via.map(|via| self.get(via));
         std::iter::successors(Some(route), before).map(|route| route.class)

@@ -1,4 +1,5 @@
-//! One step of a sweep: an invocation or an acknowledgement.
+//! Advances the frontier (the set of possible search configurations) by one event of the history: an
+//! invocation or an acknowledgement.
 
 use std::ops::Range;
 
@@ -21,8 +22,8 @@ use crate::testing::Mutant;
 pub(crate) enum Precision {
     /// Every unanswered op can be used once. The sweep finds a linearization if and only if one exists.
     Exact,
-    /// Like `Exact`, but keeps only this many configurations with the same bits and state. Any linearization
-    /// that the sweep finds is valid, but it may miss one.
+    /// Like `Exact`, but keeps only this many configurations with the same model state and applied open ops.
+    /// Any linearization that the sweep finds is valid, but finding none proves nothing.
     Beam(usize),
     /// Unanswered ops can be used any number of times. Failure proves that there is no linearization, but
     /// success proves nothing.
@@ -32,10 +33,11 @@ pub(crate) enum Precision {
 /// A relaxed sweep gives up when unanswered ops lead to more states than this.
 const MAX_RELAXED_STATES: usize = 256;
 
-/// The number of obsolete states and classes to tolerate before garbage collection.
+/// The number of interned model states and op classes, beyond an allowance for those in use, at which
+/// `forget_obsolete` collects garbage.
 const MAX_OBSOLETE: usize = 1 << 12;
 
-/// The result of an acknowledgement.
+/// The result of advancing the frontier past an op's acknowledgement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Progress {
     /// At least one configuration is consistent with the acknowledgement.
@@ -78,7 +80,7 @@ pub(crate) struct Sweep<'a, const W: usize> {
     pub now: Configs<'a, W>,
     /// The trace tree, or `None` if tracing is off.
     pub nodes: Option<Nodes>,
-    /// How many bytes were charged for the trace.
+    /// The bytes charged to the memory budget for `nodes`.
     traced: usize,
     next: Configs<'a, W>,
     /// During an acknowledgement: configurations in which the acknowledged op has not taken effect yet.
@@ -145,13 +147,13 @@ impl<'a, const W: usize> Sweep<'a, W> {
         Ok(sweep)
     }
 
-    /// Whether no op is open, so that the possible states are all that has to be remembered.
+    /// True if no op is in flight or has an unknown outcome. The frontier is then just a set of model states.
     pub(crate) fn is_idle(&self) -> bool {
         self.open.taken == [0; W] && self.open.unanswered.is_empty()
     }
 
-    /// Forgets states and classes that can no longer occur, if there are many. Must not be called while a
-    /// trace is kept.
+    /// Garbage-collects the interned states and op classes that are no longer in use, once there are many.
+    /// Must not be called while tracing.
     pub(crate) fn forget_obsolete(&mut self) -> Result<(), Stop> {
         let live = self.now.live() + self.open.slots.len() + self.open.unanswered.len();
         let (states, classes) = self.transitions.states.known();
@@ -287,7 +289,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
         }
     }
 
-    /// The open ops that have not taken effect.
+    /// Returns the bitset of open ops that have not taken effect in `config`.
     fn waiting(&self, config: &Config<W>) -> [u64; W] {
         without(self.open.taken, config.bits)
     }
@@ -471,7 +473,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
         if self.steps % STRIDE == 1 { self.meter.check(self.turn) } else { Ok(()) }
     }
 
-    /// Saves up to `most` of the possible states as evidence.
+    /// Saves up to `most` of the frontier's model states, for the report of a violation.
     pub(crate) fn report(&self, most: usize) {
         let mut states: Vec<StateId> = Vec::new();
         for config in self.now.iter() {

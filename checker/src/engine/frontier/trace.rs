@@ -1,4 +1,4 @@
-//! Sweeps a whole history and reconstructs a linearization.
+//! Runs the frontier search over a whole history, and reconstructs a linearization if there is one.
 
 use rustc_hash::FxHashMap;
 
@@ -10,15 +10,16 @@ use crate::engine::meter::{Reserved, Stop};
 use crate::engine::{MAX_REPORTED_STATES, Problem};
 use crate::evidence::certificate::small;
 
-/// How large a frontier may grow before other methods are tried.
+/// The number of configurations above which a limited sweep gives up, so that the caller can try other
+/// searches.
 const LARGE_FRONTIER: usize = 1 << 12;
 
 /// The result of a sweep.
 pub(crate) enum Swept {
     /// A linearization of the ops.
     Order(Vec<u32>),
-    /// The frontier became empty at this op's response. Unless the sweep is relaxed, it has saved some of the
-    /// states that were possible just before.
+    /// The frontier became empty at the response of the op with this index. Except with `Precision::Relaxed`,
+    /// the sweep has saved some of the preceding model states for the report.
     Stuck(u32),
     /// The sweep was inconclusive: the frontier grew too large, or a relaxed sweep found no contradiction.
     TooLarge,
@@ -26,7 +27,7 @@ pub(crate) enum Swept {
 
 /// A snapshot from which a sweep can resume.
 struct Checkpoint<const W: usize> {
-    /// The next event.
+    /// The index of the next event to process.
     next: usize,
     open: Open<W>,
     configs: Vec<Config<W>>,
@@ -91,7 +92,8 @@ fn apply<const W: usize>(
     }
 }
 
-/// Traces a configuration that explains the whole history back to the beginning, segment by segment.
+/// Reconstructs a linearization after a successful sweep. Replays the segments between checkpoints from last
+/// to first, and follows one final configuration back to the start.
 fn order<const W: usize>(
     mut sweep: Sweep<'_, W>,
     problem: &Problem<'_>,

@@ -1,4 +1,5 @@
-//! A cache of state transitions, which avoids calling the model again for the same state and class.
+//! A cache of state transitions, which avoids calling the model again for the same state and op class (ops
+//! with equal arguments and results).
 
 use rustc_hash::FxHashMap;
 
@@ -18,7 +19,7 @@ pub(crate) struct Transitions<'a> {
 
 /// The transition has not been computed yet.
 const UNKNOWN: u32 = u32::MAX;
-/// An op of this class can't return its result in this state.
+/// The cache entry for an impossible transition: the op can't return its result in the given state.
 const NONE: u32 = u32::MAX - 1;
 /// Marks a transition with multiple next states. The lower bits are an index into `several`.
 const SEVERAL: u32 = 1 << 31;

@@ -1,4 +1,5 @@
-//! Tracks how many unanswered ops of each class a configuration has used.
+//! Tracks which unanswered ops (ops with unknown outcomes) a search configuration has applied. Identical ops
+//! form a *class*, and are only counted.
 //!
 //! Most configurations have used the same ops, so each multiset of classes is interned. ID 0 is the empty
 //! multiset.

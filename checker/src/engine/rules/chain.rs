@@ -1,4 +1,4 @@
-//! Orders values that are derived from one another.
+//! Finds a linearization when each written value is unique and may be derived from the previous value.
 //!
 //! A successful compare-and-set replaces the value that it expected, and an append extends the previous
 //! string. So the *cluster* of the new value (the op that wrote it and the reads that saw it) directly
@@ -39,7 +39,8 @@ pub(super) struct Chain {
 /// The op that wrote a value, together with the ops that read that value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cluster {
-    /// The span that wrote the value. [`NONE`] for the initial value and for a value that was never written.
+    /// The index of the op that wrote the value. [`NONE`] for the initial value and for a value that was
+    /// never written.
     pub writer: u32,
     /// The line on which `writer` was invoked.
     pub made: u32,
@@ -49,10 +50,10 @@ pub(super) struct Cluster {
     pub before: u32,
     /// The cluster that was derived from this value, or [`NONE`].
     pub after: u32,
-    /// An acknowledged span whose result proves that the key held this value or a value derived from it. If
-    /// this is [`NONE`], the write may never have taken effect.
+    /// The index of an acknowledged op whose result proves that the key held this value or a value derived
+    /// from it. If this is [`NONE`], the write may never have taken effect.
     pub shown_by: u32,
-    /// The number of spans in the cluster.
+    /// The number of ops in the cluster.
     pub size: u32,
 }
 
@@ -86,7 +87,7 @@ impl Cluster {
 }
 
 impl Chain {
-    /// The bytes per span in the worst case, in which every span writes a value.
+    /// The memory needed per op in bytes, in the worst case in which every op writes a value.
     pub(super) const BYTES: usize = 4 + 2 * size_of::<Cluster>() + (4 + 4 + 12 + 8) + 8;
 
     /// Iterates over this cluster and the clusters that it was derived from. The length is capped at the
@@ -199,14 +200,14 @@ impl Blocks {
 
 /// The reason why there is no linearization.
 pub(super) enum Conflict {
-    /// Each of these zones must come before the other.
+    /// Real-time order requires each of these two groups of ops to precede the other.
     Zones([Zone; 2]),
-    /// Within a block, the op that completed on line `end` must follow the span `start`, but completed before
-    /// `start` was invoked.
+    /// The order in which values were derived contradicts real time. The op that completed on line `end` must
+    /// follow the op with index `start`, but completed before that op was invoked.
     Reversed { end: u32, start: u32 },
     /// An op completed on this line, before the write of its value was invoked.
     BeforeWrite { end: u32 },
-    /// This cluster is derived from itself.
+    /// The value of the cluster with this ID is derived from itself, as with cas 1→2 and cas 2→1.
     Cycle(u32),
 }
 

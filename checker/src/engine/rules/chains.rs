@@ -59,7 +59,7 @@ impl<'s, 'a> Swaps<'s, 'a> {
                 (Op::Read, Some(Ret::Value(Some(value)))) => swaps.value(*value),
                 (Op::Read, Some(_)) => NOTHING,
                 (Op::Cas { .. }, Some(Ret::Swapped(false))) => return None,
-                // This cas doesn't change the value, so treat it as a read. An open read proves nothing.
+                // This cas doesn't change the value, so treat it as a read. Ignore it if it got no response.
                 (Op::Cas { from, to }, ret) if from == to => match ret {
                     Some(_) => swaps.value(from),
                     None => NONE,

@@ -1,4 +1,5 @@
-//! Rules: fast decisions for histories that satisfy an assumption. See [`Rule`].
+//! Rules: specialized algorithms that decide linearizability without a search, if the history satisfies an
+//! assumption. See [`Rule`].
 //!
 //! | rule | data type | assumption |
 //! |---|---|---|

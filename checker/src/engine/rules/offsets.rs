@@ -37,16 +37,16 @@ fn decide(_: &Log, spans: &[Span<'_, Op>], meter: &Meter, mutant: Mutant) -> Res
     Ok(order.map_or_else(|culprits| offsets.clash(culprits), Ruling::Order))
 }
 
-/// An append at a certain offset.
+/// The append that occupies one offset of the log.
 #[derive(Clone, Copy)]
 struct Slot {
     append: u32,
-    /// The span whose result gives the offset: the append itself or a read. [`NONE`] if the offset is a
-    /// guess.
+    /// The index of the op whose result gives the offset: the append itself or a read. [`NONE`] if an
+    /// unacknowledged append was placed here to fill a gap.
     known_by: u32,
 }
 
-/// Spans whose results contradict each other.
+/// The indexes of ops whose results contradict each other.
 type Culprits = Vec<u32>;
 
 struct Offsets<'s, 'a> {
@@ -283,6 +283,7 @@ impl<'s, 'a> Offsets<'s, 'a> {
 #[derive(Clone, Copy)]
 struct Item {
     span: u32,
-    /// The span whose result determines this op's position, or [`NONE`] if the position is a guess.
+    /// The index of the op whose result determines this op's position. [`NONE`] for an unacknowledged append
+    /// that was placed to fill a gap.
     known_by: u32,
 }

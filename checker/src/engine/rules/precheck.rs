@@ -15,12 +15,12 @@ use crate::interface::Model;
 use crate::span::Span;
 use crate::verdict::By;
 
-/// A linear test of a property that is weaker than linearizability.
+/// A linear-time test of a property that is weaker than linearizability.
 pub(crate) struct Precheck<M: Model> {
     pub name: &'static str,
-    /// The reason why the property must hold, as the end of "checked by bounds, since …".
+    /// The reason why the property must hold. Reports print it as "checked by NAME, since REASON".
     pub since: &'static str,
-    /// The property, as the end of "verified: …".
+    /// A description of the property. Reports print it after "verified: ".
     pub property: &'static str,
     pub find: Find<M>,
 }
@@ -29,7 +29,8 @@ pub(crate) struct Precheck<M: Model> {
 type Find<M> =
     fn(&M, &<M as Model>::State, &[Span<'_, <M as Model>::Op>], &Meter) -> Result<Option<Violation>, Stop>;
 
-/// A response that violates the property of a precheck. Ops are indexes into the spans.
+/// An op (`culprit`) whose response violates the property of a precheck. Ops are identified by their indexes
+/// in the checked slice.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Violation {
     pub culprit: u32,

@@ -51,7 +51,7 @@ impl<M: Model> fmt::Debug for Rule<M> {
 pub(crate) struct Rule<M: Model> {
     /// The name shown in reports.
     pub name: &'static str,
-    /// The assumption, as the end of a sentence: "every value is written once".
+    /// The assumption, as a clause for reports, such as "every value is written once".
     pub assumes: &'static str,
     /// The function that implements the rule.
     pub decide: Decide<M>,

@@ -1,4 +1,5 @@
-//! Checks maps of strings in which every string that is put or appended (a *token*) identifies its op.
+//! Checks key-value histories of get, put and append without a search, if each written string (a *token*)
+//! identifies the op that wrote it.
 //!
 //! The result of a get can then be parsed as a list of ops: an optional put, followed by consecutive appends.
 //! Each token defines a cluster, which consists of its op and the gets whose results end with it. The longest
@@ -149,7 +150,8 @@ struct Reading<'s, 'a> {
     mutant: Mutant,
 }
 
-/// A parsed result and its token boundaries.
+/// The longest string that a get returned after a given put, split into the tokens (written strings) that it
+/// consists of.
 #[derive(Default)]
 struct Longest<'s> {
     text: &'s [u8],
@@ -197,8 +199,9 @@ impl<'s, 'a> Reading<'s, 'a> {
         Ok(())
     }
 
-    /// Compares a get's result with the longest known result of its block, and returns the longer of the two.
-    /// One must be a prefix of the other. Any new tokens are linked into the block.
+    /// Compares a get's result with `known`, the longest result so far that starts with the same put. Returns
+    /// the longer result after linking its new tokens, or a contradiction if neither is a prefix of the
+    /// other.
     fn follow(&mut self, get: u32, text: &'s [u8], known: Longest<'s>) -> Result<Longest<'s>, Ruling> {
         let common = known.text.len().min(text.len());
         if known.text[..common] != text[..common] && !self.mutant.is(Mutant::ComparesOnlyLengths) {
@@ -295,7 +298,8 @@ impl<'s, 'a> Reading<'s, 'a> {
         pieces.into_iter().fold(evidence, Evidence::made).ruling()
     }
 
-    /// Builds the contradiction for two results in one block, neither of which is a prefix of the other.
+    /// Builds the contradiction for two gets whose results start from the same put (or the initial empty
+    /// string), although neither is a prefix of the other.
     fn disagree(&self, get: u32, text: &[u8], known: &Longest<'_>) -> Ruling {
         let mut evidence = Evidence::of(&self.chain, self.spans).op(get);
         let conflict = known.text.iter().zip(text).take_while(|(one, two)| one == two).count();

@@ -27,8 +27,8 @@
 use super::NONE;
 use crate::testing::Mutant;
 
-/// The first completion and the last invocation of a cluster's ops. Lines start at 1, and line 0 precedes the
-/// history.
+/// The first completion and the last invocation among the ops that wrote or read one value. Lines start at 1,
+/// and line 0 precedes the history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Zone {
     /// The line of the first completion. [`NEVER`] if no op completed, in which case the value may never have

@@ -141,7 +141,7 @@ impl Clusters {
     }
 }
 
-/// The lines on which a span begins and ends.
+/// The 1-based history lines of an op's invocation and completion.
 #[derive(Clone, Copy)]
 struct Lines {
     from: u32,
@@ -256,7 +256,7 @@ impl<'s, 'a> EndSweep<'s, 'a> {
         line(self.spans[number as usize].from()).expect("Clusters::gather checked all lines")
     }
 
-    /// The op that began on this line.
+    /// Returns the index of the op that was invoked on line `from`.
     fn starting(&self, from: u32) -> u32 {
         let found = self.spans.binary_search_by_key(&u64::from(from - 1), Span::from);
         small(found.expect("some op began there"))

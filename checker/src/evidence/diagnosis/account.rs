@@ -1,7 +1,8 @@
 //! Writes the synopsis of an anomaly: its headline, its sentences and its timeline.
 //!
-//! The sentences and the timeline are made from the same operations, so they always agree. For a missed
-//! write, these may differ from the witness, which is only the first contradiction in the history.
+//! The sentences and the timeline are made from the same operations, so they always agree. For a stale read
+//! or lost write, the operations may differ from the checker's witness, which only covers the first
+//! contradiction in the history.
 
 use history::{Key, Moment, Operation};
 use serde_json::Value;

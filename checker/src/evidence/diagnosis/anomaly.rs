@@ -1,4 +1,5 @@
-//! Names each kind of anomaly in an invalid history, with one example. A wrong name is worse than none.
+//! Names each kind of anomaly in an invalid history, with one example. A contradiction stays unnamed unless
+//! the history proves which kind it is.
 //!
 //! | Name, most harmful first | The history shows |
 //! |---|---|
@@ -100,8 +101,8 @@ impl<O: Operation> Evidence<'_, O> {
         anomalies
     }
 
-    /// Returns the keys on which a wrong read is probably just another missed write. The set is empty unless
-    /// `anomalies` includes a missed write.
+    /// Returns the keys on which any wrong read is assumed to be a symptom of a stale read or lost write that
+    /// was already found. The set is empty unless `anomalies` includes a read that missed a write.
     pub(super) fn lagging_keys(&self, anomalies: &[Anomaly<'_>]) -> Keys<'_> {
         if !anomalies.iter().any(|anomaly| matches!(anomaly.example, Example::Miss(_))) {
             return Keys::default();
@@ -136,7 +137,7 @@ impl<O: Operation> Evidence<'_, O> {
             damaged.extend(updates.map(|result| &attempts[result.culprit].key));
         }
         // In a custom model, a key that is never written may be a view of all keys, such as `$all` in an
-        // event store. Treat such keys as damaged too.
+        // event store. An anomaly on another key can show up there, so add such keys to `damaged`.
         let has_affected_keys = !damaged.is_empty() || !lagging.is_empty();
         if has_affected_keys && !self.assessment.has_standard_model {
             let written: Keys<'_> = attempts.iter().filter(|op| op.op.is_write()).map(|op| &op.key).collect();
@@ -163,8 +164,8 @@ impl<O: Operation> Evidence<'_, O> {
             .map(|result| result.flaw)
     }
 
-    /// Returns the first lost update or aborted read, as selected by `name`. A custom model might allow
-    /// these, so there the op must also appear in one of the checker's witnesses.
+    /// Returns the first lost update or aborted read, as selected by `name`. A custom model might allow such
+    /// results, so with a custom model the op must also appear in one of the checker's witnesses.
     fn bad_result(&self, name: &'static str) -> Option<Anomaly<'_>> {
         let mut results = self.bad_results.iter().filter(|result| result.flaw.name() == Some(name));
         let result = results.find(|result| {
@@ -196,7 +197,8 @@ impl<O: Operation> Evidence<'_, O> {
         anomalies
     }
 
-    /// True if missed writes explain a contradiction.
+    /// True if the checker's contradiction can be attributed to a read that missed a write (a stale read or a
+    /// lost write).
     pub(super) fn is_about_misses(&self, objection: &Objection) -> bool {
         let mut involved = self.misses.iter().filter(|miss| objection.ops.contains(&miss.read));
         if let Some(isolation) = &objection.isolation {
@@ -217,8 +219,8 @@ impl<O: Operation> Evidence<'_, O> {
             || self.objections.iter().any(|objection| self.is_about_misses(objection))
     }
 
-    /// Picks one of `misses` as the example, and returns its verified figure. Prefers reads that appear in
-    /// one of the checker's witnesses.
+    /// Picks one of `misses` as the example to report, and returns the ops that prove it. Prefers reads that
+    /// appear in one of the checker's witnesses.
     fn best<'m>(&self, misses: impl Iterator<Item = &'m Miss>) -> Option<Figure> {
         let (objected, others): (Vec<&Miss>, Vec<&Miss>) =
             misses.partition(|miss| self.objection_to(miss.read).is_some());
@@ -242,8 +244,8 @@ impl<O: Operation> Evidence<'_, O> {
         if !self.are_misses_anomalies() || isolation.is_some_and(|isolation| !isolation.forbids_stale_reads) {
             return Vec::new();
         }
-        // If a lost write is already reported, skip the undecided misses, which most likely have the same
-        // cause.
+        // If a lost write is already reported, skip the missed writes that can't be classified as lost or
+        // stale. They most likely have the same cause.
         let stale = self.best(self.misses.iter().filter(|miss| miss.fate == Fate::Survived));
         let undecided = if has_loss { None } else { self.undecided() };
         let mut figures: Vec<Figure> = stale.into_iter().chain(undecided).collect();

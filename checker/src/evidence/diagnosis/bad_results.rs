@@ -10,7 +10,8 @@ use serde_json::Value;
 use crate::evidence::draw::impact::{Change, changes, contents_read, element, places_read, succeeded};
 use crate::shared_sort::SharedSort as _;
 
-/// A result that can't be right. Ops are positions in [`History::attempts`].
+/// A lost update, an aborted read or a suspected garbage read. `culprit` is the position in
+/// [`History::attempts`] of the op that returned the result.
 #[derive(Clone, Debug)]
 pub(super) struct BadResult {
     pub(super) culprit: usize,
@@ -24,10 +25,10 @@ pub(super) enum Flaw {
     /// Two compare-and-sets, the culprit and `rival`, replaced a value that was written only once. `source`
     /// is the op that wrote the value, or `None` for the initial value.
     LostUpdate { rival: usize, source: Option<usize> },
-    /// Only failed ops had tried to write the value. `write` is the latest.
+    /// A read returned a value that only failed ops had tried to write. `write` is the latest of those ops.
     AbortedRead { write: usize },
-    /// A read has a value that nothing wrote, an element twice, or too large a sum. This is only a suspicion,
-    /// which the checker has to confirm.
+    /// A read returned a value that no op wrote, a duplicate element, or too large a sum. This is reported
+    /// only if the checker blames the same read.
     Garbage,
 }
 

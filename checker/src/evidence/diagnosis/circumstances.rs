@@ -50,7 +50,7 @@ impl Circumstances {
     }
 
     /// Describes the fault of this kind that began at this time, for example
-    /// `n1 was paused from 2.00 s to 7.00 s`.
+    /// `n1 was paused from 2.00 s to 7.00 s`. Returns `None` unless exactly one fault matches.
     pub fn describe_fault(&self, kind: &str, began: Duration) -> Option<String> {
         let mut matching = self
             .faults

@@ -29,7 +29,8 @@ pub(crate) struct Period {
 }
 
 impl Clock {
-    /// A clock for evidence without a history. It gives line indexes instead of times.
+    /// A formatter that shows line indexes instead of times, for callers that have a witness but not its
+    /// history.
     pub(super) const UNTIMED: Clock = Clock { has_times: false, has_indexes: true, decimals: DECIMALS };
 
     /// Creates a formatter that shows timestamps if the history has them. For an imported history it also

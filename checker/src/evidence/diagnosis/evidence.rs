@@ -9,8 +9,8 @@ use crate::evidence::draw::impact::{LostWrite, lost_writes};
 use crate::evidence::isolation::IsolationAnomaly;
 use crate::verdict::{By, Witness};
 
-/// An invalid history, with everything that its checker and our own passes have found. Ops are positions in
-/// [`History::attempts`].
+/// An invalid history, with the contradictions that its checker found, and the missed writes and bad results
+/// that the diagnosis found. Ops are identified by their positions in [`History::attempts`].
 pub(super) struct Evidence<'a, O: Operation> {
     pub(super) history: &'a History<O, O::Ret>,
     pub(super) assessment: &'a Assessment,
@@ -77,8 +77,8 @@ impl<'a, O: Operation> Evidence<'a, O> {
         evidence
     }
 
-    /// Returns the name and witness of each rule that the checker reported as violated. Returns nothing if
-    /// the caller is diagnosing a different witness from the first rule's.
+    /// Returns the name and witness of each rule that the checker reported as violated. The slice is empty
+    /// unless the witness being diagnosed belongs to the first of those rules.
     pub(super) fn violated_rules(&self) -> &'a [(String, Witness)] {
         match &self.assessment.violations[..] {
             rules @ [(_, first), ..] if *first == self.objections[0].witness => rules,

@@ -15,7 +15,7 @@ use crate::evidence::draw::impact::{Change, Place, changes, contents_read, eleme
 /// The maximum number of adds shown in a counter's timeline. Earlier adds are only counted.
 const MAX_ADDS: usize = 4;
 
-/// The verified evidence of a missed write.
+/// A few ops that show a read missing a write, and that have been verified to contradict each other.
 pub(super) struct Figure {
     pub(super) miss: Miss,
     /// The positions of the operations in the history.

@@ -16,7 +16,7 @@ const MAX_LAG: u64 = 2_000_000_000;
 /// How long a former leader is still described as deposed, in nanoseconds.
 const DEPOSED_WINDOW: u64 = 30_000_000_000;
 
-/// The leaders that a run has observed, in the order of time.
+/// The leader changes that a run observed, in chronological order.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Leadership(Vec<Observation>);
@@ -37,7 +37,8 @@ struct Tenure {
     to: u64,
 }
 
-/// The leadership at the time of an op.
+/// The leader when an op completed, whether the responding node was a deposed leader, and a sentence that
+/// describes both.
 pub(super) struct Seen {
     pub(super) leader: Option<NodeId>,
     pub(super) is_deposed: bool,

@@ -154,7 +154,8 @@ impl Diagnosis {
         self.reports.iter().map(|report| report.witness().ops.iter().map(|op| op.invoked).collect())
     }
 
-    /// The lines `anomaly: …`, `leader: …` and `faults: …`, as far as these are known.
+    /// Returns the summary lines `anomaly: …`, `leader: …` and `faults: …`. A line is omitted if there is no
+    /// information for it.
     pub fn lines(&self) -> Vec<String> {
         let anomalies = self.anomalies().map(|name| match self.detail(name) {
             Some(detail) => format!("anomaly: {name}: {detail}"),

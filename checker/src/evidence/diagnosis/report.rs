@@ -1,4 +1,5 @@
-//! One anomaly of a history, with its own operations, time and faults.
+//! The report of one anomaly: the operations that prove it, its time span, and the faults active during that
+//! span.
 
 use std::time::Duration;
 
@@ -42,7 +43,7 @@ pub(super) struct Context {
     node: Option<NodeId>,
     /// The leader when `node` responded, if known.
     leader: Option<NodeId>,
-    /// Whether `node` had lost its leadership.
+    /// True if `node` was a former leader that another node had recently replaced.
     pub(super) deposed: bool,
     /// The time span of the anomaly, as in [`AnomalyReport::period`]. `None` if the history has no
     /// timestamps.

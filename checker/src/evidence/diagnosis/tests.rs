@@ -47,7 +47,8 @@ fn add_steps(script: &mut Script, steps: &'static str, start: u64) {
     }
 }
 
-/// Asserts the anomalies of each script, and that the count of lost writes doesn't contradict them.
+/// Asserts that each `(steps, expected)` history is diagnosed with the expected anomaly names. If `Writes`
+/// counts a lost write, the main anomaly must be `lost write`.
 #[track_caller]
 fn assert_names<O: Operation>(checker: &dyn Checker<O, O::Ret>, cases: &[(&'static str, &str)]) {
     for (steps, expected) in cases {

@@ -26,7 +26,8 @@ const LONG_OUTAGE: u64 = 1_000_000_000;
 /// The maximum number of faults that an answer lists by name. With more faults, it gives only their count.
 const MAX_NAMED: usize = 2;
 
-/// The measurements of a run. All times are on the clock of its history.
+/// The measurements behind the HTML report's questions, such as "Was anything lost?". All times use the
+/// history's clock.
 pub(super) struct Answers<'a> {
     is_valid: bool,
     pub(super) witness: Option<&'a Witness>,

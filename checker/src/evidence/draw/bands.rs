@@ -51,8 +51,8 @@ pub(super) struct Band<'a> {
     healing: Option<u64>,
     ended: Option<u64>,
     pub(super) error: Option<&'a str>,
-    /// True if the history shows that the fault is over. An imported fault that we only assume to be brief
-    /// has an end, but isn't healed.
+    /// True if the history shows that the fault is over. This can be false even if `ended` is set: an
+    /// imported `bump-clock` with no matching heal is drawn as a brief event, but may still be in effect.
     pub(super) is_healed: bool,
 }
 
@@ -101,7 +101,8 @@ fn own_bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
         if let Value::Object(fields) = &mut on {
             fields.remove("evidence");
         }
-        // These operations log their start and their end under the same name.
+        // Waits and `restart-all` have no `heal-` line. They log their start and their end under the same
+        // name.
         let waits = f.starts_with("await") || f == "restart-all";
         let known = bands.iter_mut().rfind(|band| band.f == f && (waits || band.on == on));
         match known {

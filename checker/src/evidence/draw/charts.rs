@@ -23,7 +23,7 @@ const MAX_MARKS: u64 = 1_000;
 /// line is assumed to lack a real timestamp.
 const MAX_LEAD_TIME: u64 = 86_400 * 1_000_000_000;
 
-/// The ops that ended in one column.
+/// The statistics of the ops that completed in one time bucket (column) of the charts.
 #[derive(Clone, Default)]
 struct Column {
     /// The latencies of successful writes, and of successful ops that only read, in microseconds.

@@ -14,7 +14,8 @@ use crate::evidence::isolation::{Dependency, DependencyKind};
 use crate::evidence::names::Names;
 use crate::verdict::{Standing, Witness, WitnessOp};
 
-/// The maximum number of cycles drawn for a proof by cases, which has one cycle per case.
+/// The maximum number of cycles to draw. There are several if the checker had to consider alternative orders
+/// and found a cycle in each (a proof by cases).
 const MAX_CASES: usize = 4;
 
 /// How many steps of a transaction are shown, and how many characters of a key or value.
@@ -26,7 +27,7 @@ const MAX_TEXT: usize = 24;
 pub(super) struct Figure {
     /// The name of the anomaly, such as `G2-item`.
     kind: String,
-    /// The premise of a proof by cases.
+    /// For a proof by cases, the sentence which says that one of the cases must hold.
     premise: Option<String>,
     /// The cycles to draw. In a cycle, each transaction must precede the next, and the last must precede the
     /// first.

@@ -37,8 +37,8 @@ impl RunDetails {
         RunDetails { notes, logs, ..self }
     }
 
-    /// Adds the table that shows how often each fault was injected at each request. The first row has the
-    /// column headings.
+    /// Adds a table with a row for each request that faults can target, showing how often each fault was
+    /// injected there. The first row has the column headings.
     #[doc(hidden)]
     #[must_use]
     pub fn with_requests(self, requests: Vec<Vec<String>>) -> RunDetails {
@@ -65,8 +65,8 @@ pub struct ReportedFinding {
     pub at: Option<Duration>,
     /// The IDs of the nodes involved. The report prefers their log lines.
     pub nodes: Vec<String>,
-    /// The events that involve one ID that violates an invariant, such as an order's ID. The report shows
-    /// them before any figure.
+    /// The timeline of one entity, such as an order, that violates an invariant. The report shows it before
+    /// any figure.
     pub story: Option<Box<Story>>,
 }
 
@@ -84,9 +84,10 @@ pub enum FindingKind {
     /// The witness proves the finding, so the report draws the witness's ops instead of the finding's text
     /// figure.
     Contradiction,
-    /// An invariant of a system file is violated. The witness has the ops that the invariant names, if any.
+    /// A user-defined invariant from the system's TOML file is violated. The witness has the ops that the
+    /// invariant names, if any.
     Invariant,
-    /// The finding has nothing to do with the witness.
+    /// The finding doesn't come from the witness. An example is a node crash.
     Other,
 }
 
@@ -98,7 +99,7 @@ pub struct LogLine {
     pub seconds: f64,
     /// The node's ID, or `None` for a harness event that concerns the whole cluster.
     pub node: Option<String>,
-    /// Where the text is from.
+    /// Whether the line is a node's output or was inserted by the harness.
     pub kind: LogKind,
     /// The text of the line.
     pub text: String,

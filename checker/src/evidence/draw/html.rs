@@ -55,7 +55,8 @@ pub fn page<O: Operation>(title: &str, history: &History<O, O::Ret>, verdict: &V
     run_page(title, history, verdict, &RunSummary::default())
 }
 
-/// Renders the report of a run, whose verdict may be stricter than the verdict on its history.
+/// Renders the HTML report of a run. The verdict in `run` takes precedence over `verdict`, because a run can
+/// fail even if its history is valid.
 pub fn run_page<O: Operation>(
     title: &str,
     history: &History<O, O::Ret>,
@@ -205,8 +206,9 @@ pub fn beginning(title: &str, verdict: &str, headline: &str, more_style: &str) -
     filled(BEGINNING, &parts)
 }
 
-/// Renders the table that shows how often each fault was injected at each request. The first row of `cells`
-/// has the column headings. Returns an empty string if there are no other rows.
+/// Renders an HTML table with a row for each request that faults can target, showing how often each fault was
+/// injected there. The first row of `cells` has the column headings. Returns an empty string if there are no
+/// other rows.
 #[doc(hidden)]
 pub fn request_table(cells: &[Vec<String>]) -> String {
     let Some((headings, rows)) = cells.split_first().filter(|(_, rows)| !rows.is_empty()) else {
@@ -252,7 +254,7 @@ fn coverage(run: &RunSummary, more: Option<&RunDetails>) -> Vec<String> {
     program.into_iter().chain(counts).chain(untested).collect()
 }
 
-/// Returns the remarks of the logs and the checkers.
+/// Returns the lines of the report's "Notes" section: notes about the nodes' logs, and the checkers' remarks.
 fn notes(run: &RunSummary, more: Option<&RunDetails>, has_lost_commits: bool) -> Vec<String> {
     let mut notes = more.map_or_else(Vec::new, |more| more.notes.clone());
     notes.extend(run.remarks.iter().cloned());

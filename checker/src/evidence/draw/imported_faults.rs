@@ -1,8 +1,8 @@
 //! Finds the beginning and the end of each fault in a history that another tool has recorded.
 //!
 //! Jepsen's histories don't say which nemesis op ends which fault, so we go by the usual names. For example,
-//! `stop-partition` ends `start-partition`, `resume` ends `pause`, and `start` ends `kill`. An op that
-//! nothing in the history could end is shown as a brief event, unless its name says that it lasts.
+//! `stop-partition` ends `start-partition`, `resume` ends `pause`, and `start` ends `kill`. An op with no
+//! matching heal is shown as a brief event, unless its name implies a lasting fault, as `kill` does.
 
 use history::NemesisOp;
 use serde_json::Value;
@@ -29,9 +29,10 @@ const OPPOSITES: [(&str, &[&str]); 10] = [
     ("fast", &["slow", "flaky"]),
     ("enable", &["disable"]),
 ];
-/// Words in the name of a fault that lasts until something ends it.
+/// Words that mark a fault as lasting until it is healed, as in `kill-leader`.
 const LASTING: [&str; 7] = ["start", "stop", "kill", "crash", "pause", "partition", "isolate"];
-/// Subjects that name a process. For these, `stop` is the fault and `start` ends it.
+/// Nouns that refer to a server process, as in `stop-node`. With these nouns, `stop` is the fault and `start`
+/// heals it.
 const PROCESSES: [&str; 8] = ["node", "nodes", "server", "service", "process", "db", "leader", "primary"];
 
 /// A nemesis op, with the line that invokes it and the line that completes it. They may be the same line.
@@ -112,7 +113,8 @@ impl<'a> Vocabulary<'a> {
         let mut vocabulary = Vocabulary { faults: Vec::new(), heals: Vec::new() };
         for Action { name, first, .. } in &distinct {
             let is_heal = match name.verb {
-                // Jepsen ends a test by starting all nodes, even if it has killed none.
+                // A bare `start` of all nodes is a heal too. Jepsen ends a test with it, even if no node was
+                // killed.
                 "start" => starts_nodes(name) || (name.subject.is_empty() && first.value == "all"),
                 "stop" => !starts_nodes(name),
                 "restart" => has_kills,

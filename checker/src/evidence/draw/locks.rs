@@ -7,7 +7,8 @@ use crate::evidence::names::Names;
 use crate::shared_sort::SharedSort as _;
 use crate::verdict::Witness;
 
-/// The number of holds drawn before the hold in focus (`BEFORE`), and starting with it (`AFTER`).
+/// The figure centers on one hold (a period in which a client held the lock). It selects up to `BEFORE`
+/// earlier holds, and up to `AFTER` holds counting from that hold.
 const BEFORE: usize = 4;
 const AFTER: usize = 24;
 

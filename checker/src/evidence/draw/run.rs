@@ -6,12 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::evidence::draw::words::escaped;
 
-/// The summary of a run. Fields that an older run did not write are empty.
+/// The summary of a run, read from its saved results. Fields that an older version didn't write are left
+/// empty.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct RunSummary {
-    /// `valid`, `invalid` or `unknown`: the verdict on the run, which may be stricter than the one on its
-    /// history.
+    /// The run's verdict: `valid`, `invalid` or `unknown`. A run can be invalid or unknown even if its
+    /// history is valid.
     pub verdict: String,
     /// The reason why the run is not valid.
     pub reason: Option<String>,
@@ -19,7 +20,7 @@ pub struct RunSummary {
     pub program: Program,
     /// All changes of leadership.
     pub leaders: Vec<Leader>,
-    /// All faults.
+    /// The faults that the run injected.
     pub faults: Vec<RunFault>,
     /// Faults that were requested, but had no effect.
     pub untested: Vec<Untested>,
@@ -37,7 +38,7 @@ pub struct RunSummary {
 pub struct Program {
     /// The system's name.
     pub system: String,
-    /// The version that it reports.
+    /// The version that the program reports.
     pub version: Option<String>,
     /// The path of the executable.
     pub path: Option<String>,
@@ -53,7 +54,7 @@ pub struct Leader {
     pub leader: String,
 }
 
-/// A fault of the run.
+/// A fault that the run injected.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct RunFault {
@@ -81,7 +82,7 @@ pub struct Untested {
     pub why: String,
 }
 
-/// Commands, ready to be pasted into a shell.
+/// Shell commands that repeat a run or check its history again.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Commands {
@@ -104,7 +105,7 @@ impl Program {
 }
 
 impl RunSummary {
-    /// All faults, as HTML.
+    /// Renders the report's list of injected faults as HTML. Empty if no fault has a description.
     pub(super) fn described_faults(&self) -> String {
         let known = self.faults.iter().filter(|fault| !fault.text.is_empty());
         let items = known.fold(String::new(), |out, fault| out + "<li>" + &escaped(&fault.text) + "</li>\n");
@@ -124,7 +125,7 @@ impl RunSummary {
         if out.is_empty() { out } else { format!("<h2>Requests of these operations</h2>\n{out}") }
     }
 
-    /// The commands, as HTML.
+    /// Renders the commands that repeat the run or recheck its history as HTML.
     pub(super) fn commands(&self) -> String {
         let Commands { check, same_faults, repeat } = &self.commands;
         let named = [

@@ -36,7 +36,7 @@ const SUMMARY_ROWS: usize = 5;
 const IN_BAR: usize = 24;
 const OF_TRANSACTION: usize = 48;
 const BESIDE: usize = 10;
-/// Results up to this many characters are never shortened.
+/// An op's `result` field is shown in full if it has at most this many characters.
 const RESULT: usize = 40;
 /// The maximum characters for the name of a node or an op.
 const NAME: usize = 24;

@@ -18,7 +18,7 @@ const LATENCY_BITS: u32 = 6;
 #[derive(Clone, Debug, Default)]
 pub struct Totals {
     pub(super) ops: usize,
-    /// The columns of the charts, by the time at which ops ended.
+    /// The op counts and latencies for the charts, bucketed by completion time.
     columns: Bins<Column>,
     /// The counts of ops by outcome, binned by invocation line.
     density: Bins<Outcomes>,

@@ -14,7 +14,7 @@ use crate::verdict::{By, Verdict, Witness, WitnessOp};
 /// How many characters of a value are shown.
 const VALUE: usize = 40;
 
-/// Returns a message with a capital letter, unless it starts with a name such as `n1` or `db (n2)`.
+/// Capitalizes the first letter of a message, unless it starts with a name such as `n1` or `db (n2)`.
 pub(super) fn capitalized(message: &str) -> String {
     let (first_word, rest) = message.split_once(' ').unwrap_or((message, ""));
     let is_plain_word = first_word.trim_end_matches([':', ',']).bytes().all(|byte| byte.is_ascii_lowercase());
@@ -123,7 +123,7 @@ pub(super) fn pairs(witness: &Witness) -> Vec<(&WitnessOp, &WitnessOp)> {
     pairs
 }
 
-/// The ops that cannot be reordered, and all ops of the witness, as HTML.
+/// Renders a witness as HTML: a list of the pairs of ops that real time orders, and a table of all its ops.
 pub(super) fn details(witness: &Witness, names: &Names) -> String {
     if witness.ops.is_empty() {
         return String::new();

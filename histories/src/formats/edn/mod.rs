@@ -92,7 +92,7 @@ impl Edn {
         }
     }
 
-    /// The name, if it is a keyword.
+    /// Returns a keyword's name without the colon, or `None` for any other type.
     pub fn keyword(&self) -> Option<&str> {
         match self {
             Edn::Keyword(name) => Some(name),
@@ -174,7 +174,7 @@ impl fmt::Display for Edn {
             Edn::Nil => f.write_str("nil"),
             Edn::Bool(bool) => write!(f, "{bool}"),
             Edn::Integer(number) if i64::try_from(*number).is_ok() => write!(f, "{number}"),
-            // Clojure requires this suffix beyond 64 bits.
+            // The suffix `N` marks an arbitrary-precision integer.
             Edn::Integer(number) => write!(f, "{number}N"),
             Edn::Float(number) => write!(f, "{number:?}"),
             Edn::Text(text) => write_text(f, text),
@@ -210,7 +210,8 @@ fn write_all(f: &mut fmt::Formatter<'_>, open: &str, all: &[Edn], close: &str) -
     f.write_str(close)
 }
 
-/// Escapes control characters, so that a datum stays on one line and is safe for terminals.
+/// Writes a quoted string. Control characters are escaped, so that the string stays on one line and is safe
+/// for terminals.
 fn write_text(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
     f.write_str("\"")?;
     for char in text.chars() {

@@ -127,7 +127,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Reads up to the next white space or bracket.
+    /// Consumes and returns the text up to the next whitespace, bracket, comma, semicolon or double quote.
     fn name(&mut self) -> &'a str {
         let rest = &self.text[self.at..];
         let ends = |c: char| c.is_whitespace() || ",;[]{}()\"".contains(c);

@@ -247,7 +247,7 @@ enum Inside {
     #[default]
     Nothing,
     Word,
-    /// After the backslash of a character.
+    /// After the backslash of a character literal, such as `\c`.
     Char,
     Text,
     /// After a backslash in a string.
@@ -288,7 +288,8 @@ impl DatumScanner {
         None
     }
 
-    /// Handles a byte that ends a word and may begin something else.
+    /// Scans a delimiter: whitespace, a bracket, a comma, a semicolon or a double quote. The result has the
+    /// same meaning as for `ends`.
     fn delimiter(&mut self, byte: u8) -> Option<bool> {
         if self.inside == Inside::Word && self.depth == 0 && !self.tag {
             return Some(false);
@@ -302,7 +303,7 @@ impl DatumScanner {
                 self.depth -= 1;
                 return self.closed();
             }
-            // An unmatched closing bracket: yielded alone, so that the parser reports it.
+            // End the datum at an unmatched closing bracket, so that the parser reports the bracket.
             b')' | b']' | b'}' => return Some(true),
             _ => {}
         }

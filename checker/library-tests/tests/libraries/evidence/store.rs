@@ -15,7 +15,7 @@ pub(super) enum DataType {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Defect {
     StaleReads,
-    /// Rolls back its latest writes at any time.
+    /// Randomly rolls back the key's latest write before it executes an op.
     LosesWrites,
     AppliesFailedWrites,
     InventsValues,
@@ -60,7 +60,8 @@ impl Op {
         }
     }
 
-    /// Returns a copy of the op that timed out, or `None` for reads and failed ops, which have no effect.
+    /// Returns a copy of this op with its outcome changed to `info`, as if it had timed out. Returns `None`
+    /// for reads and failed ops, which have no effect.
     pub(super) fn without_result(&self) -> Option<Op> {
         (self.f != "read" && self.outcome != "fail").then(|| Op { outcome: "info", ..self.clone() })
     }
@@ -179,7 +180,8 @@ impl Run {
         Run { data_type, initial, ops }
     }
 
-    /// Returns the run in which all ops on other keys have failed.
+    /// Returns a copy of the run in which the ops on all other keys are marked as failed, so that checkers
+    /// ignore them.
     pub(super) fn only(&self, key: usize) -> Run {
         let ops = self
             .ops

@@ -31,7 +31,7 @@ fn corpus(target: &str) -> Vec<Vec<u8>> {
     files.iter().map(|file| fs::read(file).unwrap()).collect()
 }
 
-/// `SplitMix64`, to choose mutations.
+/// A `SplitMix64` random number generator, used to choose mutations.
 struct Random(u64);
 
 impl Random {

@@ -377,7 +377,8 @@ fn after_edn(line: &Line<Plain, Answered>, f: &str) -> Line<Plain, Answered> {
 }
 
 proptest! {
-    /// Exported histories are read back unchanged, with either interpretation.
+    /// A history exported as EDN reads back the same under both `Reading`s, apart from the change described
+    /// at `after_edn`.
     #[test]
     fn edn_round_trip(steps in steps()) {
         let (written, bytes) = record(Writer::edn(Vec::new()), &steps);
@@ -399,7 +400,7 @@ proptest! {
         }
     }
 
-    /// Converting a history to EDN and back is lossless.
+    /// Converting EDN to JSON lines and back reproduces the same EDN.
     #[test]
     fn edn_conversion_is_lossless(steps in steps()) {
         let convert = |bytes: &[u8], format, mut writer: Writer<Vec<u8>, Plain>| {

@@ -1,4 +1,5 @@
-//! Tests of reading and writing histories: our format, those of other tools, and damaged input.
+//! Tests reading and writing histories in our own format and in other tools' formats, including damaged
+//! input.
 
 mod bad_bytes;
 mod dropped;

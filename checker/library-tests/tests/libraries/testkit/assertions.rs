@@ -1,4 +1,4 @@
-//! The messages and reports of failed assertions.
+//! Tests the panic messages and HTML reports of `assert_linearizable`.
 
 use std::collections::VecDeque;
 use std::fs;

@@ -12,7 +12,7 @@ const SIZE: usize = 3;
 type Machine = [[Vec<(usize, usize)>; SIZE]; SIZE];
 type Op = Attempt<usize, usize>;
 
-/// A result that matches every result of the machine.
+/// A wildcard result, which `has_order` accepts in place of any result of the state machine.
 const ANY: usize = usize::MAX;
 
 fn has_order(machine: &Machine, state: usize, ops: &[Op]) -> bool {

@@ -1,4 +1,5 @@
-//! The recorder orders events as they happened, and never claims an outcome that it didn't see.
+//! Tests that `Recorder` keeps events in real-time order, and records interrupted operations as having an
+//! unknown outcome.
 
 use std::future::pending;
 use std::panic::catch_unwind;

@@ -1,4 +1,5 @@
-//! Histories that plain depth-first search can't decide within the memory limit.
+//! Tests the testkit's linearizability search on histories that a plain depth-first search couldn't decide
+//! within the memory limit.
 
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ fn limited<Op, Ret>(model: Model<Op, Ret>) -> Model<Op, Ret> {
     model.memory_limit(4 << 20).time_limit(Duration::from_hours(1))
 }
 
-/// `Some` appends an item to a list, and `None` takes all items.
+/// Returns a model of a list. The op `Some(item)` appends an item, and the op `None` removes and returns all
+/// items.
 fn list() -> Model<Option<u32>, Vec<u32>> {
     limited(Model::new(Vec::new(), |items, op: &Option<u32>| {
         items.extend(*op);

@@ -11,7 +11,8 @@ use std::time::Duration;
 use checker::register;
 use checker::testkit::{Model, Stress};
 
-/// A seed whose first scenario has operations at the start, on each thread, and at the end.
+/// A seed whose first generated scenario has operations before the threads start, on each thread, and after
+/// they finish.
 const SEED: u64 = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -35,7 +36,8 @@ fn hang() -> ! {
     }
 }
 
-/// A barrier for two calls. It has a timeout, because a sequential call has no partner.
+/// A barrier that makes two concurrent operations overlap. It times out, so that an operation that runs alone
+/// doesn't block forever.
 #[derive(Default)]
 struct Rendezvous {
     is_waiting: Mutex<bool>,
@@ -43,7 +45,7 @@ struct Rendezvous {
 }
 
 impl Rendezvous {
-    /// Returns true if another call arrived.
+    /// Waits up to 20 ms for another thread to call `meet`, and returns true if the two calls met.
     fn meet(&self) -> bool {
         let mut is_waiting = self.is_waiting.lock().unwrap();
         *is_waiting = !*is_waiting;

@@ -1,4 +1,4 @@
-//! Generated histories match their plans and get the right verdicts.
+//! Tests that generated histories follow the generator's settings (`Plan`) and get the right verdicts.
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
 use std::fmt::Debug;

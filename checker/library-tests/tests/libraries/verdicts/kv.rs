@@ -1,4 +1,4 @@
-//! Tests the explanations of violations in string key-value histories. Each must be true and name enough ops.
+//! Tests the verdicts and explanations of the key-value checker, whose ops get, put and append strings.
 
 use checker::kv::{Kv, Op, kv};
 use checker::{Budget, Checker, Choice, Linearizable, Setup, Verdict, Why};

@@ -225,7 +225,8 @@ fn long(ops: u64, wrong_at: Option<u64>) -> History<Op, Ret> {
     script.finish()
 }
 
-/// Many concurrent ops have many orders, but here the first one tried is right.
+/// Concurrent writes have a huge number of possible orders, but without reads any order is valid, so the
+/// check must stay within its memory limit.
 #[test]
 fn many_concurrent_ops_are_valid() {
     for clients in [24, 60, 300, 1_100] {
@@ -267,8 +268,8 @@ fn checkpoints_count_as_memory() {
     assert_eq!(check(&script.finish(), LONG, 2 * MIB).word(), "unknown");
 }
 
-/// It takes thousands of responses to show that this mutex was acquired once too often. Evidence that large
-/// doesn't help a reader, and reducing it would take too long.
+/// The checker must stop reducing a witness that is too large to be useful. Here it would take thousands of
+/// responses to show that the mutex was acquired once too often.
 #[test]
 fn reduction_of_evidence_ends() {
     use history::MutexOp::{Acquire, Release};
@@ -321,7 +322,7 @@ fn wrong_read_late_in_a_long_history_is_explained() {
 
 // The tests below guard against unsound optimizations of the search.
 
-/// Neither unanswered op enables the read by itself, but both together do.
+/// The read of 2 needs both unanswered ops to have taken effect: cas 0→1 and then cas 1→2.
 #[test]
 fn chain_of_unanswered_cas_explains_a_read() {
     let mut script = Script::new();

@@ -1,4 +1,4 @@
-//! Decides which writes a read of a register, collection or counter misses, and which it shows.
+//! Finds the reads of a register, collection or counter that fail to reflect an earlier write.
 
 use rustc_hash::FxHashMap;
 use serde_json::Value;
@@ -27,7 +27,7 @@ impl Proof {
         Proof { line: read.ended, op: read.op }
     }
 
-    /// Records this proof unless an earlier one is known.
+    /// Stores this proof in `known`, unless `known` already holds an earlier proof.
     fn offer_to(self, known: &mut Option<Proof>) {
         *known = Some(known.map_or(self, |known| known.min(self)));
     }
@@ -198,9 +198,9 @@ impl KeyHistory<'_> {
             });
         }
 
-        // No earlier read settled the order, so `read` conflicts only with the `later` read. If several
-        // writes have the value that `read` returned, report the last to be confirmed, which must overlap the
-        // last write.
+        // No earlier read settled the order of the two writes, so report that `read` and the `later` read
+        // disagree. `rival` is the write whose value `read` returned. If several writes have that value, it
+        // is the last to be confirmed.
         let rival = proven_writes.binary_search_by_key(&proven, |(_, proof)| proof.line).ok()?;
         Some(self.disputed(&self.writes[proven_writes[rival].0], read, later?))
     }
@@ -365,8 +365,8 @@ impl KeyHistory<'_> {
                 _ => Visibility::Unclear,
             };
             let mut miss = self.miss(&reads, position, &self.writes[add], proof.op, &visibility);
-            // If a later read shows that the sum recovered, this read was only stale. Override the fate,
-            // because a low final read must then come from a separate loss.
+            // If a later read shows that the sum recovered, classify this read as stale even if the final
+            // reads are too low. Their deficit must then come from a separate loss.
             if self.proof_of_survival(&reads, position, &self.writes[add], &visibility).is_some() {
                 miss.fate = Fate::Survived;
             }
@@ -385,7 +385,7 @@ fn in_order_of_proof(proofs: &[Option<Proof>]) -> Vec<(usize, Proof)> {
     proven
 }
 
-/// The sum of the first n amounts, for each n from 0 on.
+/// Returns the prefix sums of `amounts`, starting with 0.
 fn running_sums(amounts: impl Iterator<Item = u64>) -> Vec<u128> {
     let mut sums = vec![0];
     let mut sum = 0;

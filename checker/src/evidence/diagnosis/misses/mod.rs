@@ -151,7 +151,8 @@ fn may_have_happened<O: Operation>(op: &Attempt<O, O::Ret>) -> bool {
     op.is_open() || succeeded(op).is_some()
 }
 
-/// The writes to a key, and whether it is a register. `None` unless they all assign values or all add values.
+/// Returns the writes to a key, and true if they assign values (a register) or false if they add values.
+/// Returns `None` if there are no writes, or they aren't all of one of these two kinds.
 fn writes_to<O: Operation>(
     history: &History<O, O::Ret>,
     place: &Place,

@@ -63,7 +63,8 @@ pub(super) struct LastRead {
     pub(super) began: u64,
     /// The elements of a collection.
     pub(super) elements: FxHashSet<Value>,
-    /// The values of a register or counter. `null` can also be an empty list.
+    /// The values that were read from a register or counter. A `null` may also come from reading an empty
+    /// list.
     pub(super) values: Vec<Value>,
     /// The result of the last final read at each node.
     finals: Vec<(Option<NodeId>, Value)>,

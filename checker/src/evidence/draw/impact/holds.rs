@@ -83,8 +83,8 @@ impl Holds {
     }
 }
 
-/// True if a release succeeded without a hold ID. A release with an ID may be a retry on behalf of a process
-/// that has ended.
+/// True if a successful release doesn't say which acquisition it ends (its value is null). A release that has
+/// an ID may be a retry on behalf of a process that timed out.
 fn is_anonymous_release<O: Operation>(release: &Attempt<O, O::Ret>) -> bool {
     let answer = release.ret().map(|ret| release.op.answer(ret));
     answer.is_some_and(|answer| answer.value.is_null() && answer.result != Some(false.into()))

@@ -23,7 +23,8 @@ use super::accesses::{Change, LastRead, Place, changes, key_of, last_reads};
 use super::{final_reads_start, succeeded};
 use crate::assessment::Fates;
 
-/// Counts of acknowledged writes by outcome. Writes that are not kept, doubtful or lost could not be checked.
+/// Counts of acknowledged writes by outcome. A write that isn't counted in `kept`, `doubtful` or `lost` could
+/// not be checked.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Loss {
     pub(crate) acknowledged: usize,
@@ -66,7 +67,8 @@ enum Fate {
 }
 
 impl Loss {
-    /// Uses the checker's `fates` if there are any, and otherwise counts the writes in the history.
+    /// Returns the checker's own counts of kept and lost writes (`fates`) if it has them, and otherwise
+    /// counts the writes in the history.
     pub(crate) fn assessed<O: Operation>(
         history: &History<O, O::Ret>,
         is_invalid: bool,

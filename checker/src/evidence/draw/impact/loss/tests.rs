@@ -5,7 +5,8 @@ use super::*;
 use crate::evidence::draw::testing::{SECOND, Script};
 use crate::{bank, counter, events, log, register, set};
 
-/// How many writes of an invalid run are acknowledged, kept, doubtful and lost.
+/// Returns the write counts `[acknowledged, kept, doubtful, lost]` of the script, treating the run as
+/// invalid.
 fn counts<O: Operation>(script: &Script) -> [usize; 4] {
     let loss = Loss::of(&script.history::<O>(), true);
     [loss.acknowledged, loss.kept, loss.doubtful, loss.lost]
