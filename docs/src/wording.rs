@@ -1,4 +1,5 @@
-//! Finds words that have a better-known equivalent. The list has only words that are wrong in every context.
+//! Finds discouraged terms in documentation, and suggests the standard term for each. Only terms that are
+//! wrong in every context are listed.
 
 /// Each word or phrase to avoid, and what to write instead. A trailing `*` matches any ending.
 const TERMS: &[(&str, &str)] = &[

@@ -1,4 +1,4 @@
-//! Comments and test names use the same terms as the manual, and comments are no wider than code.
+//! Checks that comments and test names avoid discouraged terms, and that comments are no wider than code.
 //!
 //! Released identifiers can't be reworded. A comment may mention them in backticks.
 #![expect(clippy::unwrap_used, reason = "a test that can't continue has failed")]
@@ -89,7 +89,8 @@ fn comments_and_test_names_follow_the_style() {
     let mut messages = Vec::new();
     for file in files {
         let source = fs::read_to_string(&file).unwrap();
-        // A generator chooses its own layout, but it copies the words from our `.proto` files.
+        // Don't limit the line width of generated files. Their wording is still checked, because their
+        // comments come from our `.proto` files.
         let is_generated = source.lines().next().is_some_and(|line| line.contains("@generated"));
         let max_width = if is_generated { usize::MAX } else { max_width };
         for (line, problem) in problems(&source, max_width) {

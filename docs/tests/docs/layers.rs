@@ -46,7 +46,7 @@ struct Row {
     also_uses: Vec<&'static str>,
 }
 
-/// The cells of each row of the table with this header.
+/// Finds the table with this header in `architecture.md`, and returns the cells of each row.
 fn rows_below<const CELLS: usize>(header: &str) -> Vec<[&'static str; CELLS]> {
     let from_header = ARCHITECTURE.lines().skip_while(|line| *line != header);
     // The header and the line of dashes are not rows.
@@ -70,7 +70,7 @@ fn unquote(text: &str) -> &str {
     text.trim().trim_matches('`')
 }
 
-/// The names between the commas of a cell.
+/// Splits a table cell into its comma-separated names.
 fn names_in(cell: &str) -> Vec<&str> {
     cell.split(',').map(unquote).filter(|name| !name.is_empty()).collect()
 }

@@ -1,4 +1,5 @@
-//! Tests of the manual: its layers, test programs, links, quotes and wording.
+//! Checks the manual's links, quoted code and wording, and that the source follows the rules for layers,
+//! comments and test binaries.
 
 mod comments;
 mod layers;

@@ -1,4 +1,4 @@
-//! Only one module reads or writes `results.json`, so that its format has a single definition.
+//! Checks that only one module reads or writes `results.json`, so that its format has a single definition.
 #![expect(clippy::unwrap_used, reason = "a test that can't continue has failed")]
 
 use std::fs;

@@ -1,7 +1,7 @@
 //! Gives each embedded server the same allocator as its standalone binary.
 //!
 //! `raft-node` and `event-store` make dozens of small allocations for each request, and mimalloc serves those
-//! faster than glibc. It also takes a tenth more memory, and at least a few megabytes for its huge
+//! faster than glibc. However, mimalloc takes a tenth more memory, and at least a few megabytes for its huge
 //! pages. That is the wrong trade for the checker and the cache, which keep the system's allocator.
 #![expect(unsafe_code, reason = "an allocator")]
 

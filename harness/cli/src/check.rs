@@ -38,7 +38,7 @@ use crate::args::CheckArgs;
 use found::{DEFAULT_TIME_LIMIT, Findings, Loaded, check_online, check_whole, load, load_untimed};
 use report::Checked;
 
-/// Checks every file and prints the results. The exit code is that of the worst one.
+/// Runs `harness check`: checks every history, prints the results, and returns the most severe exit code.
 pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
     threads::use_threads(args.threads)?;
     let time = match args.time_limit {
@@ -210,7 +210,7 @@ impl Visitor for AsWorkload<'_> {
     }
 }
 
-/// The checker of a data type.
+/// A boxed checker for histories of the data type `M`, such as a register or a set.
 type Boxed<M> = Box<dyn Checker<<M as DataType>::Op, RetOf<M>>>;
 
 /// The value of `--initial`: what a read returns before the first op.
@@ -288,7 +288,8 @@ impl Context<'_> {
         })
     }
 
-    /// Checks with the checker of a workload.
+    /// Checks the history with `workload`'s checker, using both the workload flags that the run recorded and
+    /// those on the command line.
     fn check_as(&self, workload: &'static Entry, source: Source) -> Result<Checked, Refusal> {
         let flags = [source.as_recorded(workload).flags(), &self.args.flags()].concat();
         let choice = Choice::new(workload).with_flags(flags);
@@ -308,7 +309,8 @@ impl Context<'_> {
             .unwrap_or_default()
     }
 
-    /// Checks with the model that a shell command starts.
+    /// Checks the history against a user-supplied model. `command` is the shell command from
+    /// `--model-program`.
     fn check_with_program(&self, command: &str, source: Source) -> Result<Checked, Refusal> {
         if let Some(flag) = self.args.flags().first() {
             return Err(Refusal::wrong(format_args!("{flag} does not apply to --model-program")));

@@ -54,8 +54,11 @@ fn retried_ops(run: &RealRun) -> Option<BTreeSet<String>> {
     Some(names.collect())
 }
 
-/// True if this fault counts toward reproducing the saved finding. It must have had an effect, unless its
-/// kind had none in the failed run either, or a fix can explain the lack of effect.
+/// True if this fault counts toward reproducing the saved finding, which is the case if any of these holds:
+///
+/// - The fault had an effect.
+/// - A correct fix could explain why it had no effect.
+/// - Faults of this kind had no effect in the original failed run either.
 fn counts(fault: &RecordedFault, saved: &SavedFinding, run: &RealRun) -> bool {
     fault.took_effect == Some(true) || needs_no_effect(fault, run) || !saved.faults.contains(&fault.kind)
 }
@@ -65,8 +68,8 @@ fn counts(fault: &RecordedFault, saved: &SavedFinding, run: &RealRun) -> bool {
 /// each other.
 pub(crate) fn needs_no_effect(fault: &RecordedFault, run: &RealRun) -> bool {
     let calls = calls_between_roles(run);
-    // Require both roles to have some traffic. An unused role may just have been replaced by another role
-    // that the fault doesn't hit.
+    // Treat two roles as independent only if both still have traffic. A role without any traffic may just
+    // have been replaced by another role that the fault doesn't hit.
     let is_in_use = |role: &String| calls.iter().any(|(from, to)| from == role || to == role);
     let is_independent = |link: &Link| {
         let [one, other] = [link.from, link.to].map(|node| node_target(node, run));
@@ -128,16 +131,16 @@ pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool 
     if run.coverage.count(Fact::SYNC_BEFORE_POWER_FAILURE) != Some(0) {
         return false;
     }
-    // Accept an effective power failure if the finding is not a data loss. For example, a crash on a damaged
-    // file can be fixed without syncing, by discarding the file.
+    // Report no bypass if a power failure took effect and the finding is not a data loss. Such a bug can be
+    // fixed without syncing: for example, a crash on a damaged file is fixed by discarding the file.
     let is_data_loss =
         saved.name.is_empty() || ["history", "invariant"].iter().any(|kind| saved.name.starts_with(kind));
     if !is_data_loss && run.faults.iter().any(|fault| fault.kind == power && fault.took_effect == Some(true))
     {
         return false;
     }
-    // If power failures lost nothing in the failed run either, the node may be stateless. A bypass is then
-    // only certain if no other node could hold the data.
+    // If power failures lost nothing in the original failed run either, the node may simply be stateless.
+    // Report a bypass of the faulty disk only if there is no other node that could hold the data.
     if !saved.faults.iter().any(|kind| kind == power) {
         return run.nodes.len() == 1;
     }
@@ -149,7 +152,8 @@ pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool 
     !run.faults.iter().filter(|fault| fault.kind == power).any(was_restored_by_replica)
 }
 
-/// True if the finding needs this kind of fault on this target. Without recorded targets, any target matches.
+/// True if reproducing the saved finding involves this kind of fault on `target`, which is a role or a link.
+/// If the finding has no recorded targets, only the kind must match.
 pub(crate) fn needs(saved: &SavedFinding, kind: &str, target: &str) -> bool {
     if saved.requests.rows().iter().any(|row| requests::can_hit(kind, target, row)) {
         return true;

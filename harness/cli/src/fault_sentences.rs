@@ -67,7 +67,8 @@ pub(crate) fn instruction(
     format!("{text} {heal} {when}.")
 }
 
-/// Describes a fault at a request, as in "wait until api sends …". Returns `None` for other steps.
+/// Describes a step that injects a fault into a request, as in "wait until api sends …". Returns `None` for
+/// other steps.
 fn at_request(step: &AnyStep, roles: &Roles) -> Option<String> {
     let fault = step.request_fault()?;
     let Moment { pattern, peer, nth, .. } = step.moment.as_ref()?;
@@ -95,7 +96,8 @@ fn at_request(step: &AnyStep, roles: &Roles) -> Option<String> {
     ))
 }
 
-/// Returns the time with which the step's [`instruction`] begins, or `None` if it begins with an event.
+/// Returns the start time that the step's [`instruction`] states, as in "At 1.1 s". Returns `None` if the
+/// instruction names a triggering event instead.
 pub(crate) fn stated_start(step: &AnyStep, observed: Option<(Time, Time)>) -> Option<Time> {
     match (observed, step.start_cue, step.start) {
         // Use the observed time, unless the step waits for an event such as the third sync. Those events are

@@ -143,7 +143,8 @@ fn faults() -> Vec<Row> {
     let systems = catalogue::names().into_iter().filter_map(|name| runner::system::find(&name).ok());
     let real: Vec<Kind> = systems.flat_map(|system| system.allowed_faults()).collect();
     let row = |spec: &KindSpec| {
-        // A fault that has a `KindSpec` but no `Kind` variant fails to parse. The simulator can't inject it.
+        // List the commands that can inject this fault. A name that doesn't parse as a `Kind` is unknown to
+        // the simulator, so only `run` supports it.
         let commands = match spec.name.parse() {
             Ok(kind) if real.contains(&kind) => "run, sim",
             Ok(_) => "sim",

@@ -18,6 +18,6 @@ pub(crate) fn log_warnings() {
     let lines = tracing_subscriber::fmt().with_max_level(LevelFilter::WARN).fmt_fields(fields);
     let lines = lines.without_time().with_level(false).with_target(false).with_ansi(false);
     let lines = lines.with_writer(io::stderr).log_internal_errors(false);
-    // Fails only if a logger is set already.
+    // Ignore the error, which only means that a logger is already installed.
     let _ = lines.try_init();
 }

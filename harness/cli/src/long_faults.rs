@@ -28,7 +28,8 @@ pub(crate) struct LongFaults {
 }
 
 impl LongFaults {
-    /// Lengthens each fault by up to `FACTOR`. Returns `None` if the schedule has no steps.
+    /// Makes each fault about `FACTOR` times as long, or less if it is already long or there are many faults.
+    /// Returns `None` if the schedule has no steps.
     pub(crate) fn new(mut schedule: AnySchedule) -> Option<LongFaults> {
         let limit = MAX_TOTAL.checked_div(schedule.steps.len().try_into().ok()?)?.min(MAX_LENGTH);
         let lengthen = |length: Duration| length.saturating_mul(FACTOR).min(limit).max(length);

@@ -28,14 +28,15 @@ trait Core {
     /// The enabled bugs.
     fn bugs(&self) -> Vec<&'static str>;
 
-    /// The names of the profiles to search.
+    /// Returns the names of the profiles to model-check. A profile is a scenario with bounds on the state
+    /// space.
     fn profiles(&self) -> Vec<&'static str>;
 
-    /// Searches the profile at `index`.
+    /// Explores the state space of the profile at `index` in `profiles()`.
     fn search(&self, index: usize, limits: Limits<'_>, progress: &(dyn Fn(Figures) + Sync)) -> Searched;
 }
 
-/// The result of one search.
+/// The result of model-checking one profile.
 struct Searched {
     profile: &'static str,
     description: &'static str,
@@ -46,7 +47,7 @@ struct Searched {
     stale_removed: bool,
     /// True if outdated in-flight messages could not be dropped, because the nodes react to them.
     stale_kept: bool,
-    /// How much memory the search needed.
+    /// The growth in memory use during the search, in bytes, if it could be measured.
     bytes: Option<u64>,
     counterexample: Option<table::Counterexample>,
 }
@@ -113,7 +114,7 @@ pub(crate) fn model(args: &ModelArgs) -> Result<Exit, Refusal> {
     args.output.report(&format!("model of {}", core.name()), cases, printed)
 }
 
-/// The requested searches.
+/// A request to model-check some profiles of one protocol.
 struct Search<'a> {
     core: &'a dyn Core,
     bounds: &'a str,

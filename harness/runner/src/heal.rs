@@ -13,7 +13,7 @@ use crate::folder::Folder;
 use crate::registry;
 
 /// Heals the faults and removes the data that a run left behind. Calls `tell` with a line for each item, and
-/// for each neighboring run that also needs cleanup.
+/// for each other run that also needs cleanup.
 ///
 /// This executes the commands that are recorded in the run directory.
 ///

@@ -78,7 +78,8 @@ mod tests {
 
     use workload::Name;
 
-    /// Callers written for earlier releases use `workloads`, but a run uses `serves`, so the two must agree.
+    /// A protocol declares its supported workloads twice: in `workloads()` for callers of earlier releases,
+    /// and in `serves()` for the runner. The two must agree.
     #[test]
     fn clients_serve_the_workloads_that_they_list() {
         let of_systems =

@@ -1,5 +1,5 @@
-//! Adapters that only programs written against an earlier release need
-//! (`docs/contributing/compatibility.md`).
+//! Backward-compatibility adapters for programs that were written against an earlier release of this crate.
+//! See `docs/contributing/compatibility.md`.
 
 pub mod again;
 pub(crate) mod results;
@@ -75,7 +75,7 @@ impl Recorder {
     }
 }
 
-/// Converts an attempt to the workload's types.
+/// Parses an untyped operation and its result into the workload's operation type `O`.
 fn typed<O: Operation>(attempt: Attempt<Plain, Answered>) -> Result<Attempt<O, O::Ret>, Unreadable> {
     let Attempt { process, node, key, op, invoked, completed, outcome } = attempt;
     let op = O::read_ask(&op.0)?;

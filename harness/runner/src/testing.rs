@@ -1,4 +1,4 @@
-//! Control over time, for tests of clients with real sockets and processes.
+//! Pauses and advances Tokio's clock in tests of clients that use real sockets and processes.
 //!
 //! An op times out after a second, and a busy machine can stall a server for longer. Tests therefore stop the
 //! clock, and advance it explicitly to test a timeout.

@@ -85,7 +85,8 @@ impl Machine {
         &self.rescue
     }
 
-    /// Redacts the [files of an unfinished run](Machine::rescue_folder), which the run could not do itself.
+    /// Redacts secrets in the [files of an aborted run](Machine::rescue_folder), because the run was stopped
+    /// before it could redact them.
     pub fn redact_rescued_files(&self, plan: &Plan, layout: &Layout) {
         supplied_secrets::learn(plan, layout);
         redact_output(&self.rescue, &layout.secrets);

@@ -56,7 +56,8 @@ pub(super) fn graph(read: &dyn Fn(&str) -> Option<String>) -> Graph {
 struct Scanner<'a> {
     read: &'a dyn Fn(&str) -> Option<String>,
     modules: BTreeSet<String>,
-    /// For each name that the root imports, the first segment of its origin.
+    /// Maps each name that the crate root imports to the first segment of its path. For example,
+    /// `use error::Error` maps `Error` to `error`.
     reexports: BTreeMap<String, String>,
     /// The paths under which other modules re-export items of `released`.
     aliases: Vec<ItemPath>,

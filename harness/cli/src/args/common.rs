@@ -1,4 +1,4 @@
-//! The flags that `run` and `sim` share. Each error names the flag.
+//! The flags that `harness run` and `harness sim` share, and their validation.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -102,7 +102,7 @@ impl Common {
         self.nemesis.clone().unwrap_or_default()
     }
 
-    /// The chosen workload, or else the default one of the system.
+    /// Returns the workload that `--workload` names, or else the system's default workload.
     pub(crate) fn registered_workload(&self) -> Result<&'static Entry, Refusal> {
         if let Some(name) = &self.workload {
             let known: Vec<&str> = registry::entries().iter().map(Entry::name).collect();
@@ -128,7 +128,7 @@ impl Common {
         Ok(name)
     }
 
-    /// The number of nodes, from 1 to `max`.
+    /// Returns the number of nodes. Fails unless it is between 1 and `max`.
     pub(crate) fn nodes(&self, max: u16) -> Result<u16, Refusal> {
         let nodes = self.node_count();
         if (1..=max).contains(&nodes) {
@@ -151,12 +151,13 @@ impl Common {
         self.node_counts.iter().filter_map(|nodes| Some((nodes.role.clone()?, nodes.count))).collect()
     }
 
-    /// The number of clients, from 1 to `max`: `6`, or `2n` for twice the number of nodes.
+    /// Parses `--concurrency` into a number of clients. The value is a count such as `6`, or `2n` for twice
+    /// the number of nodes. Fails unless the result is between 1 and `max`.
     pub(crate) fn concurrency(&self, max: usize) -> Result<usize, Refusal> {
         clients(self.concurrency.as_deref().unwrap_or("2n"), self.node_count(), max)
     }
 
-    /// Sets the number of clients, unless it was given.
+    /// Sets the number of clients, unless the user passed `--concurrency`.
     pub(crate) fn default_concurrency(&mut self, clients: usize) {
         self.concurrency.get_or_insert(clients.to_string());
     }

@@ -69,8 +69,8 @@ const SPELLINGS: &[&[&str]] = &[
     &["link-delay", "latency"],
     &["interval", "nemesis-interval"],
     &["isolation", "consistency-models"],
-    // `maelstrom test` is an exception. It follows Maelstrom, where `--nodes` takes node names instead of a
-    // count.
+    // These two are not aliases in `maelstrom test`. As in Maelstrom, its `--nodes` takes node names instead
+    // of a count.
     &["nodes", "node-count"],
 ];
 
@@ -81,7 +81,8 @@ const VISIBLE_SPELLINGS: &str = "concurrency link-delay interval isolation nodes
 /// The commands that also accept the system as a positional argument, as in `harness run postgres`.
 pub(crate) const COMMANDS_WITH_SYSTEM: [&str; 3] = ["run", "search", "sim"];
 
-/// Applies the tables above to the top-level command and all of its subcommands.
+/// Adds the command overview to the top-level help, and adds help headings and flag aliases to all
+/// subcommands.
 pub(crate) fn organize(harness: Command) -> Command {
     let template =
         format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{}{{after-help}}", overview(&harness));

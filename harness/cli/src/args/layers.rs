@@ -1,5 +1,5 @@
-//! Combines and renders [`RunFlags`]. This code works on their JSON form, so it needs no change for a new
-//! flag.
+//! Merges layers of [`RunFlags`], such as the user's flags over a saved run's, and converts them to
+//! command-line arguments. This code works on their JSON form, so it needs no change for a new flag.
 
 use frontend::flag_words;
 use serde::Deserialize as _;
@@ -18,7 +18,7 @@ const CANCELS: [(&str, &[&str]); 5] = [
 ];
 
 impl RunFlags {
-    /// Returns a JSON object with only the flags that are given, each under its name.
+    /// Returns a JSON object that maps the name of each flag that is set to its value.
     pub(crate) fn to_object(&self) -> Value {
         Value::Object(self.to_map())
     }

@@ -1,5 +1,5 @@
-//! The values of flags that have a syntax of their own. In `case.json`, each is written as on the command
-//! line.
+//! Types for parsed flag values, such as `etcd=3` for `--nodes`. They are saved in `case.json` with the same
+//! syntax as on the command line.
 
 use std::fmt;
 use std::num::ParseIntError;

@@ -15,8 +15,9 @@ use serde::{Deserialize, Serialize};
 /// The variables that tune a language's runtime. A replay gives them their recorded values.
 const RESTORED: &str = "GODEBUG GOGC GOMAXPROCS GOMEMLIMIT LANG LANGUAGE LC_ALL LC_COLLATE LC_CTYPE LC_MESSAGES \
     LC_NUMERIC LC_TIME MALLOC_ARENA_MAX PYTHONHASHSEED PYTHONOPTIMIZE PYTHONUNBUFFERED RUST_BACKTRACE";
-/// The variables that describe a terminal or a login session. They differ between shells, so no run gets
-/// them. An entry such as `SSH_` matches every variable with that prefix.
+/// The variables that describe a terminal or a login session. They differ between shells, so they are removed
+/// from the environment of a run in virtual time. An entry such as `SSH_` matches every variable with that
+/// prefix.
 const REMOVED: &str = "COLORTERM COLUMNS DBUS_ DISPLAY GNOME_ HARNESS_RUN_LOG ITERM_ KITTY_ KONSOLE_ LINES LS_COLORS \
     OLDPWD PWD SHLVL SSH_ STY TERM TERM_ TMUX TMUX_ VSCODE_ VTE_ WINDOW WINDOWID WT_ XDG_SESSION_ _";
 /// `PATH` is padded to a multiple of this length. Otherwise, a different `PATH` would shift a program's
@@ -37,8 +38,8 @@ pub(crate) struct Environment {
     programs: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// Returns the variables for a run, based on the current variables and on the environment that its case
-/// recorded.
+/// Returns the environment variables for a run in virtual time: the current `variables` without those in
+/// `REMOVED`. For a replay, the variables in `RESTORED` get their `recorded` values.
 pub(crate) fn variables_for_run(mut variables: Variables, recorded: Option<&Environment>) -> Variables {
     variables.retain(|name, _| !is_listed(REMOVED, &name.to_string_lossy()));
     if let Some(recorded) = recorded {
@@ -73,8 +74,7 @@ impl Environment {
                 environment.other_variables.insert(name);
             }
         }
-        // Skip programs that can't be read. They were created during the run, so they are not part of the
-        // environment.
+        // Skip programs that can no longer be read, such as temporary executables that the run created.
         for (path, hash) in programs.iter().filter_map(|path| Some((path, hash(path).ok()?))) {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             environment.programs.entry(name).or_default().insert(format!("{hash:08x}"));

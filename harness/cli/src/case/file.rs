@@ -59,13 +59,13 @@ fn join(name: &str, value: Option<String>) -> String {
 }
 
 impl Case {
-    /// Returns the content of this case's file. It holds no secret, and its paths are valid in any working
-    /// directory.
+    /// Serializes this case for `case.json`, without secrets and with absolute paths.
     pub(crate) fn to_json(&self) -> String {
         self.with_absolute_paths().to_json_with_own_paths()
     }
 
-    /// Returns the content of this case's file, with its paths unchanged.
+    /// Serializes this case for `case.json`, without secrets. Unlike `to_json`, this leaves relative paths
+    /// unchanged.
     pub(crate) fn to_json_with_own_paths(&self) -> String {
         let mut case = self.clone().without_secrets();
         // Drop the schedule's path, because `case.json` embeds the schedule's contents.
@@ -94,7 +94,7 @@ impl Case {
         Ok(folder.write(FILE, self.to_json())?)
     }
 
-    /// Reads a case from a file or a run directory. Its secrets are still
+    /// Reads a case from a file or a run directory. The secrets that the file omits are still
     /// [unresolved](Case::resolve_secrets).
     pub(crate) fn read(path: &Path) -> Result<Case, Refusal> {
         if path.is_dir() && !path.join(FILE).exists() && Folder::results_metadata(path).is_some() {

@@ -24,7 +24,8 @@ pub(crate) struct Identity {
     directory: Option<String>,
     /// The value of each setting, or `None` for a secret.
     settings: BTreeMap<String, Option<String>>,
-    /// The names of the settings that the user chose. A search sampled the others.
+    /// The names of the settings that the user chose. The remaining settings were sampled by
+    /// `harness search`.
     chosen: Vec<String>,
     /// If true, `matches` also compares the settings that a search sampled for this case. If false, it
     /// compares only settings that the user chose.
@@ -53,7 +54,7 @@ impl Identity {
         }
     }
 
-    /// Reads the identity that a bug report or a run had when it was saved.
+    /// Reads which system and settings the bug report or run in `directory` tested at the time it was saved.
     pub(crate) fn read(directory: &Path) -> Result<Identity, Refusal> {
         let case = Case::read(directory)?;
         let files = ReportFiles::read(directory)?.unwrap_or_default();

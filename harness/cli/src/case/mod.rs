@@ -47,7 +47,8 @@ pub(crate) struct Case {
     pub(crate) has_old_chain: bool,
     /// The only operations to execute, instead of those that the workload generates.
     pub(crate) ops: Option<Vec<ScriptedOp>>,
-    /// The extra seconds that invariants with `eventually` get, because a recheck has lengthened the faults.
+    /// The seconds to add to the deadline of each `eventually` invariant. `harness recheck` sets this when it
+    /// lengthens the faults, so that the system has time to catch up.
     pub(crate) catch_up_s: Option<u16>,
     /// The request faults that earlier runs have injected, so that this run prefers others. Not saved in
     /// `case.json`, because `schedule.toml` records the faults that were chosen.
@@ -90,7 +91,8 @@ impl Case {
         Ok(case)
     }
 
-    /// Applies the user's flags to a case that was read, and restores its secrets.
+    /// Prepares a loaded case to run: overrides its flags with the user's `flags`, and restores the secrets
+    /// that were omitted when it was saved.
     pub(crate) fn apply(&mut self, flags: &RunFlags) -> Result<(), Refusal> {
         self.choose(flags)?;
         self.resolve_secrets()?;
@@ -130,7 +132,8 @@ impl Case {
         case
     }
 
-    /// Removes all faults, and the time limit that they needed.
+    /// Removes the fault schedule and the flags that select faults. Also removes the time limit, which was
+    /// chosen to fit those faults.
     pub(crate) fn clear_faults(&mut self) {
         self.has_old_chain = false;
         self.schedule = None;

@@ -20,8 +20,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Case;
 
-/// Replaces the project's absolute path in the files that are copied into a bug report. A replay substitutes
-/// the directory of the unpacked copies.
+/// The placeholder for the project's absolute path in the files that are copied into a bug report. A replay
+/// replaces it with the temporary directory into which those files are unpacked.
 pub(crate) const DIRECTORY_PLACEHOLDER: &str = "__REPORT_DIRECTORY__";
 
 /// The files that were copied into a bug report. Stored under `setup` in its `finding.json`.
@@ -34,7 +34,8 @@ pub(crate) struct ReportFiles {
     pub(crate) origin: Option<String>,
     /// The [checksum] of each copy, by its path in the report.
     pub(crate) copies: BTreeMap<String, u32>,
-    /// The environment variables whose [placeholder] is in a copy.
+    /// The environment variables that must supply the secrets that were replaced by a [placeholder] in the
+    /// copied files.
     pub(crate) variables: BTreeSet<String>,
     /// The flag values in the case that are [portable] paths, and must be resolved before a replay.
     pub(crate) paths: BTreeSet<String>,
@@ -128,7 +129,8 @@ impl Case {
         Ok(())
     }
 
-    /// Fills in the placeholders, if the system file is the copy in a bug report.
+    /// If the case uses a bug report's copy of the system file, unpacks the report into a temporary directory
+    /// and fills in its placeholders for secrets and paths.
     pub(super) fn unpack_system(&mut self) -> Result<(), Refusal> {
         let name = self.chosen.common.system();
         if !runner::system::is_file(name) {

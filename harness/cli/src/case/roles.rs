@@ -1,7 +1,8 @@
-//! Keeps the faults of a saved case on the same roles after the system has changed.
+//! Keeps the faults of a saved case on the same roles after the system has changed. For example, a saved
+//! `kill n2` must still hit the database after a new API node has made the database `n3`.
 //!
-//! The schedule of a run, or of a bug report from 0.1.5, can have node numbers. Their roles come from the
-//! run's record, or from the report's copy of the system file or its history.
+//! The schedule of a run, or of a bug report from 0.1.5, may identify nodes by number. Their original roles
+//! are looked up in the run's record, or in the report's system file or history.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -78,7 +79,8 @@ impl Case {
     }
 }
 
-/// Parses the schedule that a run recorded, and aims it at the same roles in the `current` system.
+/// Parses the fault schedule that `run` recorded, and renumbers its nodes so that each fault hits the same
+/// role in the `current` system.
 pub(crate) fn schedule_of_run(text: &str, run: &RealRun, current: &Roles) -> Result<AnySchedule, Refusal> {
     retargeted(text, &roles_of_run(run, current), current)
 }

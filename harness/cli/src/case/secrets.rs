@@ -77,8 +77,8 @@ impl Case {
             {
                 continue;
             }
-            // Fall back to `run.json`. It has the value if that is trivial or only suspected to be secret, or
-            // if an earlier release wrote the file.
+            // The variable is not set, so look for the value in `run.json`. It is unredacted there if it is
+            // trivial or only suspected to be secret, or if an earlier release wrote the file.
             let recorded = || RunSetup::read(file.parent()?).ok()?.settings.remove(name);
             *value = recorded().filter(|value| !is_redacted(value)).ok_or_else(|| {
                 Refusal::wrong(format_args!(

@@ -35,7 +35,7 @@ pub(super) struct Findings {
     pub(super) lines: u64,
     pub(super) torn: bool,
     pub(super) took: Duration,
-    /// How far the verdict was behind the input, if the history was checked line by line.
+    /// How long lines waited between arriving and being checked. Only set with `--online`.
     pub(super) lag: Option<Lag>,
     /// Notes to print with the verdict.
     pub(super) notes: Vec<String>,
@@ -44,7 +44,7 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    /// The verdict, which is unknown if the history proves nothing.
+    /// Returns the checker's verdict, or *unknown* if the check is inconclusive (see `unproven`).
     pub(super) fn effective_verdict(&self) -> engine::Verdict {
         if self.unproven.is_some() { engine::Verdict::Unknown } else { (&self.verdict).into() }
     }
@@ -146,9 +146,11 @@ pub(super) fn check_whole<O: Operation>(
     let took = started.elapsed();
     let unchecked = unchecked.or(reject_if_unsupported(assessment.caveat.clone(), checker.name(), &path)?);
 
-    // If the time unit was guessed, verify that the verdict doesn't depend on the guess. Skip this for runs
-    // of the harness, which always record nanoseconds. Also skip it if the times are implausibly short as
-    // nanoseconds, because the verdict then didn't rely on them.
+    // If the time unit was guessed, verify that the verdict doesn't depend on the guess. This is unnecessary
+    // for:
+    //
+    // - the harness's own runs, which always record nanoseconds;
+    // - times that are implausibly short as nanoseconds, because the verdict then didn't rely on them.
     let are_too_short = remarks.doubt.is_some() && matches!(remarks.units, Some((TimeUnit::Nanoseconds, _)));
     let may_depend_on_unit = times != TimeUse::None && run.is_none() && !ignores_times && !are_too_short;
     if may_depend_on_unit && let Some(units) = remarks.units {

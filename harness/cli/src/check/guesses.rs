@@ -1,6 +1,5 @@
-//! Prevents a verdict from depending on a guessed time unit or an ignored field.
-//!
-//! Every check passes through here, whatever its format and its model.
+//! Prevents a verdict from depending on a guessed time unit, or on a field of the history that the model
+//! ignores.
 
 use std::path::Path;
 
@@ -17,7 +16,8 @@ pub(super) fn may_be_eventual(model: &str, args: &CheckArgs) -> bool {
     args.model_name == Model::Auto.name() && ["set", "counter"].contains(&model)
 }
 
-/// Explains why a contradiction may not be real, if the model has ignored a field that could matter.
+/// Returns a message if a violation may be a false alarm, because the model ignored a field that could change
+/// the meaning of an op.
 pub(super) fn ignored_field(
     model: &str,
     args: &CheckArgs,

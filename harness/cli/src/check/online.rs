@@ -1,4 +1,5 @@
-//! `harness check --online`: checks lines as they arrive, and measures how far the verdict is behind.
+//! `harness check --online`: checks history lines as they arrive, and measures how long each line waits to be
+//! checked.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -95,7 +96,8 @@ impl Pending {
     }
 }
 
-/// A histogram of durations with eight buckets for each doubling, so percentiles are exact to 12 %.
+/// A histogram of how long lines waited to be checked. It has eight buckets per power of two, so percentiles
+/// are at most 12.5% too high.
 #[derive(Clone, Debug)]
 pub(crate) struct Lag {
     counts: Vec<u64>,

@@ -59,8 +59,11 @@ impl Checked {
     }
 }
 
-/// Returns the overall verdict, and its reason unless the checker's own result explains it. For a run
-/// directory, a failure outside the history overrides a verdict that isn't invalid.
+/// Returns the overall verdict and its reason. The reason is `None` if the checker's result already explains
+/// the verdict.
+///
+/// For a run directory, a failure outside the history, such as diverged replicas, determines the verdict
+/// unless the history itself is invalid.
 pub(super) fn summary<'a>(
     found: &'a Findings,
     run: Option<&'a RunRecord>,
@@ -150,7 +153,7 @@ fn explain_run(summary: &mut TerminalSummary, checked: &Checked) {
     summary.sentence(format_args!("The history alone is {}.", checked.found.effective_verdict()));
 }
 
-/// Says what was read, and how it was checked.
+/// Returns a line with the history's name, length and format, and the model that it was checked against.
 fn source(name: &str, checked: &Checked) -> String {
     let torn = if checked.found.torn { ", the last one incomplete" } else { "" };
     // Mention `--semantics` if it differs from the format's default, because it changes what the verdict
@@ -215,7 +218,7 @@ fn engines(verdict: &Verdict) -> BTreeMap<By, usize> {
     engines
 }
 
-/// The JSON output.
+/// Returns the `--json` object for one checked history.
 pub(super) fn object(name: &str, checked: &Checked) -> Value {
     let engines = engines(&checked.found.verdict).into_iter();
     let engines: Vec<Value> = engines

@@ -37,8 +37,9 @@ pub(super) fn assess_merged<O: Operation>(
 
     let mut assessment = Assessment::complete(checker, &widened, &half);
     if !matches!(assessment.verdict, Verdict::Invalid { .. }) {
-        // Widening keeps the order of only one client per timestamp, so it can hide a real violation. Prefer
-        // the exact check, and give it more time if its first try was inconclusive.
+        // The widened history has no violation, but widening can hide one, because it keeps the op order of
+        // only one client per timestamp. So prefer the result of `check_by_time`, and retry that check with
+        // more time if it was inconclusive.
         if matches!(exact, Some(Verdict::Unknown { .. })) {
             exact = checker.check_by_time(history, &half);
         }

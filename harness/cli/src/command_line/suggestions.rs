@@ -50,7 +50,7 @@ const COMMAND_SYNONYMS: &[(&str, &[&str])] = &[
 /// The minimum length for a prefix of a name to count as an abbreviation.
 const MIN_ABBREVIATION: usize = 4;
 
-/// Replaces the suggestions in an error that clap returned for these arguments.
+/// Replaces clap's "did you mean" suggestions in `error` with this module's stricter suggestions.
 pub(super) fn improve(mut error: Error, arguments: &[OsString]) -> Error {
     let unknown = match error.kind() {
         ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg),
@@ -110,7 +110,7 @@ fn flags_meant_by(unknown: &str, command: &Command) -> Vec<String> {
     meant_by(unknown, &flags, FLAG_SYNONYMS).into_iter().map(|flag| format!("--{flag}")).collect()
 }
 
-/// Returns the `names` that a user may have meant by an unknown one.
+/// Returns the entries of `names` for which `unknown` is a synonym, a typo or an abbreviation.
 fn meant_by<'a>(unknown: &str, names: &[&'a str], synonyms: &[(&str, &[&'a str])]) -> Vec<&'a str> {
     let unknown = unknown.to_lowercase().replace('_', "-");
     let rows = synonyms.iter().filter(|(others, _)| others.split(' ').any(|other| other == unknown));

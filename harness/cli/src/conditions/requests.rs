@@ -1,5 +1,6 @@
-//! Matches faults that target a request between two roles across their three representations: schedule steps,
-//! recorded faults, and rows of a `RequestTable`.
+//! Compares *request faults*, which hit one request between two roles, for example by dropping the response
+//! to a `COMMIT`. Such a fault can be represented as a schedule step, a recorded fault, or a row of a
+//! `RequestTable`.
 
 use engine::{RecordedFault, RequestTable};
 use frontend::recheck::SavedFinding;
@@ -24,7 +25,8 @@ pub(super) fn faulted(run: &RealRun) -> RequestTable {
     table
 }
 
-/// Returns the request that a fault hit, without counts. Returns `None` for a timed fault.
+/// Returns the sender, receiver and name of the request that a fault hit, as a table row with zero counts.
+/// Returns `None` if the fault didn't target a request.
 pub(crate) fn request_of(fault: &RecordedFault) -> Option<RequestCounts> {
     let request = fault.details.get("request")?;
     let mut row = RequestCounts::default();

@@ -171,8 +171,8 @@ impl Folder {
         self.drop_from_nodes(&["data", "tmp", AFTER_POWER])
     }
 
-    /// Deletes the data of all nodes, but not the record of their power failures. Notes on a finding refer to
-    /// that record.
+    /// Deletes the data of all nodes, but keeps their `after-power` directories. These describe what each
+    /// power failure lost, and a finding's explanation refers to them.
     pub(crate) fn drop_data_except_power_failures(&self) -> Result<(), Error> {
         self.drop_from_nodes(&["data", "tmp"])
     }

@@ -56,7 +56,7 @@ pub(crate) fn redact_output(run: &Path, secrets: &Secrets) {
 
 fn redact_file(path: &Path, temporary: &Path, secrets: &Secrets) -> io::Result<()> {
     let mut reader = BufReader::with_capacity(1 << 18, File::open(path)?);
-    // Most files have no secret, so the copy starts only at the first change.
+    // Create the redacted copy only when the first secret is found, because most files contain none.
     let mut copy: Option<BufWriter<File>> = None;
     let mut offset = 0;
     loop {

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
-/// The keys of `run.json` that commands read back.
+/// The parts of `run.json` that CLI commands need to know how an earlier run was started.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -56,7 +56,7 @@ impl RunSetup {
     /// The name of the file in a run directory.
     pub const FILE: &str = "run.json";
 
-    /// Reads the file in a run directory.
+    /// Reads `run.json` from a run directory.
     pub fn read(directory: &Path) -> io::Result<RunSetup> {
         let text = history::read_text(&directory.join(RunSetup::FILE))?;
         Ok(serde_json::from_str(&text)?)

@@ -25,8 +25,8 @@ const MAX_MARKS: usize = 300;
 const MAX_TEXT: usize = 400;
 /// The number of seconds to include before the first fault and after the finding.
 const MARGIN: f64 = 2.0;
-/// The distance in seconds that is added to each successive line with the same timestamp, so that one burst
-/// of output can't fill the excerpt.
+/// A penalty, in seconds, that keeps one burst of output from filling the excerpt. Of several lines with the
+/// same timestamp, each is ranked as this much further from an important event than the previous line.
 const BURST_PENALTY: f64 = 0.005;
 
 /// A line that may go into the excerpt. Candidates are ordered by their distance in time from an important
@@ -60,7 +60,8 @@ pub(crate) struct Focus {
 }
 
 impl Focus {
-    /// Returns the focus for a finding at this time, which anything earlier may have caused.
+    /// Returns the focus for a finding at `time` whose cause is unknown. The excerpt then begins at the start
+    /// of the run.
     pub(crate) fn at(time: Duration) -> Focus {
         Focus { cause: f64::MIN, evidence: [time.as_secs_f64(); 2] }
     }
@@ -73,14 +74,14 @@ impl Focus {
     }
 }
 
-/// Returns the lines for the report of a run, in the order of time. There are none if the directory has no
-/// logs.
+/// Selects the lines of `nodes.log` for the HTML report, in chronological order. The result is empty if the
+/// run directory has no `nodes.log`.
 pub(crate) fn excerpt(folder: &Path, focus: Option<Focus>, story: &[StoryEvent]) -> Vec<LogLine> {
     let path = folder.join(FILE);
     match focus {
         Some(Focus { cause, evidence }) => {
-            // Focus on the events that explain the finding, if there are any. For an invariant, `evidence` is
-            // only the time at which it was evaluated.
+            // Prefer log lines near the events in `story`, which explain the finding. `evidence` is only the
+            // fallback, because for an invariant it is just the time of the check.
             let mut moments: Vec<f64> =
                 story.iter().map(|event| Duration::from_millis(event.at_ms).as_secs_f64()).collect();
             if moments.is_empty() {
@@ -113,8 +114,8 @@ pub(super) fn choose(
     });
     let share = MAX_LINES / columns.keys().flatten().count().max(1);
 
-    // Second pass: keep each node's lines that are closest to those times. Marks have their own limit,
-    // `MAX_MARKS`.
+    // Second pass: keep each node's lines that are closest in time to `anchors` or `moments`. The harness's
+    // marks have their own limit, `MAX_MARKS`.
     let mut number = 0;
     for_each_line(path, window, |line, seconds, node, kind| {
         let node = node.filter(|_| kind != LogKind::Mark);

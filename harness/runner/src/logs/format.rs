@@ -45,7 +45,7 @@ pub(super) fn parse(line: &str) -> Option<(f64, Option<&str>, LogKind, &str)> {
     Some((seconds, (node != CLUSTER).then_some(node), *kind, text))
 }
 
-/// Returns a line for the HTML report.
+/// Builds a log line for the HTML report, with `text` truncated to `max` bytes.
 pub(super) fn shown(seconds: f64, node: Option<&str>, kind: LogKind, text: &str, max: usize) -> LogLine {
     LogLine::new(seconds, node.map(str::to_owned), kind, shortened(text, max))
 }

@@ -10,8 +10,8 @@ use itertools::Itertools as _;
 
 /// The characters that may stand between a label and its value.
 const SEPARATORS: [char; 12] = [' ', '=', ':', '"', '\'', '\\', '#', '/', '(', '>', '_', '-'];
-/// The length from which a value counts as an ID even if it has no digits, or is followed by a suffix such as
-/// `-2`.
+/// The minimum length of a long ID. A long ID that consists only of letters still matches without a label. A
+/// long ID also matches if a suffix such as `-2` follows it.
 const LONG_ID: usize = 16;
 const LOG_LEVELS: [&str; 6] = ["trace", "debug", "info", "warn", "warning", "error"];
 
@@ -126,7 +126,7 @@ pub(crate) fn noun(name: &str) -> String {
     name.strip_suffix("id").filter(|stem| stem.len() > 2).unwrap_or(&name).to_owned()
 }
 
-/// True if a value is unlikely to appear in a log by chance.
+/// True if a value, such as a UUID, is unlikely to appear in a log by chance.
 pub(crate) fn is_distinctive(value: &str) -> bool {
     let has_digit = value.contains(char::is_numeric);
     let has_letter = value.contains(char::is_alphabetic);

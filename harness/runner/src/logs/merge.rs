@@ -27,8 +27,8 @@ const SEARCHED_PER_SECOND: u64 = 1 << 20;
 /// The factor by which `nodes.log` may exceed its budget, since timestamps and escapes make lines longer.
 /// After that, ordinary output is omitted.
 const MAX_EXPANSION: u64 = 2;
-/// The number of reported lines of each kind, such as a fatal error, that are copied even if the budget is
-/// used up.
+/// The number of occurrences of each reported message, such as a fatal error, that are copied to `nodes.log`
+/// even if its size budget is used up.
 const ALWAYS_COPIED: u64 = 10;
 
 /// A line that the harness adds to `nodes.log`, such as a fault or a node's exit.
@@ -49,7 +49,7 @@ pub(crate) struct Merge<'a> {
     /// their log level, because some servers log a normal shutdown as fatal.
     pub(crate) stopped: f64,
     pub(crate) patterns: &'a BTreeMap<NodeId, OutputPatterns>,
-    /// Replaces the secrets in a line. The results and the HTML report quote this file.
+    /// Redacts the secrets in a line before it is written to `nodes.log` or quoted in the results.
     pub(crate) conceal: &'a dyn Fn(&str) -> String,
 }
 
@@ -160,7 +160,8 @@ impl Merge<'_> {
             - self.zero.saturating_duration_since(instant).as_secs_f64()
     }
 
-    /// Searches and copies the lines that begin in this chunk.
+    /// Searches the lines that begin in this chunk for fatal errors or the system file's patterns, and copies
+    /// them to `nodes.log` as far as the size budget allows.
     fn copy(&self, chunk: &Chunk, source: &mut Source, sink: &mut Sink<impl Write>) -> io::Result<()> {
         let node = source.node;
         let start = source.position;
@@ -199,7 +200,8 @@ impl Merge<'_> {
             }
         }
 
-        // Skip the rest, up to the first line that begins after the chunk.
+        // If the search budget ended within this chunk, skip ahead to the first line that begins after the
+        // chunk.
         if source.position < chunk.end {
             source.reader.seek(SeekFrom::Start(chunk.end - 1))?;
             let next = chunk.end - 1 + source.reader.skip_until(b'\n')? as u64;

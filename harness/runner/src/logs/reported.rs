@@ -19,14 +19,15 @@ const MAX_FATAL_KINDS: usize = 4;
 /// How many bytes of a line are quoted.
 const MAX_QUOTE: usize = 400;
 
-/// What a run has found in the output of its nodes.
+/// The results of searching the nodes' output for fatal messages and for the system file's patterns.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LogReport {
     /// Lines that make the run invalid.
     findings: Vec<ReportedLine>,
     notes: Vec<ReportedLine>,
-    /// For each node that has printed too much or emptied its file, how many bytes were not searched.
+    /// The number of output bytes that were not searched, by node. Output is skipped if a node prints too
+    /// much, or truncates or deletes its output file.
     unsearched_bytes: BTreeMap<NodeId, u64>,
 }
 
@@ -49,7 +50,7 @@ impl LogReport {
         &self.findings
     }
 
-    /// A sentence for each finding and note, and for output that was not searched.
+    /// Returns a message for each reported line, and for each node whose output was not searched completely.
     pub fn lines(&self) -> Vec<String> {
         let reported = self.findings.iter().chain(&self.notes).map(ToString::to_string);
         reported.chain(self.unsearched().map(|(_, sentence)| sentence)).collect()
@@ -148,7 +149,7 @@ impl fmt::Display for ReportedLine {
     }
 }
 
-/// Whether two lines differ only in times, numbers and identifiers.
+/// True if two lines are equal when all words that contain a digit, such as timestamps and IDs, are ignored.
 fn has_same_words(one: &str, other: &str) -> bool {
     let is_word = |word: &&str| !word.contains(|letter: char| letter.is_ascii_digit());
     one.split_whitespace().filter(is_word).eq(other.split_whitespace().filter(is_word))

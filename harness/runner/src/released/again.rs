@@ -115,8 +115,10 @@ fn flags_of_plan(plan: &Plan, workload: &Choice) -> String {
     flags
 }
 
-/// Returns the flags for the overrides, each with a leading space. Also spells out default values such as
-/// `--rate 0` if the system file sets its own default for that flag.
+/// Returns the flags for the overrides, each with a leading space.
+///
+/// Also includes flags that have their built-in default, such as `--rate 0`, if the system file defines
+/// another default that would otherwise apply.
 fn more_flags(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String {
     let mut more = String::new();
     for (role, count) in &overrides.role_nodes {

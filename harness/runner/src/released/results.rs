@@ -54,7 +54,8 @@ pub fn run_with(
 /// The result of a run.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Report {
-    /// `valid`, `invalid` or `unknown`. Combines all checks, and accounts for an inconclusive run.
+    /// The overall verdict: `valid`, `invalid` or `unknown`. It can be `unknown` even if all checks passed,
+    /// for example if no fault had an effect.
     pub verdict: &'static str,
     /// Why the verdict is not `valid`, in a sentence.
     pub reason: Option<String>,
@@ -64,8 +65,8 @@ pub struct Report {
     pub checks: Vec<Check>,
     /// Responses with data that no client wrote; one is enough for `invalid`.
     pub violations: Vec<Violation>,
-    /// The requests that clients sent for the ops of a consistency violation. Empty if the ops in the history
-    /// already show these requests.
+    /// The protocol requests that clients sent for the operations involved in a consistency violation. Empty
+    /// if the history already shows these requests.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sent: Vec<Sent>,
     /// The seed that determines the ops and faults.
@@ -151,7 +152,7 @@ pub struct Results {
     pub diagnosis: Option<Diagnosis>,
     /// The observed leaders over time.
     pub leadership: Leadership,
-    /// The nodes' log lines that are findings or worth a note.
+    /// The notable lines of the nodes' output: fatal messages, and matches of the system file's patterns.
     pub logs: LogReport,
     /// Whether the verdict is unknown only because a checker ran out of time or memory.
     pub checker_gave_up: bool,
@@ -166,7 +167,8 @@ pub struct Results {
     /// All bugs that the run has found, the most serious first. A crash, a failed restart and a cluster that
     /// doesn't recover are listed even if they leave the verdict *unknown*.
     pub findings: Vec<Finding>,
-    /// The reasons, apart from `findings`, why the run can't be *valid*.
+    /// The reasons why the run is inconclusive, for example that no fault had an effect. Bugs are listed in
+    /// `findings` instead.
     pub doubts: Vec<Finding>,
     /// The notes of the report that say what the run has not tested.
     pub coverage_notes: Vec<String>,
@@ -241,7 +243,8 @@ impl Results {
         }
     }
 
-    /// Returns the check whose witness shows this finding, if there is one.
+    /// Returns the checker result that contains the evidence for this finding, or `None` if the finding
+    /// didn't come from a checker.
     pub fn check_of(&self, finding: &Finding) -> Option<&Check> {
         self.record.details.check_of(finding)
     }

@@ -22,13 +22,14 @@ pub struct SystemFile {
     pub protocol: Speaks,
     /// The user and the database that SQL clients connect with.
     pub(crate) login: Option<Account>,
-    /// Starts a node: a program and its arguments.
+    /// The command that starts a node: a program and its arguments.
     pub start: Vec<String>,
-    /// Runs once, when all nodes accept connections.
+    /// The command that runs once, after all nodes accept connections.
     pub setup: Option<Vec<String>>,
     /// The readiness check for a node. If `None`, the protocol's own check is used.
     pub ready: Option<Ready>,
-    /// How each member is written in `{members}` and `{peers}`.
+    /// The template for one cluster member in the lists that the `{members}` and `{peers}` placeholders
+    /// expand to.
     pub member: String,
     /// The network that the system needs. A system that works with proxies also works in a private network.
     pub network: NetworkKind,
@@ -64,7 +65,7 @@ pub enum Ready {
 }
 
 impl SystemFile {
-    /// Reads a file.
+    /// Reads and validates a system file.
     ///
     /// # Errors
     /// Fails if the file can't be read or its settings are invalid.

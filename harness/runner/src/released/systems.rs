@@ -17,7 +17,8 @@ use crate::registry;
 use crate::settings::plan::Plan;
 use crate::systems::find;
 
-/// The protocol names, except for `command`.
+/// The names of the built-in protocols. The `command` protocol, which runs a user's client program, is not
+/// included.
 pub const PROTOCOLS: [&str; 5] = ["etcd", "redis", "kurrent", "postgres", "mysql"];
 
 /// Returns the protocol with this name.

@@ -1,4 +1,4 @@
-//! The conclusion of a run: its verdict, and the files that explain it.
+//! Finishes a run: decides its verdict, and writes `results.json`, `nodes.log` and the HTML report.
 
 use std::collections::BTreeMap;
 
@@ -148,7 +148,8 @@ fn redact_errors<Op, Ret>(history: &mut History<Op, Ret>, layout: &Layout) {
     }
 }
 
-/// Returns the assessment that the HTML report draws: the first one with a contradiction, if there is one.
+/// Returns the check result to draw in the HTML report: the first result with a violation, or else the first
+/// result.
 fn shown_assessment(checked: &Checked) -> Assessment {
     if checked.checks.is_empty() {
         return Assessment::new(Verdict::Valid { linearization: None }, Vec::new());
@@ -164,8 +165,8 @@ fn count_writes<O: Operation>(checked: &Checked, history: &History<O, O::Ret>, i
     }
 }
 
-/// Returns the observed leaders over time. The result is empty for a single node, where leadership is
-/// meaningless.
+/// Returns the observed leaders over time. The result is empty if there is only one node, or if the run
+/// doesn't observe the leader.
 fn observed(leadership: &[(Time, Option<NodeId>)], layout: &Layout) -> Leadership {
     if layout.leader != LeaderSource::Observed || layout.roles.default_role().nodes().len() == 1 {
         return Leadership::default();

@@ -1,4 +1,5 @@
-//! Joins the nodes' output with what the harness did, for `nodes.log` and for the HTML report.
+//! Combines the nodes' output with markers for faults, process starts and exits, for `nodes.log` and the HTML
+//! report.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

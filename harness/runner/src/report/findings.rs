@@ -15,7 +15,7 @@ use crate::logs::LogReport;
 /// The maximum number of possible causes that a finding lists. The latest faults are kept.
 const MAX_FAULTS: usize = 12;
 
-/// A finding, and the index of the check whose witness is its evidence.
+/// A finding, and the index of the check that holds its evidence, if any.
 pub(crate) type CheckFinding = (Finding, Option<usize>);
 
 /// The faults of a run over time, used to add the time and the possible causes to each finding.
@@ -28,7 +28,8 @@ pub(super) struct Timeline<'a> {
 }
 
 impl Timeline<'_> {
-    /// Records that the problem showed at `to`, and that faults since `from` may have caused it.
+    /// Sets the finding's time to `to`, and describes the faults between `from` and `to` as its possible
+    /// causes.
     fn place(&self, finding: &mut Finding, from: Duration, to: Duration) {
         self.list_faults(finding, from, to);
         let mut synopsis = finding.synopsis();
@@ -109,7 +110,8 @@ impl Timeline<'_> {
     }
 }
 
-/// True if earlier releases named this anomaly after its checker.
+/// True if earlier releases had no specific name for this anomaly, and reported it under the checker's name,
+/// as in `history: counter`.
 fn was_unnamed(anomaly: &str, checker: &str) -> bool {
     match checker {
         "counter" => true,

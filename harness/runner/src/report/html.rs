@@ -1,6 +1,7 @@
 //! Renders the HTML report of a run from its history and its record.
 //!
-//! The run and `harness check RUN --html` both render it here, from the same record, so their reports agree.
+//! `harness run` and `harness check RUN --html` both use this module and the same record, so their reports
+//! agree.
 
 use std::path::Path;
 use std::time::Duration;
@@ -108,7 +109,8 @@ fn title(Program { system, path, .. }: &Program, workload: &str, faults: &str, s
     format!("{system}{file}, {workload}, faults: {faults}, seed {seed}")
 }
 
-/// Drops the findings that a new check doesn't support, for example because it used another isolation level.
+/// Drops the stored findings that a recheck of the history didn't confirm, for example because it used a
+/// different isolation level.
 fn drop_outdated_findings(record: &mut RealRun, verdict: &str, assessment: &Assessment) {
     if verdict != record.verdict.word() {
         record.findings.clear();

@@ -24,7 +24,7 @@ use crate::settings::layout::Layout;
 const MAX_OPS: usize = 5;
 /// Arguments, results and errors are cut after this many characters.
 const MAX_VALUE: usize = 44;
-/// A summary cuts the rows of a figure after this many characters.
+/// The maximum width of a row in the table of operations. The terminal summary truncates longer rows.
 const MAX_ROW: usize = 98;
 /// The maximum amount of node output that a run searches for the IDs that violate invariants. It is split
 /// evenly among violations and output files.
@@ -33,7 +33,7 @@ const MAX_SEARCHED_BYTES: u64 = 2 << 30;
 /// The results of all invariants of a run.
 pub(super) struct Invariants<'a> {
     pub(super) results: &'a [application::Finding],
-    /// The record of each query, by the name of its invariant.
+    /// The observations of each invariant's query, such as when it last held, keyed by the invariant's name.
     pub(super) queries: &'a BTreeMap<String, QueryRecord>,
     /// The index of the check that evaluated `results`. Its `witness` shows only the first violation.
     pub(super) check: usize,
@@ -90,7 +90,8 @@ impl Timeline<'_> {
         findings
     }
 
-    /// Adds the time, the faults, the story and the synopsis to the finding of a violation.
+    /// Explains an invariant violation: adds its time, the preceding faults, a timeline of related events and
+    /// a summary to `finding`.
     fn explain_violation<O: Operation>(
         &self,
         finding: &mut Finding,
@@ -115,17 +116,16 @@ impl Timeline<'_> {
         let mut involved = finding.ops.clone();
         if let Some(Explanation { story, sentences, names_request, ops }) = explanation {
             if names_request {
-                // Put the sentence about the faulted request first, and join the other details into one
-                // entry. A full summary gives spare rows to its first entries, so that sentence is not
-                // truncated.
+                // Put the sentence about the request that a fault hit first, and join the other details into
+                // one entry. When the terminal summary is short of space, it favors the first entries.
                 let details = synopsis.sentences.join(" ");
                 synopsis.sentences = sentences;
                 synopsis.sentences.push(details);
             } else {
                 synopsis.sentences.extend(sentences);
             }
-            // Drop the hint about how to find the time of the violation if the story has log lines, which
-            // already show that time.
+            // The hint tells the user how to find out when the violation began. Drop it if the timeline
+            // includes log lines, which already show that time.
             if story.events.iter().any(|event| event.op.is_none() && event.fault_id.is_none()) {
                 synopsis.hint = None;
             }
@@ -203,7 +203,8 @@ impl Timeline<'_> {
     }
 }
 
-/// Returns the synopsis of a violation that was recorded at this moment, without its figure.
+/// Summarizes when an invariant failed and whether it recovered. `at` is when the violation was recorded. The
+/// caller adds the table of operations.
 fn explain(violation: &application::Finding, at: Moment, query: Option<&QueryRecord>) -> Synopsis {
     let application::Finding { name, reason, .. } = violation;
     let mut synopsis = Synopsis::new(format!("invariant violated: \"{name}\""));
@@ -255,7 +256,7 @@ fn value(value: &Value) -> String {
     }
 }
 
-/// Returns the beginning of a string, on one line.
+/// Escapes control characters and truncates the string to `MAX_VALUE` characters.
 fn cut(text: &str) -> String {
     truncate(&history::printable(text), MAX_VALUE)
 }

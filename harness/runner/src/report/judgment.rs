@@ -32,7 +32,7 @@ const FAILURE_HINT: &str = "this alone doesn't make a run invalid; add --fail-on
 /// The name of the finding for a stalled election.
 const NO_LEADER: &str = "no leader was elected";
 
-/// Everything that a run has observed.
+/// The settings and observations from which a run's verdict is decided.
 pub(super) struct Facts<'a> {
     pub(super) settings: &'a Settings,
     pub(super) ending: &'a Ending,
@@ -56,7 +56,7 @@ pub(super) struct Judgment {
     /// because they may help to explain the violation.
     pub(super) unused_doubts: Vec<String>,
     pub(super) checker_gave_up: bool,
-    /// The diagnosis of the first contradiction.
+    /// The diagnosis of the first violation that a checker found.
     pub(super) diagnosis: Option<Diagnosis>,
 }
 
@@ -163,8 +163,8 @@ impl Facts<'_> {
         }
     }
 
-    /// Returns the sentence that proves a violation. For a contradiction, it comes from the checker's
-    /// witness.
+    /// Returns the sentence that explains an invalid verdict: the description of the checker's counterexample
+    /// if there is one, or else the finding's own sentence.
     fn reason_for(&self, (finding, check): &CheckFinding) -> String {
         match check.map(|index| &self.checked.checks[index].verdict) {
             Some(Verdict::Invalid { witness }) => witness.sentence.clone(),
@@ -172,7 +172,7 @@ impl Facts<'_> {
         }
     }
 
-    /// Returns the findings of the checkers, and the diagnosis of the first one.
+    /// Returns the violations that the checkers found, and the diagnosis of the first failed check.
     fn contradictions<O: Operation>(
         &self,
         history: &History<O, O::Ret>,
@@ -207,7 +207,8 @@ impl Facts<'_> {
         (findings, first_diagnosis)
     }
 
-    /// Returns the findings outside the history that always make a run invalid.
+    /// Returns the violations that were observed on the nodes rather than in the history: a failed recovery,
+    /// diverged replicas, and log lines that match `output.findings`.
     fn violations_of_nodes(&self, timeline: &Timeline<'_>) -> Vec<Finding> {
         let Ending { failed_recovery, failings, .. } = self.ending;
         let failed_recovery = failed_recovery.clone().map(|failure| timeline.of_node(failure));
@@ -221,7 +222,8 @@ impl Facts<'_> {
     /// node failed.
     fn failures_of_nodes(&self, timeline: &Timeline<'_>) -> Vec<Finding> {
         let Ending { node_failures, failed_recovery, outage, harness_failure, .. } = self.ending;
-        // The system is not to blame if one of our links or disks has broken down.
+        // Report no node failures if one of the harness's own links or disks failed, because the system under
+        // test is not to blame.
         if harness_failure.is_some() {
             return Vec::new();
         }
@@ -255,7 +257,8 @@ impl Facts<'_> {
         self.recorder.time().since(Time::default())
     }
 
-    /// True if the faults ran to their end. In a run that ended early, some may be missing or cut short.
+    /// True if the fault schedule ran to completion. False if the run was interrupted or the online check
+    /// found a violation, in which case faults may be missing or cut short.
     fn has_all_faults(&self) -> bool {
         self.checked.found_online.is_none() && !self.ending.interrupted
     }
@@ -269,7 +272,8 @@ impl Facts<'_> {
         [played.own.untested(&own), untested(built_in.as_slice(), played)].concat()
     }
 
-    /// Returns the reasons why a history without a contradiction would prove nothing.
+    /// Returns the reasons why the run is inconclusive even if the checkers find no violation, for example
+    /// that no fault had an effect.
     fn doubts(&self, untested: &[Untested], has_contradiction: bool) -> Vec<Doubt> {
         let Facts { settings, ending, checked, .. } = *self;
         let mut doubts = ending.doubts.clone();
@@ -284,7 +288,8 @@ impl Facts<'_> {
                 let why = ending.played.requests.doubt().or_else(|| without_effect(&ending.played));
                 add(Reason::FaultUntested, &mut why.into_iter());
             }
-            // The system isn't to blame for a failover that a shortage of memory or disk space has cut short.
+            // Ignore the last missing failover if the run stopped waiting for it because the machine ran
+            // short of memory or disk space.
             let failovers = &ending.played.failovers;
             let unfinished = usize::from(failovers.was_cut_short && ending.shortage.is_some());
             add(Reason::NoFailover, &mut failovers.missing.iter().dropping_back(unfinished).cloned());
@@ -318,8 +323,8 @@ impl Facts<'_> {
             let has_undecided_invariant = checked.invariants.iter().any(|one| one.verdict == Ruling::Unknown);
             let reason =
                 if has_undecided_invariant { Reason::InvariantUndecided } else { Reason::ResultsUnchecked };
-            // Skip the checker's caveat if the run had too few operations. The caveat is then expected, and
-            // would make the run look suspicious.
+            // Skip the checker's warning about unchecked results (`caveat`) if the run had too few
+            // operations, which already explains it. Always report an undecided invariant.
             if checked.unproven.is_none() || has_undecided_invariant {
                 add(reason, &mut checked.caveat.iter().cloned());
             }
@@ -373,7 +378,7 @@ fn duplicates_restart(finding: &Finding, restart: &Finding, roles: &Roles) -> bo
         && finding.has_name(&restart.signature, Naming::Current)
 }
 
-/// Returns a doubt if no checker ran, or if one gave up.
+/// Returns a reason for an *unknown* verdict if no checker ran, or if a checker ran out of time or memory.
 fn undecided(checks: &[Check]) -> Option<Doubt> {
     if checks.is_empty() {
         return Some(Reason::TooFewOps.because("this workload has no checker yet"));
@@ -386,8 +391,8 @@ fn undecided(checks: &[Check]) -> Option<Doubt> {
     Some(Reason::CheckUndecided.because(why))
 }
 
-/// Returns a message for each node that has `output.findings` patterns, but whose output was too long to
-/// search completely.
+/// Returns a message for each node that has `output.findings` patterns, but whose output could not be
+/// searched completely.
 fn unsearched_for_findings(logs: &LogReport, layout: &Layout) -> Vec<String> {
     let has_findings = |node| layout.output_patterns.get(&node).is_some_and(OutputPatterns::has_findings);
     logs.unsearched().filter(|(node, _)| has_findings(*node)).map(|(_, doubt)| doubt).collect()

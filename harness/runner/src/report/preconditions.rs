@@ -1,4 +1,5 @@
-//! Renames the findings that follow damage which many systems don't promise to survive.
+//! Adds a suffix such as "(after a flipped bit)" to the name of a finding that follows a bit flip or a lost
+//! directory change. Many systems don't promise to survive such damage.
 //!
 //! A system without checksums serves wrong data after a flipped bit, and a system that relies on ext4 loses
 //! files in the `posix` crash model. If these findings had the usual names, ignoring them would also hide

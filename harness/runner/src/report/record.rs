@@ -76,7 +76,7 @@ pub struct Observed {
     pub has_hit_leader: bool,
     #[serde(skip)]
     pub(crate) full_diagnosis: Option<Diagnosis>,
-    /// The index of the check whose witness shows a finding, by the finding's signature.
+    /// Maps a finding's signature to the index of the check in `checks` that holds its evidence.
     #[serde(skip)]
     pub(super) checks_of_findings: BTreeMap<String, usize>,
 }
@@ -122,7 +122,7 @@ impl Observed {
         self.checks.get(*self.checks_of_findings.get(&finding.signature)?)
     }
 
-    /// Returns the first contradiction in the history, if there is one.
+    /// Returns the counterexample of the first check that found a violation, if any.
     pub fn witness(&self) -> Option<&checker::Witness> {
         self.checks.iter().find_map(|check| match &check.verdict {
             checker::Verdict::Invalid { witness } => Some(&**witness),

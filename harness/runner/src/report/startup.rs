@@ -12,7 +12,7 @@ use crate::settings::layout::Layout;
 use crate::settings::secrets::Secrets;
 
 impl Error {
-    /// Returns the finding, if this error is a bug of the system that showed during its first startup.
+    /// Converts this error to a finding if the system under test crashed or hung during its first startup.
     ///
     /// A node that dies from a fatal signal or a panic has crashed. Any other error exit is how a server
     /// [rejects a setting](Error::is_rejected_setting).
@@ -36,7 +36,8 @@ impl Error {
         is_stuck.then(|| Finding::new(Kind::Liveness, "the cluster did not start", self.to_string()))
     }
 
-    /// True if a node exited during the first startup, and did not crash.
+    /// True if a node exited during the first startup without a fatal signal or panic. The harness assumes
+    /// that such a node rejected one of its settings.
     pub fn is_rejected_setting(&self) -> bool {
         self.startup_exit(&Secrets::default()).is_some_and(|(_, exit)| !exit.is_signal_or_panic())
     }

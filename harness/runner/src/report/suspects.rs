@@ -39,8 +39,8 @@ pub(super) fn count_as_tried(
         untested.retain(|untested| untested.fault != kind);
     };
 
-    // Count unhealed faults without evidence of an effect, because that evidence is only collected during the
-    // heal.
+    // Count every unhealed fault as tested. Evidence of a fault's effect is only collected when it is healed,
+    // so these faults can't have any.
     for fault in played.unhealed_faults() {
         count(fault.kind().name(), &fault.nodes());
     }

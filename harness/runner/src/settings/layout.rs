@@ -134,14 +134,14 @@ impl Layout {
         self.containers.as_ref().map(|deployment| deployment.project.paths()).unwrap_or_default()
     }
 
-    /// Returns the name of each invariant of the system file, and what it requires, including its query or
-    /// command.
+    /// Returns the name and a description of each invariant in the system file. The description includes the
+    /// invariant's query or command.
     pub fn requirements(&self) -> impl Iterator<Item = (&str, &str)> {
         self.requirements.iter().map(|(name, requirement)| (name.as_str(), requirement.as_str()))
     }
 
-    /// Returns the directory into which a run has unpacked the scripts of this node, if it is a catalog
-    /// system.
+    /// Returns the directory inside `run` into which the node's embedded scripts were unpacked. Returns
+    /// `None` unless the node runs a system from the built-in catalog.
     pub fn unpacked_scripts(&self, node: NodeId, run: &Path) -> Option<PathBuf> {
         let files = self.start_files.get(&node)?;
         matches!(files, Files::BuiltIn { .. }).then(|| files.folder(run))

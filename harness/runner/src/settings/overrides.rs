@@ -28,7 +28,8 @@ pub struct Overrides {
     /// The program that client-facing nodes run after their first `restart`. Random restarts then target
     /// these nodes in turn.
     pub upgrade_to: Option<PathBuf>,
-    /// Time limits.
+    /// The timeouts that the user set, such as `--start-timeout`. They take precedence over the system's
+    /// timeouts.
     pub timeouts: Timeouts,
     /// The faults and their targets, which replace the plan's faults. The plan must still list the built-in
     /// kinds, because `System` implementations read them from there.
@@ -39,9 +40,11 @@ pub struct Overrides {
     /// The targets of the plan's faults. Kept for callers written for earlier releases.
     #[doc(hidden)]
     pub targets: Targets,
-    /// Whether faults last as long as the plan says, even if no failover has happened yet.
+    /// If true, faults are healed at the planned time, instead of being extended until a failover has
+    /// happened.
     pub keeps_fault_durations: bool,
-    /// Whether the run ends at the time limit of the plan, even if it has waited for failovers.
+    /// If true, the run ends at the plan's time limit, instead of being extended by the time spent waiting
+    /// for failovers.
     pub keeps_time_limit: bool,
     /// How faulty disks behave, if the run has them.
     pub disks: faulty_disk::Settings,
@@ -51,7 +54,7 @@ pub struct Overrides {
     pub loses_startup_writes: bool,
     /// The password for a system that the plan names by URL.
     pub password: Option<Password>,
-    /// Whether the run uses virtual time. It must then execute inside a [machine](crate::virtual_time).
+    /// Whether the run uses virtual time. It must then execute under the [tracer](crate::virtual_time).
     pub is_virtual: bool,
     /// The container image ID of each Compose service, if a parent process already called
     /// [`System::prepare`](crate::system::System::prepare). The run then builds no images.
@@ -67,7 +70,8 @@ pub struct Overrides {
     pub case_file: Option<String>,
     /// The flags that repeat the run. By default, they are those of the plan's command line, plus the seed.
     pub repeat_flags: Option<Vec<String>>,
-    /// The repeat flags without the faults and the time limit. By default, they are derived from the plan.
+    /// Like `repeat_flags`, but without the flags for faults and the time limit. Used for the command that
+    /// replays the run's fault schedule. By default, the flags are derived from the plan.
     pub flags_without_faults: Option<Vec<String>>,
 }
 

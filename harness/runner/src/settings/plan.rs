@@ -18,8 +18,8 @@ pub struct Plan {
     pub system: String,
     /// The workload that the clients run. A workload in [`Overrides`](crate::Overrides) replaces it.
     pub workload: workload::Name,
-    /// The built-in kinds of fault that are injected at random, unless [`Overrides`](crate::Overrides) name
-    /// faults.
+    /// The built-in kinds of fault to inject at random. The `faults` field of [`Overrides`](crate::Overrides)
+    /// takes precedence if it is set.
     pub nemesis: Kinds,
     /// Faults at fixed times, instead of random ones.
     pub schedule: Option<Schedule>,
@@ -48,16 +48,15 @@ pub struct Plan {
     /// The isolation level that `list-append` checks. Defaults to `isolation` for SQL databases, and to the
     /// strictest level for other systems.
     pub expect: Option<Isolation>,
-    /// The maximum number of other commits that a long-running transaction stays open for. Only for SQL
-    /// databases.
+    /// The maximum lifetime of a long-running SQL transaction, measured in commits by other transactions.
     pub stay_open: u32,
-    /// Whether lock holders write with fencing tokens. Only those writes are then checked.
+    /// Whether lock holders attach fencing tokens to their writes. If so, only the fenced writes are checked.
     pub fencing: bool,
     /// Whether watchers request progress notifications in the `watch` workload.
     pub requests_progress: bool,
     /// An executable to run instead of the system's default one.
     pub bin: Option<PathBuf>,
-    /// Flags for the system.
+    /// The `--set` values by name: the system's options, and extra flags for its nodes.
     pub settings: BTreeMap<String, String>,
     /// Extra delay of every message between nodes, in each direction.
     pub link_delay: Duration,
@@ -95,7 +94,7 @@ pub enum Disk {
 }
 
 impl Disk {
-    /// The name in flags and records.
+    /// Returns the name used in command-line flags and saved files: `real` or `lossy`.
     pub fn as_str(self) -> &'static str {
         self.into()
     }
@@ -113,7 +112,7 @@ pub enum Reads {
 }
 
 impl Reads {
-    /// The name in flags and records.
+    /// Returns the name used in command-line flags and saved files: `linearizable` or `local`.
     pub fn as_str(self) -> &'static str {
         self.into()
     }
@@ -183,7 +182,7 @@ impl Default for Plan {
 
 /// The maximum number of nodes. The limit is low because n nodes need n·(n-1) proxies.
 pub const MOST_NODES: u16 = system_file::MAX_NODES;
-/// The maximum number of clients. More clients would reveal nothing new.
+/// The maximum number of concurrent clients.
 pub const MOST_CLIENTS: usize = 10_000;
 
 impl Plan {

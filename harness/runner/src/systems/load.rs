@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::paths::is_compose_file;
 use crate::registry::{self, PlaceEntry};
 
-/// Reads a file. Each error names the file and the line.
+/// Reads and parses a system file or a Compose file. Errors include the file's path.
 pub(crate) fn read(path: &Path) -> Result<Description, Error> {
     let invalid = |why: &dyn Display| Error::Plan(format!("{}: {why}", path.display()));
     let absolute = std::path::absolute(path).map_err(|error| invalid(&error))?;

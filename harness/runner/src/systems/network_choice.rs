@@ -1,4 +1,5 @@
-//! Chooses between proxies and the private network.
+//! Chooses how nodes are connected: through proxies on loopback, or through a private network of Linux
+//! namespaces.
 //!
 //! Proxies work on every machine, and other programs can still reach the nodes. A plan therefore gets the
 //! private network only if it needs it, or if its faults are more accurate there.

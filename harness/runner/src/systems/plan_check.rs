@@ -24,7 +24,8 @@ const MAX_FAULTS: u128 = 1_000_000;
 const MAX_RANDOM_DURATION: Duration = Duration::from_hours(24);
 
 impl Plan {
-    /// Takes the password out of the system's URL and out of the command line, since both are recorded.
+    /// Moves the password in the system's URL to `overrides`. Removes it from the URL and the command line,
+    /// because both are saved in the run directory.
     pub(crate) fn move_password(&mut self, overrides: &mut Overrides) -> Result<(), Error> {
         let (system, Some(password)) =
             take_password(&self.system).map_err(|error| Error::Plan(error.to_string()))?

@@ -26,7 +26,8 @@ pub(crate) fn save(path: &Path, secrets: &Secrets, folder: &Folder) -> Result<()
 }
 
 fn redacted(mut file: Table, secrets: &Secrets) -> Table {
-    // A secret may also be used where nothing marks it, such as in a command. So collect them all first.
+    // Collect all secrets before redacting, because a secret's value may also appear without a revealing key
+    // name, for example as a command's argument.
     let mut classifier = Classifier::new(secrets.names.clone());
     classifier.scan_system_file(file.clone());
     let everywhere = classifier.distinctive(true);
@@ -38,7 +39,8 @@ fn redacted(mut file: Table, secrets: &Secrets) -> Table {
             for secret in &everywhere {
                 *text = text.replace(secret, REDACTED);
             }
-            // A trivial password is replaced only where it is used as a password.
+            // Also redact secrets in `:SECRET@` and `NAME=SECRET`. This covers trivial passwords such as `1`,
+            // which are too common to replace everywhere.
             for (name, secret) in &classifier.found {
                 *text = text.replace(&format!(":{secret}@"), &format!(":{REDACTED}@"));
                 *text = text.replace(&format!("{name}={secret}"), &format!("{name}={REDACTED}"));

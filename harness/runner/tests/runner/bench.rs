@@ -30,10 +30,10 @@ fn plan(out: &TempDir, systems: Vec<Contender>) -> Bench {
     }
 }
 
-/// Measures systems with these defects.
+/// Benchmarks one mock server for each of `defects`.
 ///
-/// A measurement is unusable if a process stalls for most of it. The benchmark is then repeated with
-/// measurements that are twice as long.
+/// A process may stall on a busy machine. So if no request completed, or `is_spoiled` rejects the result, the
+/// benchmark is repeated with measurements that are twice as long.
 async fn measured(defects: &[&str], is_spoiled: impl Fn(&Row) -> bool) -> Table {
     let out = tempfile::tempdir().unwrap();
     let mut plan = plan(&out, defects.iter().map(|defect| contender(forgetful(), defect)).collect());
@@ -75,7 +75,8 @@ async fn system_with_errors_or_changing_leaders_has_no_figures() {
         ("silent-reads", "2 requests failed, the first with: no response within "),
         ("endless-terms", "leadership changed from n1@t"),
     ] {
-        // The defect accounts for three discarded attempts. Any others come from the correct system.
+        // Retry if more than three measurements were discarded. The defective server accounts for three, so
+        // any others belong to the correct server.
         let table = measured(&["none", defect], |row| row.discarded.len() > 3).await;
         let row = &table.rows[0];
         assert!(row.medians[0].is_some() && row.medians[1].is_none() && !table.is_complete(), "{table}");

@@ -20,7 +20,8 @@ use crate::forgetful::{forgetful, write_script};
 
 /// The time after which a run is considered hung.
 const LONG: Duration = Duration::from_secs(40);
-/// Nightly CI retries a test only if its panic message starts with this.
+/// The panic message prefix for a test that failed only by chance. Nightly CI retries a test only if its
+/// message has this prefix.
 const BAD_LUCK: &str = "bad luck: ";
 
 /// Returns a plan for a two-second run of one `forgetful` node, at a rate that keeps the history short.
@@ -333,7 +334,7 @@ async fn cancelled_run_ends_immediately() {
     assert!(report.reason.unwrap().contains("interrupted"));
 }
 
-/// Cancels when this phase begins.
+/// A progress observer that cancels the run when the given phase begins.
 struct CancelAt(Phase, CancellationToken);
 
 impl Progress for CancelAt {
@@ -358,7 +359,7 @@ async fn run_that_is_cancelled_in_any_phase_is_unknown_and_has_a_report() {
     }
 }
 
-/// Cancels at the first fault.
+/// A progress observer that cancels the run when the first fault is injected.
 struct CancelAtFault(CancellationToken);
 
 impl Progress for CancelAtFault {

@@ -82,7 +82,8 @@ impl System {
     }
 }
 
-/// Returns one file for each client of a correct system. Timestamps are rounded down to a multiple of `tick`.
+/// Simulates a correct system, and returns each client's history as JSON Lines. Timestamps are rounded down
+/// to a multiple of `tick`.
 fn record(model: &str, seed: u64, tick: u64) -> Vec<String> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut system = System::default();
@@ -111,7 +112,8 @@ fn record(model: &str, seed: u64, tick: u64) -> Vec<String> {
     files
 }
 
-/// Returns the file of one client. Each op is `BEGIN END F VALUE`.
+/// Builds one client's history as JSON Lines. Each op is written as `BEGIN END F VALUE`, such as
+/// `1 2 write 5`.
 fn file(process: u64, ops: &[&str]) -> String {
     let mut file = String::new();
     for op in ops {

@@ -1,4 +1,4 @@
-//! Programs that drive clients and record a history themselves.
+//! Tests the API for library users who drive clients and record a history themselves.
 
 use std::fs::{self, File};
 use std::time::{Duration, Instant};

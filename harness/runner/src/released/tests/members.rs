@@ -87,7 +87,7 @@ impl Probe for Serving {
     }
 }
 
-/// A cluster of [`Sleepers`].
+/// A running test cluster whose nodes are `sleep` processes.
 struct Running {
     cluster: Cluster,
     folder: Folder,
@@ -139,7 +139,7 @@ impl Running {
     }
 }
 
-/// A protocol that keeps all defaults.
+/// A protocol that overrides none of the trait's default methods.
 struct Bare;
 
 impl Protocol for Bare {

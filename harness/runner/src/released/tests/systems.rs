@@ -1,4 +1,5 @@
-//! Tests the systems that earlier releases defined as types, for callers that use only `launch`.
+//! Tests that calling only `System::launch` is still enough to start the systems that were Rust types in
+//! earlier releases and are now system files.
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -12,7 +12,8 @@ use itertools::Itertools as _;
 use super::ids::Ids;
 use crate::logs::is_distinctive;
 
-/// A short ID matches for this long after its operation, which allows for some time in a queue.
+/// How long after the operation that created a short ID the ID still counts as a match in network traffic.
+/// This allows for time spent in a queue.
 const SHORT_ID_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Returns, for each excerpt, the wanted IDs that it contains, as positions in `wanted`. An alias of an ID

@@ -15,8 +15,11 @@ use crate::logs::{IdMatcher, is_distinctive, noun};
 
 /// The maximum length of an ID. Longer strings are treated as content.
 const MAX_LENGTH: usize = 200;
-/// The number of later writes that may return an ID again, as a buggy service might. A more frequent value is
-/// probably shared, like a tenant ID, and is only traced if a column of the violation has its name.
+/// The maximum number of later writes that may return the same value for it to still count as a unique ID. A
+/// few repeats are allowed, because a buggy service may reuse an ID.
+///
+/// A more frequent value is probably shared, like a tenant ID. It is only traced if the violation has a
+/// column with its name.
 const MAX_REPEATS: usize = 4;
 /// The minimum number of digits for a string to count as a random token instead of a name such as `worker-1`.
 const MIN_TOKEN_DIGITS: usize = 4;
@@ -49,10 +52,11 @@ pub(super) struct Ids<'a> {
     ambiguous: BTreeSet<String>,
 }
 
-/// The evidence that a column holds a certain ID, weakest first.
+/// The strength of the evidence that a column of a query result holds a certain ID, weakest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fit {
-    /// The column is named like `order_id`, and a result has the same value in `id`, or the reverse.
+    /// A guess: the values are equal, but the names don't confirm it. For example, the column is named
+    /// `order_id`, and the field in the operation's result is just `id`.
     Assumed,
     Name,
     Value,
@@ -66,7 +70,7 @@ pub(super) struct Offender {
 }
 
 impl Offender {
-    /// Returns the column if its link to the origin is only a guess.
+    /// Returns the column's name if it is only a guess that the column holds this ID.
     pub(super) fn assumed_column(&self) -> Option<&str> {
         self.column.as_ref().filter(|(_, fit)| *fit == Fit::Assumed).map(|(name, _)| name.as_str())
     }

@@ -1,4 +1,5 @@
-//! Follows the IDs that violate an invariant through the history, the nodes' output and the faults.
+//! Explains an invariant violation with a *story*: a timeline of the operations, log lines and faults that
+//! concern an offending ID, such as the ID of a lost order.
 //!
 //! Most invariants are evaluated at the end of a run, so the time of a violation says nothing about its
 //! cause. But the offending ID does. `ids` finds that ID's operations, this module adds its log lines to form
@@ -52,7 +53,8 @@ pub(super) struct Sources<'a> {
     /// contain secrets.
     pub(super) excerpts: BTreeMap<u64, &'a [u8]>,
     pub(super) output: Output<'a>,
-    /// True if the query reached its row limit, so that any other ID may be an offender too.
+    /// True if the invariant's query reached its row limit. IDs that are missing from its result may then
+    /// violate the invariant too.
     pub(super) is_capped: bool,
 }
 
@@ -61,10 +63,11 @@ pub(super) struct Sources<'a> {
 pub(super) struct Explanation {
     pub(super) story: Story,
     pub(super) sentences: Vec<String>,
-    /// True if all faults were the same fault at the same request, in which case `sentences` names that
-    /// request.
+    /// True if the run repeatedly injected one kind of fault into one type of request, and had no other
+    /// faults. `sentences` then names that request.
     pub(super) names_request: bool,
-    /// The index of the operation that introduced each offending ID, unless that is a guess.
+    /// The history indexes of the operations that introduced the offending IDs. IDs that were matched only by
+    /// a guess are left out.
     pub(super) ops: Vec<u64>,
 }
 
@@ -134,8 +137,8 @@ impl Sources<'_> {
         let baseline = Baseline::new(others);
         let suspects = baseline.suspects(traces, &faults);
 
-        // Choose the ID to show: prefer an ID that the top suspect affected, and break ties by the next
-        // suspects.
+        // Choose the ID whose timeline is shown. Prefer an ID that the highest-ranked fault affected, and
+        // break ties by the next faults in the ranking.
         let is_spared = |trace: &usize| suspects.iter().map(|one| !one.traces.contains(trace)).collect_vec();
         let shown = (0..traces.len()).min_by_key(is_spared)?;
         let narrator = Narrator {

@@ -1,5 +1,5 @@
-//! Describes the operations, log lines and faults of an offending ID in sentences and as a timeline. The
-//! sentences state observations, and never claim a cause.
+//! Describes what happened to an ID that violates an invariant, both in sentences and as a timeline of
+//! operations, log lines and faults. The sentences state observations, and never claim a cause.
 
 use std::time::Duration;
 
@@ -24,27 +24,30 @@ const MAX_MISSING_LINES: usize = 3;
 const SLOW_INJECTION: Duration = Duration::from_millis(10);
 /// Requests and responses are cut after this many characters.
 const MAX_TEXT: usize = 200;
-/// A sentence of this length fits in two rows of a summary, with room for word wrapping.
+/// The maximum length of a sentence about a request fault, chosen to fit in two word-wrapped rows of the
+/// terminal summary.
 const MAX_SENTENCE: usize = 180;
 const MIN_REQUEST_NAME: usize = 30;
 
 pub(super) struct Narrator<'a> {
     pub(super) sources: &'a Sources<'a>,
-    /// The ID that the story is about.
+    /// The operations and log lines of the offending ID to describe.
     pub(super) trace: &'a Trace<'a>,
     pub(super) offender: &'a Offender,
-    /// The numbers of offending IDs and of other IDs that were traced.
+    /// The number of offending IDs that were traced. `others` is the number of non-offending IDs that were
+    /// traced for comparison.
     pub(super) followed: usize,
     pub(super) others: usize,
     pub(super) baseline: &'a Baseline<'a>,
     pub(super) faults: &'a [FaultSpan],
     pub(super) suspects: &'a [Suspect],
-    /// False if some output wasn't searched.
+    /// False if some of the nodes' output wasn't searched for the IDs.
     pub(super) is_complete: bool,
 }
 
 impl Narrator<'_> {
-    /// Returns the sentences for the summary.
+    /// Returns sentences about the suspected faults and the ID's most relevant log line, for the finding's
+    /// summary.
     pub(super) fn sentences(&self) -> Vec<String> {
         let mut sentences = self.assumption().into_iter().collect_vec();
         sentences.extend(self.fault_sentences());
@@ -65,8 +68,8 @@ impl Narrator<'_> {
         sentences
     }
 
-    /// Returns the first fault, if there were several and all of them were the same fault at the same
-    /// request.
+    /// Returns the first fault if there were several faults, all of the same kind and all injected into the
+    /// same type of request.
     pub(super) fn repeated_request_fault(&self) -> Option<&FaultSpan> {
         let [first, _, ..] = self.faults else { return None };
         let are_equal = self.faults.iter().map(|fault| (&fault.kind, &fault.request)).all_equal();
@@ -201,7 +204,7 @@ impl Narrator<'_> {
         events.update(|event| event.fault_id = Some(id)).collect()
     }
 
-    /// Returns the requests and the responses.
+    /// Returns the timeline events for the ID's operations, as `(requests, responses)`.
     fn op_events(&self) -> (Vec<StoryEvent>, Vec<StoryEvent>) {
         let names = self.sources.names;
         let json = |value: &Value| if value.is_null() { String::new() } else { format!(" {value}") };
@@ -224,7 +227,7 @@ impl Narrator<'_> {
         (requests, responses)
     }
 
-    /// Returns the writes, and the first and last reads.
+    /// Returns the operations to show in the timeline: up to `MAX_OPS` writes, and the first and last read.
     fn shown_ops(&self) -> Vec<&super::Op<'_>> {
         let (writes, reads): (Vec<_>, Vec<_>) = self.trace.ops.iter().copied().partition(|op| op.is_write);
         ends(&writes, MAX_OPS).chain(ends(&reads, 2)).copied().collect()
@@ -281,7 +284,7 @@ fn request_name(fault: &FaultSpan) -> &str {
     quoted.map_or("", |(name, _)| name)
 }
 
-/// Describes a fault whose exchange contained an offending ID.
+/// Describes a fault that hit a request or response containing an offending ID.
 fn content_sentence(fault: &FaultSpan) -> String {
     let name = request_name(fault);
     let place = if name.starts_with("COMMIT after ") { "transaction" } else { "exchange" };

@@ -1,4 +1,5 @@
-//! Ranks the faults of a run by how well they match the offending IDs.
+//! Ranks the faults of a run as possible causes of an invariant violation, by comparing them with the
+//! operations and log lines of the offending IDs (for example, the IDs of lost orders).
 //!
 //! A fault that hit a request ranks first if the request or its response contained an offending ID.
 //! Otherwise, timing decides.
@@ -59,7 +60,7 @@ pub(super) struct FaultSpan {
 /// The IDs found in the request or response that a fault hit.
 #[derive(Default)]
 pub(super) struct Contents {
-    /// The indexes of the offending traces.
+    /// The offending IDs that were found, as indexes into the list of their traces.
     pub(super) offenders: Vec<usize>,
     /// The number of non-offending IDs.
     pub(super) others: usize,
@@ -71,7 +72,7 @@ pub(super) struct Contents {
 pub(super) enum Impact {
     Destroys,
     Delays,
-    /// A wrong clock, or a fault without an observed effect.
+    /// The effect is unknown: this is a clock fault, or a fault without an observed effect.
     Unclear,
 }
 
@@ -85,11 +86,12 @@ pub(super) enum Relation {
     Logged,
     /// The fault hit a node while it was handling a write of the ID, and that write was never acknowledged.
     InFlight,
-    /// The fault hit an exchange that contained the ID.
+    /// The fault hit a request or response that contained the ID.
     Contained,
 }
 
-/// The relation of each fault to one trace, and its weight.
+/// For each fault of the run, its relation to one ID and the weight of that evidence, or `None` if the fault
+/// is unrelated to the ID.
 type Links = Vec<Option<(Relation, usize)>>;
 
 /// A fault that may have caused the violation. `fault` is its index in the run's list of faults.
@@ -97,7 +99,7 @@ pub(super) struct Suspect {
     pub(super) fault: usize,
     pub(super) score: usize,
     pub(super) relation: Relation,
-    /// The indexes of the offending traces that have this relation.
+    /// The offending IDs to which the fault has this `relation`, as indexes into the list of their traces.
     pub(super) traces: Vec<usize>,
 }
 
@@ -169,7 +171,8 @@ impl<'a> Baseline<'a> {
         self.usual.iter().any(|(usual, _)| usual.shape == line.shape)
     }
 
-    /// Returns the usual lines that a trace lacks up to this time.
+    /// Returns the log lines that most non-offending IDs have, but that `trace` lacks up to the time `until`.
+    /// Each line comes with the number of IDs that have it.
     pub(super) fn missing(&self, trace: &Trace<'_>, until: Duration) -> Vec<(&'a Mention, usize)> {
         let has = |usual: &Mention| {
             trace.log.lines.iter().any(|line| line.at <= until && line.shape == usual.shape)
@@ -177,7 +180,7 @@ impl<'a> Baseline<'a> {
         self.usual.iter().copied().filter(|(usual, _)| !has(usual)).collect()
     }
 
-    /// Returns the faults that stand out, best first.
+    /// Returns the faults that most likely caused the violation, best match first.
     pub(super) fn suspects(&self, offenders: &[Trace<'_>], faults: &[FaultSpan]) -> Vec<Suspect> {
         let relate_all =
             |traces: &[Trace<'_>]| traces.iter().map(|trace| self.relate(trace, faults)).collect_vec();
@@ -265,8 +268,9 @@ impl<'a> Baseline<'a> {
             links.push(link);
         }
 
-        // Downgrade the faults after the trace if there is a better explanation: a fault interrupted the
-        // work, or the work showed unusual events during a fault and then finished.
+        // Lower the weight of the faults that began after the ID's last event, if another fault is a better
+        // explanation. That fault either interrupted the work on the ID, or coincided with unusual events in
+        // work that later finished.
         let strongest = links.iter().flatten().map(|(_, weight)| *weight).max().unwrap_or_default();
         let has_finished = !self.usual.is_empty() && self.missing(trace, end).is_empty();
         if strongest == INTERRUPTED || (has_finished && strongest >= DURING_UNUSUAL_EVENT) {
@@ -278,7 +282,8 @@ impl<'a> Baseline<'a> {
         links
     }
 
-    /// Returns the times of unusual log lines, of writes that didn't succeed, and of a premature end.
+    /// Returns the times at which something unusual happened to an ID: an uncommon log line, or a write that
+    /// didn't succeed. If expected log lines are missing, also returns the time of the ID's last event.
     fn unusual_times(&self, trace: &Trace<'_>) -> Vec<Duration> {
         let mut times = trace.work().filter(|line| !self.is_usual(line)).map(|line| line.at).collect_vec();
         times.extend(trace.writes().filter(|op| !op.is_ok).map(super::Op::end));
@@ -319,7 +324,7 @@ impl<'a> Baseline<'a> {
     }
 }
 
-/// Returns the suspects that a report names, best first.
+/// Selects the suspected faults to mention in the report, best match first.
 fn select_cited(mut suspects: Vec<Suspect>, faults: &[FaultSpan]) -> Vec<Suspect> {
     suspects.sort_by_cached_key(|suspect| {
         let fault = &faults[suspect.fault];

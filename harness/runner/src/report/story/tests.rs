@@ -65,7 +65,7 @@ impl Run {
         self.faults.push(fault);
     }
 
-    /// Adds the loss of a request with these bytes.
+    /// Adds a `lose-request` fault that drops a request with this name and content.
     fn lose(&mut self, at: u64, name: &str, bytes: &[u8]) {
         self.fault(at, "lose-request", WORKER);
         let request = json!({ "id": at, "name": name, "sentence": format!("`{name}` was lost") });

@@ -13,7 +13,7 @@ const MAX_DEPTH: usize = 2;
 /// The longest HTML character reference that is recognized, in bytes.
 const MAX_REFERENCE_LENGTH: usize = 12;
 
-/// The meaning of an escape sequence.
+/// The byte or character that an escape sequence decodes to.
 enum Unescaped {
     Byte(u8),
     Char(char),
@@ -32,12 +32,12 @@ pub(super) struct Decoded<'a> {
     pub(super) bytes: &'a [u8],
     /// The text before the last decoding. `None` if this is the original.
     source: Option<&'a Decoded<'a>>,
-    /// The end of each escape sequence, in these bytes and in the source.
+    /// For each decoded escape sequence, its end offset in `bytes` and its end offset in `source`.
     escapes: &'a [(usize, usize)],
 }
 
 impl Decoded<'_> {
-    /// Returns the part of the original text that these bytes come from.
+    /// Maps a range of the decoded bytes to the corresponding range of the original text.
     pub(super) fn origin(&self, range: Range<usize>) -> Range<usize> {
         self.position(range.start)..self.position(range.end)
     }

@@ -11,7 +11,7 @@ const MIN_LENGTH: usize = 8;
 /// A truncated secret is recognized if this many bytes of it remain.
 const PREFIX_LENGTH: usize = 12;
 
-/// The known secrets.
+/// A set of secrets, indexed for fast searching in text.
 #[derive(Default)]
 pub(super) struct Matcher {
     long: Patterns,

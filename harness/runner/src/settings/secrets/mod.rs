@@ -34,7 +34,8 @@ pub(crate) const PREFIX: &str = "secret-";
 pub(crate) const REDACTED: &str = "[redacted]";
 const PLACEHOLDER_LENGTH: usize = PREFIX.len() + 16;
 
-/// The secrets of one system.
+/// The known secrets of the system under test, such as tokens and passwords, and the placeholders that
+/// replace them in output.
 #[derive(Default)]
 pub(crate) struct Secrets {
     /// The names of the fields and arguments whose values are secret.
@@ -143,7 +144,8 @@ impl Secrets {
         }
     }
 
-    /// Makes this value a secret, with all strings and numbers in it, and returns its placeholder.
+    /// Registers a JSON value and each string and number in it as secrets. Returns the placeholder for the
+    /// whole value.
     pub(crate) fn register_value(&self, secret: &Value) -> String {
         for_each_scalar(secret, &mut |part| {
             let text = text_of(part);
@@ -199,8 +201,8 @@ impl Secrets {
         self.without_weak_passwords(&self.concealed(text))
     }
 
-    /// Redacts the name of a request. A secret becomes `?` like any other value, so the name is the same in
-    /// every run.
+    /// Redacts a request's name, such as `GET /hooks/TOKEN`. A secret becomes `?` instead of a random
+    /// placeholder, so that the name is the same in every run.
     pub(crate) fn concealed_name(&self, name: &str) -> String {
         let known = self.lock();
         let mut found = known.weak_passwords.find(name);
@@ -229,8 +231,9 @@ impl Secrets {
         self.without_weak_passwords(&self.replace(text, found))
     }
 
-    /// Redacts the output of code that has seen the real values, such as an invariant. This also replaces
-    /// short secrets and truncated ones, which would hit too much ordinary data in a history.
+    /// Redacts the output of code that has seen the unredacted secrets, such as an invariant. Unlike
+    /// `concealed`, this also replaces short and truncated secrets. Doing that in a history would redact too
+    /// much ordinary data.
     pub(crate) fn concealed_output(&self, text: &str) -> String {
         let known = self.lock();
         let matcher = &known.matcher;
@@ -250,7 +253,8 @@ impl Secrets {
         self.concealed(&if value == original { text.to_owned() } else { value.to_string() })
     }
 
-    /// Replaces these parts of the text by placeholders, and then removes the passwords.
+    /// Replaces the byte ranges in `parts` with placeholders, and then replaces known passwords with
+    /// `[redacted]`.
     fn replace(&self, text: &str, parts: Vec<Range<usize>>) -> String {
         let text = replace(text, parts, &|secret| self.placeholder(secret.into()));
         let passwords = &self.lock().passwords;
@@ -262,7 +266,8 @@ impl Secrets {
         replace(&text, found, &|_| REDACTED.to_owned())
     }
 
-    /// Puts the secrets back into the arguments of an op, or into a line of the history.
+    /// Replaces each placeholder in `value` with the secret that it hides. `value` holds an op's arguments or
+    /// a line of the history.
     pub(crate) fn reveal(&self, value: &mut Value) {
         match value {
             Value::Array(elements) => elements.iter_mut().for_each(|element| self.reveal(element)),

@@ -14,7 +14,8 @@ const COMPANION_IMAGES: &str = "adminer grafana haproxy pd pgadmin4 phpmyadmin p
     redis_exporter redisinsight tidb-vision tikv tispark";
 /// Wrapper programs, which are skipped to find the actual program or subcommand in a command line.
 const WRAPPERS: &str = "cockroach cockroach.sh docker-entrypoint.sh dumb-init env exec tini --";
-/// With any of these variables, the Compose file doesn't reveal the root password.
+/// The environment variables that give MySQL or MariaDB a random or hashed root password, which can't be read
+/// from the Compose file.
 const HIDDEN_ROOT_PASSWORD: &str =
     "MARIADB_RANDOM_ROOT_PASSWORD MYSQL_RANDOM_ROOT_PASSWORD MARIADB_ROOT_PASSWORD_HASH";
 const SENTINEL_PORT: u16 = 26379;
@@ -35,7 +36,8 @@ pub(super) enum Kind {
 /// A service with the command that its containers run.
 pub(super) struct Inspected<'a> {
     pub(super) service: &'a Service,
-    /// The statements of its command, each as words. A command has several if it is a shell script.
+    /// The statements of the service's command, each split into words. A shell script can have several
+    /// statements.
     statements: Vec<Vec<String>>,
     pub(super) kind: Kind,
 }
@@ -115,7 +117,8 @@ impl<'a> Inspected<'a> {
         }
     }
 
-    /// The account of the database's administrator, or of the application if the root password is unknown.
+    /// Returns the login for the database's administrator. Falls back to the application's login if MySQL's
+    /// root password is random or hashed.
     pub(super) fn login(&self) -> Option<Account> {
         let or = |names, default: &str| self.setting(names).unwrap_or(default.to_owned());
         let (mut account, passwords) = match self.database()?.name {

@@ -18,7 +18,7 @@ use super::databases::{Inspected, Kind};
 use super::roles::inspect;
 use crate::containers::Project;
 
-/// A service whose name has one of these words is probably a one-shot service.
+/// Words in a service's name that suggest a one-shot job, which runs once and exits.
 const ONE_SHOT_WORDS: &str = "bootstrap init migrate migration migrations provision seed setup";
 
 /// The reason why a complete system file can't be inferred from a Compose project.
@@ -145,7 +145,8 @@ pub(super) fn for_application(project: &Project, file_name: &str) -> String {
         text += "# The login is unknown, so set `user`, `password` and `database` here.\n";
     }
     for (name, members) in &roles {
-        // Other roles need no table, because an unlisted service becomes its own role by default.
+        // Write a `[role.NAME]` table only for a group of services and for the role that clients use. Any
+        // other service becomes its own role by default.
         if members.len() > 1 || name == client_role {
             text += &role_table(name, members);
         }
@@ -191,8 +192,8 @@ fn header(
     text
 }
 
-/// Returns the value of `connect-to`. SQL clients must follow the primary, because a replica's reads are
-/// stale by design.
+/// Returns the system file's `connect-to` value: `ROLE.leader` for an SQL cluster with one primary, because
+/// reads from its replicas may be stale, and otherwise just `ROLE`.
 fn destination(role: &str, protocol: &str, members: &[&Inspected<'_>]) -> String {
     let count: u16 = members.iter().map(|member| member.service.replicas).sum();
     let has_one_primary = members.iter().any(|member| {

@@ -124,8 +124,8 @@ impl Services {
 /// Sets the `protocol` and `listens` of a role that clients don't connect to. They determine its readiness
 /// check.
 fn complete_other_role(role: &mut RoleSpec, members: &[&Inspected<'_>]) {
-    // Set the protocol of an SQL database, so that invariants can query it. A wrong login is harmless if no
-    // invariant does, because the probe then tolerates it.
+    // Set the protocol if all members are the same kind of SQL database, so that invariants can query the
+    // role. If no invariant queries it, its readiness probe tolerates a wrongly guessed login.
     let protocols = members.iter().map(|member| member.database().map(|database| database.protocol));
     if let Ok(Some(protocol @ ("postgres" | "mysql"))) = protocols.unique().exactly_one() {
         role.protocol.get_or_insert(protocol);

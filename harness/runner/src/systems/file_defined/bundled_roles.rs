@@ -1,4 +1,4 @@
-//! Roles whose nodes run one of the bundled servers.
+//! Starts the roles of a system file that run one of this project's own servers, such as `raft` or `cache`.
 //!
 //! A bundled system expects to be the whole cluster, with nodes n1, n2 and so on. It therefore gets its own
 //! cluster map and plan, in which the role's nodes are renumbered from 1.

@@ -139,9 +139,11 @@ pub(super) fn clock_obstacle(roster: &Roster) -> Option<String> {
     programs.any(|program| !foreign_clock::bypasses_libc(&program)).then_some(why)
 }
 
-/// True if `--nemesis all` should omit `clock` even though the file lists it, because libfaketime is missing
-/// or a program bypasses libc. A program named by the `program` key isn't inspected, because `--bin` is
-/// expected to replace it.
+/// True if `--nemesis all` should omit `clock` even though the system file lists it, because libfaketime is
+/// missing or a program bypasses libc.
+///
+/// The libc check skips a program named by the `program` key, because `--bin` is expected to replace that
+/// program.
 pub(super) fn clock_is_only_by_name(roster: &Roster) -> bool {
     let path = SearchPath::with(&roster.path);
     clocked_roles(roster).any(|role| {

@@ -60,7 +60,8 @@ fn readiness_before_setup(role: &Role) -> Readiness {
     }
 }
 
-/// The steps that start the nodes of a role.
+/// Builds the startup stage of a role: its `prepare` and `setup` commands, and the readiness check that
+/// precedes `setup`.
 pub(super) fn stage(role: &Role, launchers: &BTreeMap<NodeId, Launcher>) -> Stage {
     let mut stage =
         Stage { nodes: role.nodes.clone(), before_setup: readiness_before_setup(role), ..Stage::default() };
@@ -115,7 +116,8 @@ pub(super) fn maintenance(
     commands
 }
 
-/// Builds a node's start command, and appends the `passed_on` settings as arguments.
+/// Builds a node's start command. `passed_on` holds the `--set` values that are not options of the system
+/// file. They are appended as arguments.
 pub(super) fn start(command: &CommandLine, role: &Role, launcher: &Launcher, passed_on: Settings) -> Launch {
     let mut launch = on_node(command, role, launcher);
     if role.replaces_start() {

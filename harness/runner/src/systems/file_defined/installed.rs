@@ -64,7 +64,8 @@ impl SearchPath {
     fn succeeds(&self, check: &CommandLine) -> io::Result<bool> {
         let mut command = Command::new(&check.words[0]);
         command.args(&check.words[1..]);
-        // Built-in files aren't unpacked until a run begins, so they have no directory yet.
+        // Run the check in the system file's directory. A catalog system has no directory yet, because its
+        // files are only unpacked when a run begins.
         if let Files::Folder(folder) = &check.files {
             command.current_dir(folder);
         }

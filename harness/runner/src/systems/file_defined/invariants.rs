@@ -108,7 +108,8 @@ pub(super) fn can_check_durability(file: &Description) -> bool {
     application.ops.values().all(|op| op.only_reads) || application.invariants.iter().any(sees_history)
 }
 
-/// True if an invariant has a query that names this role, or that names no role.
+/// True if an invariant's SQL query may run on this role, because the query's `on` key names the role or is
+/// omitted.
 pub(super) fn may_query(file: &Description, role: &str) -> bool {
     file.application.invariants.iter().any(|invariant| match &invariant.rule {
         Rule::Query { on, .. } | Rule::Durability(Durability { listing: Listing::Query { on, .. }, .. }) => {

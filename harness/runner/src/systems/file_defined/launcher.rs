@@ -28,7 +28,7 @@ pub(super) struct Launcher {
 }
 
 impl Launcher {
-    /// The launcher of a node in this cluster.
+    /// Computes the placeholder values, such as `{data}` and `{peers}`, for the commands of `node`.
     pub(super) fn new(
         node: NodeId,
         roster: &Roster,
@@ -140,7 +140,8 @@ impl Launchers {
     }
 }
 
-/// The cluster as one node sees it.
+/// The cluster's addresses from one node's point of view. They can differ between nodes, because each link
+/// may have its own proxy.
 struct View<'a> {
     node: NodeId,
     map: &'a ClusterMap,

@@ -57,14 +57,15 @@ use crate::settings::plan::{NetworkKind, Plan};
 use crate::settings::secrets::Secrets;
 use crate::systems::compose::roles::Services;
 
-/// A system that a file describes.
+/// A system under test that is defined by a system file.
 pub(super) struct Described {
     file: Description,
     /// True if the harness generated the file from a Compose file.
     is_inferred: bool,
     overrides: Overrides,
     protocol: Box<dyn Protocol>,
-    /// The faults of all roles.
+    /// The kinds of fault that the roles support by default. Opt-in faults, which must be requested by name,
+    /// are in `faults_by_name`.
     faults: Vec<Kind>,
     faults_by_name: Vec<Kind>,
     /// The reason why disk faults are not supported, if any.
@@ -84,7 +85,8 @@ pub(super) struct Described {
 
 /// The state that the probes of a cluster share.
 struct Current {
-    /// The token of the cluster that this state was built for. A different token causes a rebuild.
+    /// The unique ID (`ClusterMap::token`) of the cluster that this state was built for. The state is rebuilt
+    /// when a node of another cluster is launched.
     token: Option<String>,
     roster: Roster,
     /// The nodes' leadership claims, by role.
@@ -173,7 +175,7 @@ impl Described {
         roster.map_err(|why| why.of(&self.file.name))
     }
 
-    /// Returns the roster for a plan. The plan's `--bin` applies to the role that clients use.
+    /// Returns the roles and their nodes for a plan. The plan's `--bin` applies to the role that clients use.
     fn roster_of(&self, plan: &Plan) -> Result<Roster, Error> {
         let mut roster = self.roster(Some(plan.nodes), &plan.settings)?;
         let program = &mut roster.roles[roster.client_role].program;
@@ -195,7 +197,7 @@ impl Described {
         role.spec.leader.is_some() || role.system.is_some() || role.spec.protocol.is_some() || speaks_protocol
     }
 
-    /// Adds the user's faults, which can be aimed at any role, and the maintenance commands of each role.
+    /// Adds the system file's custom faults and each role's maintenance commands to `roles`.
     fn with_added_faults(&self, mut roles: Roles, roster: &Roster) -> Result<Roles, Error> {
         for (name, fault) in &self.file.own_faults {
             let added = roles.add_own_fault(name, fault.nodes.as_deref());
@@ -247,7 +249,7 @@ impl Described {
         }
         match (&role.system, role.spec.protocol.map(|name| client(name).protocol())) {
             (Some(system), _) => system.probe(node, endpoints),
-            // Use the file's own client, because it has the login credentials.
+            // Probe with the workload's client, because it has the system file's login credentials.
             _ if is_client_role && speaks_known => self.protocol.probe(node, endpoints),
             _ if let Some((name, login)) = role.spec.protocol.zip(role.spec.login.clone()) => {
                 (client(name).create)(login.into()).probe(node, endpoints)
@@ -362,7 +364,8 @@ impl System for Described {
         self.file.timeouts.for_start()
     }
 
-    /// Returns the settings of a file without roles. A named role's settings don't apply to the whole run.
+    /// Returns the `set` values of a system file without roles. The `set` values of a named role are left
+    /// out, because they apply only to that role.
     fn settings(&self) -> Settings {
         self.file.roles.iter().filter(|role| role.is_implicit).flat_map(|role| role.set.clone()).collect()
     }
@@ -426,7 +429,7 @@ impl System for Described {
             )));
         }
 
-        // Collect what the nodes of each role allow and need.
+        // Collect each role's allowed faults, ports, log patterns and stop signal.
         let mut roles = Vec::new();
         let mut ports = BTreeMap::new();
         let mut stop_signals = BTreeMap::new();
@@ -457,8 +460,8 @@ impl System for Described {
 
         let roles = self.with_added_faults(Roles::new(roles, default), &roster)?;
         let needs_leader = roster.roles[default].spec.leader.is_some() || roster.follows_leader;
-        // Several leaders suggest a mistake only in a user's system file without external nodes. An external
-        // cluster may have several primaries, and a URL has no `leader` key to fix.
+        // Decide whether the user could fix the system file if several nodes claim to be the leader. Exclude
+        // external clusters, which may really have several primaries, or be given by a URL without any file.
         let is_correctable = self.is_user_defined() && self.running.is_empty();
         let nodes_where = |is_meant: fn(&&Role) -> bool| {
             roster.roles.iter().filter(is_meant).flat_map(|role| role.nodes.clone()).collect()
@@ -597,7 +600,8 @@ impl System for Described {
     }
 }
 
-/// The protocol in which clients send their ops.
+/// Creates the workload's client for the system file's `protocol`: a user's program, the HTTP client, or a
+/// built-in database client.
 fn protocol_of(
     file: &Description,
     overrides: &Overrides,

@@ -35,7 +35,8 @@ pub(super) struct Roster {
     /// The index of the role that clients use.
     pub(super) client_role: usize,
     pub(super) follows_leader: bool,
-    /// The options. Like `needs`, `path` and `files`, they are merged from all files of the system.
+    /// The options that the system file and its included files declare, by name. `needs`, `path` and `files`
+    /// are also merged from all of these files.
     pub(super) options: BTreeMap<String, OptionSpec>,
     pub(super) needs: Vec<Need>,
     pub(super) path: Vec<String>,
@@ -45,7 +46,8 @@ pub(super) struct Roster {
     /// The command that checks whether the nodes have the same data. An included file's command is used only
     /// if the including file has none.
     pub(super) agree: Option<CommandLine>,
-    /// The role whose placeholders `agree` gets, if it is from an included file.
+    /// If `agree` comes from an included file, the role whose first node supplies the values for the
+    /// command's placeholders.
     pub(super) agree_role: Option<String>,
     pub(super) timeouts: Timeouts,
     /// The name of an included system that needs the private network.
@@ -58,10 +60,10 @@ pub(super) struct Role {
     /// The role's names in included files, whose placeholders still use those names.
     pub(super) aliases: Vec<String>,
     pub(super) nodes: Nodes,
-    /// The system that starts its nodes, if they run one of our servers.
+    /// The bundled server, such as `raft`, that the role's nodes run, if any.
     pub(super) system: Option<Arc<dyn System>>,
-    /// The login that its nodes accept before `setup` has run. `None` if they may need `setup` in order to
-    /// serve.
+    /// The login that the role's nodes accept before the `setup` command has run. `None` if the nodes may be
+    /// unable to serve clients until then.
     pub(super) login_before_setup: Option<Account>,
     /// The executable from `--bin`, which replaces the program in the system file.
     pub(super) program: Option<PathBuf>,
@@ -100,13 +102,13 @@ impl Role {
         Some(self.spec.program.as_ref().unwrap_or(&start.words[0]))
     }
 
-    /// Returns the path of the program under test, or of its replacement. Returns the bare name if the
-    /// program is not installed.
+    /// Returns the path of the program under test, or of its replacement from `--bin`. Returns the bare name
+    /// if the program is not installed.
     pub(super) fn program(&self, search_path: &SearchPath) -> Option<PathBuf> {
         let start = self.spec.start()?;
         let path = match (&self.program, Path::new(self.program_name()?)) {
-            // For a bare name, a user's system file prefers the current directory, and a catalog system
-            // prefers `PATH`.
+            // Resolve a bare `--bin` name. For a user's system file, look in the current directory first. For
+            // a catalog system, look in `PATH` first.
             (Some(given), _) if is_program(given) && matches!(start.files, Files::Folder(_)) => given.clone(),
             (Some(given), _) => search_path.find(given).unwrap_or_else(|| given.clone()),
             (None, name) if name.components().count() > 1 => start.files.folder("".as_ref()).join(name),
@@ -302,8 +304,8 @@ impl Roster {
         spec.is_implicit = false;
         spec.nodes = outer.nodes.or(spec.nodes);
         spec.faults = outer.faults.or(spec.faults.take());
-        // Don't inherit the opt-in faults. For example, an inherited `clock` would divert clock faults from
-        // the roles that the outer file lists them for.
+        // Don't inherit the included file's opt-in faults. For example, if this role inherited `clock`, it
+        // would get some of the clock faults that the including file intends for other roles.
         spec.faults_by_name = outer.faults_by_name;
         // Remove membership faults, which are only supported in a cluster with one role.
         spec.faults.iter_mut().for_each(|faults| faults.retain(|kind| *kind != Kind::Membership));

@@ -70,7 +70,7 @@ impl ExternalRoles {
         Some(&self.0.get(role)?.remote.login)
     }
 
-    /// A new built-in client for each role that has one.
+    /// Creates a client for each external role whose protocol has a built-in client, keyed by role name.
     pub(super) fn clients(&self) -> BTreeMap<String, Box<dyn Protocol>> {
         self.0
             .iter()
@@ -95,8 +95,8 @@ impl ExternalRoles {
         self.0.get(&file.default_client_role().name)?.data.clone()
     }
 
-    /// Returns the file's custom ops. With external roles, their unique arguments start at a time-based
-    /// offset.
+    /// Returns the system file's custom ops. If any role is external, their `unique` arguments start at a
+    /// time-based offset, to avoid values that earlier runs left in the cluster.
     pub(super) fn ops(&self, file: &Description) -> Arc<Ops> {
         let mut ops = Arc::clone(&file.application.ops);
         if !self.is_empty() {
@@ -125,8 +125,8 @@ impl Role {
     }
 }
 
-/// Removes the network faults of all roles if any role is external, because nodes then connect to each other
-/// directly.
+/// Disables network faults for all roles if any role is external, because nodes then connect to each other
+/// without proxies.
 pub(super) fn restrict_others(roster: &mut Roster) -> Result<(), ConfigError> {
     if roster.roles.iter().all(|role| role.spec.running().is_none()) {
         return Ok(());

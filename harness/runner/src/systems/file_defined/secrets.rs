@@ -1,4 +1,5 @@
-//! The secrets that a run knows before its first op: from the environment, from options and from the file.
+//! Registers the secrets that a system file declares, so that they can be redacted. Their values come from
+//! environment variables, options and literal op arguments.
 
 use std::env;
 use std::sync::Arc;

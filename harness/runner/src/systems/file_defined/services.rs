@@ -60,7 +60,7 @@ pub(super) fn probe(
     }
 }
 
-/// Explains why containers can't have this fault.
+/// Returns the reason why this kind of fault is not supported with containers, or `None` if it is supported.
 pub(super) fn obstacle(fault: Kind) -> Option<&'static str> {
     match fault {
         Kind::Clock => Some(NO_CLOCK),

@@ -60,7 +60,7 @@ const TOOL_WORDS: &str = "adminer alertmanager backup cadvisor cert certbot cert
     prometheus redisinsight sentinel smtp smtp4dev swagger tools zipkin";
 const REPLICA_WORDS: &str = "follower read reader readonly replica replicas secondary slave standby";
 
-/// The job of a service in its stack.
+/// The guessed purpose of a service in its Compose project.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     Application,
@@ -111,7 +111,8 @@ impl<'a> Evidence<'a> {
         if !matches!(self.inspected.kind, Kind::Unknown) {
             return Purpose::Tool;
         }
-        // An application may be named after its database, as in `redis-app`.
+        // Check for an application name before a database name, because an application may be named after its
+        // database, as in `redis-app`.
         if self.is_named(APPLICATION_WORDS) && !self.ports.iter().any(|port| protocol_on(*port).is_some()) {
             return Purpose::Application;
         }

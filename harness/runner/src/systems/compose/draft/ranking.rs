@@ -1,8 +1,8 @@
-//! Ranks the roles that clients could connect to, each with a port and a protocol.
+//! Guesses which role of a Compose project clients should connect to, and with which port and protocol.
 //!
-//! An application with a port outranks every database. A proxy ranks just below the service behind it, unless
-//! it is the only published way to reach an application. Tools and read replicas come last, and are dropped
-//! if anything else exists.
+//! An application with a port usually outranks a database. A proxy ranks just below the service behind it,
+//! unless it is the only published way to reach an application. Tools and read replicas come last, and are
+//! dropped if anything else exists.
 
 use std::cmp::Reverse;
 
@@ -84,7 +84,7 @@ fn application(role: usize, all: &[Evidence<'_>]) -> Candidate {
             (uses_store, 10),
             (service.build.is_some(), 8),
             (has_word(&service.name, APPLICATION_WORDS), 6),
-            // A user interface usually serves files, and leaves the state to an API.
+            // Rank a user interface lower, because it usually only serves files while an API holds the state.
             (evidence.is_named(INTERFACE_WORDS) || evidence.is_named("frontend"), -8),
             (is_worker, -20),
         ]);
