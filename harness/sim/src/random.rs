@@ -28,7 +28,7 @@ pub(crate) enum RandomStream {
     Uneven,
     /// When a node's event loop stalls, and for how long.
     Stalls,
-    /// Which long values are written, when, and to which node.
+    /// The length, timing and target node of the extra writes that vary the size of log entries.
     LongValues,
     /// The number of disk changes before a power cut.
     PowerCuts,

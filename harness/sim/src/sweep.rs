@@ -30,11 +30,11 @@ pub struct SweepResult {
     pub failed: Option<(u64, RunResult)>,
     /// The first few distinct reasons for unknown verdicts.
     pub no_verdicts: Vec<NoVerdict>,
-    /// How many runs have no verdict.
+    /// The number of runs whose verdict is unknown.
     pub without_verdict: u64,
     /// The number of runs that tested enough to reveal a violation.
     pub conclusive: u64,
-    /// The reason that the first inconclusive run tested too little.
+    /// If any run tested too little to reveal a violation, the explanation for the first such run.
     pub unproven: Option<String>,
     /// The digests of all runs, combined.
     pub digest: u64,
@@ -67,7 +67,7 @@ pub fn sweep(
     sweep_by(&|_| plan, seeds, &|_| false, progress, stop)
 }
 
-/// Like [`sweep`], with a plan for each seed, and only until `is_enough` is true.
+/// Like [`sweep`], but gets each seed's plan from `plan_of`, and ends early once `is_enough` returns true.
 pub(crate) fn sweep_by<'a>(
     plan_of: &(dyn Fn(u64) -> &'a Plan + Sync),
     seeds: Range<u64>,

@@ -55,7 +55,8 @@ pub(crate) trait Machine:
     /// none.
     type Second: SecondCore<Self>;
 
-    /// Returns the system-specific situations that can occur with these settings, for the coverage report.
+    /// Returns the names of the system-specific scenarios that the coverage report counts with these
+    /// settings.
     fn situations(_: &Settings) -> &'static [&'static str] {
         &[]
     }
@@ -63,13 +64,14 @@ pub(crate) trait Machine:
     /// The initial state, with these bugs switched on.
     fn initial(settings: &Settings, bugs: Bugs) -> Self;
 
-    /// A hash of the state and the sessions.
+    /// Returns a hash of the state machine and the client sessions, for comparing nodes.
     fn state(&self, sessions: &Sessions<Self::Reply>) -> u64;
 
     /// Returns a write of about `length` bytes that doesn't affect any workload's data.
     fn probe_write(length: usize) -> Call<Self::Query>;
 
-    /// Returns an extra write to issue alongside the workload. `length` is random.
+    /// Returns a background write that isn't part of the workload. The caller picks a random `length`, in
+    /// bytes.
     fn other_write(length: usize) -> Call<Self::Query> {
         Self::probe_write(length)
     }
@@ -100,9 +102,9 @@ pub(crate) trait Machine:
 pub(crate) enum Removal<Q> {
     /// The member may be removed now.
     Free,
-    /// The member has already left the state machine, and must be removed.
+    /// The state machine no longer uses the member, so it must now be removed from the Raft cluster.
     Due,
-    /// This call must be made first.
+    /// The given call must be made before the member can be removed.
     First(Call<Q>),
     /// The member can't be removed yet, for example because it is still handing over data.
     Wait,
@@ -169,18 +171,19 @@ pub(crate) trait Simulated: Workload + Clone {
     type Open: Clone;
     /// True if the workload needs the servers' background work.
     const HAS_BACKGROUND: bool = false;
-    /// True if the final ops depend on the responses, so they can't be replayed from a recording.
+    /// True if the workload ends by draining a queue. Those ops depend on the responses, so a replay must
+    /// generate them again.
     const ENDS_WITH_DRAIN: bool = false;
-    /// The names of [situations](Machine::situations) that only this workload has.
+    /// The names of the [coverage scenarios](Machine::situations) that only this workload has.
     const SITUATIONS: &[&str] = &[];
-    /// An optional check of the log at the end of a run.
+    /// An optional workload-specific check of the Raft log at the end of a run.
     const AUDIT: Option<Audit> = None;
 
     /// Returns an op's first call to the replica, and the client's initial state. `bugs` can enable server
     /// bugs that change this call.
     fn begin(&self, op: &Self::Op, key: Option<&Key>, bugs: Bugs) -> (Call<QueryOf<Self>>, Self::Open);
 
-    /// Returns the [situations](Machine::situations) that occur in this history.
+    /// Returns the names of the [coverage scenarios](Machine::situations) that occur in this history.
     fn situations(_: &[Line<Self::Op, Self::Ret>]) -> Vec<&'static str> {
         Vec::new()
     }
@@ -204,7 +207,7 @@ pub(crate) enum Next<W: Simulated> {
     Over(Outcome<W::Ret>),
     /// The op needs another call to the same node.
     Again(Call<QueryOf<W>>, W::Open),
-    /// The op needs a call to this node.
+    /// The op needs another call, to the node with the given ID.
     Elsewhere(raft::NodeId, Call<QueryOf<W>>, W::Open),
 }
 
@@ -214,9 +217,9 @@ pub(crate) enum Next<W: Simulated> {
 pub enum System {
     /// The key-value store of `raft-node`.
     Raft,
-    /// `event-store`.
+    /// The replicated event store of the `event-store` binary.
     EventStore,
-    /// `cache-server`.
+    /// The Redis-compatible cache of the `cache-server` binary.
     Cache,
 }
 
@@ -315,7 +318,7 @@ fn enabled_cache_bugs(bugs: Bugs) -> impl Iterator<Item = &'static str> {
         .map(|(_, name)| name)
 }
 
-/// Extracts the cache's bugs from this set.
+/// Converts the simulator's generic bug set to the cache's own type.
 pub(crate) fn cache_bugs(bugs: Bugs) -> cache::Bugs {
     #[cfg(feature = "bugs")]
     return cache::Bugs::of(enabled_cache_bugs(bugs).filter_map(|name| name.parse().ok()))

@@ -1,7 +1,7 @@
 //! Implements `harness suite`, which checks that the testing tools can find known bugs.
 //!
 //! `bugs-raft` enables each of the deliberate bugs in `raft` in turn, and searches for it using the model
-//! checker, the simulator or real processes. As a control, it also runs a longer search with no bug enabled,
+//! checker, the simulator or real processes. As a control, it also runs a longer search without any bug,
 //! which must find nothing. The results can be saved as a table that shows which method finds which bug.
 //!
 //! `bugs-kv`, `bugs-event-store` and `bugs-cache` do the same in the simulator. `bugs-kv` covers watches and
@@ -243,7 +243,8 @@ fn case_of_control(false_alarm: Option<&str>, took: Duration) -> TestCase {
     case_of_bug("without a bug", false_alarm.is_none(), false_alarm.unwrap_or_default(), took)
 }
 
-/// Searches for the bugs of raft with each method, and updates the table.
+/// Searches for the deliberate Raft bugs with each method, and updates the Markdown table in `page`, if
+/// given.
 fn search_raft(
     methods: &[Method],
     only: &[Bug],

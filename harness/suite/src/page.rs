@@ -1,10 +1,11 @@
-//! The table in `docs/learning/bugs-raft.md`: which method finds which bug, and how fast.
+//! Maintains the table in `docs/learning/bugs-raft.md`, which shows which search method finds which Raft bug,
+//! and how fast.
 //!
-//! The results of each method are kept in a file beside the page, for example `bugs-raft/sim.json`, in the
-//! format of `--json`. So each method can be run alone, at another time or on another machine, and the table
-//! is made from all files. A method without a file has an empty column.
+//! Each method's `--json` results are saved next to the Markdown file, for example in `bugs-raft/sim.json`,
+//! and the table is built from all of these files. The methods can therefore run at different times or on
+//! different machines. A method without a file has an empty column.
 //!
-//! Scripts are listed as well. A script demonstrates a bug if its cluster has the bug switched on.
+//! The table also links to the Raft test scripts that enable each bug.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -30,7 +31,8 @@ const METHODS: [(&str, &str); 4] = [
 const BEGIN: &str = "<!-- made by harness suite bugs-raft --table: begin -->\n";
 const END: &str = "<!-- made by harness suite bugs-raft --table: end -->\n";
 
-/// The JSON fields that aren't saved, because they describe one invocation and saved results merge several.
+/// The JSON fields that aren't saved. They summarize a single invocation of the suite, whereas a saved file
+/// merges several invocations.
 const UNSAVED_FIELDS: [&str; 4] = ["verdict", "doubts", "median_seconds", "median_virtual_seconds"];
 
 /// A Markdown file that contains the results table. The saved results are in a directory next to it.
@@ -38,7 +40,7 @@ pub(super) struct Page {
     path: PathBuf,
 }
 
-/// The result of a method for one bug.
+/// A table cell: the result of one search method for one bug.
 enum Cell {
     Found { seconds: f64, after: String },
     NotFound { seconds: f64 },
@@ -47,7 +49,7 @@ enum Cell {
 }
 
 impl Page {
-    /// Opens a page, which must have markers for the table.
+    /// Opens a Markdown file, which must contain the `BEGIN` and `END` markers and be inside the repository.
     pub(super) fn at(path: &Path) -> Result<Page, Refusal> {
         let page = Page { path: path.to_owned() };
         page.parts()?;
@@ -71,8 +73,9 @@ impl Page {
         self.path.with_extension("").join(format!("{method}.json"))
     }
 
-    /// Saves a method's results. Bugs that weren't searched for keep their earlier results. An earlier
-    /// control test is only replaced by one that lasted at least as long as the longest successful search.
+    /// Merges a search method's results into its JSON file. Bugs that weren't searched for keep their saved
+    /// results. The saved control test (no bug enabled) is replaced only if the new test passes
+    /// `is_long_enough`.
     pub(super) fn keep(&self, method: &str, found: &Value, has_control: bool) -> Result<(), Refusal> {
         let path = self.beside(method);
         let before = self.read(method)?.unwrap_or_default();
@@ -120,7 +123,7 @@ impl Page {
         Ok("../".repeat(depth) + SCRIPTS)
     }
 
-    /// The scripts that demonstrate each bug.
+    /// Returns, for each bug, the names of the Raft test scripts that enable it.
     fn scripts(&self) -> Result<BTreeMap<Bug, Vec<String>>, Refusal> {
         let page = self.path.canonicalize().map_err(|error| self.wrong(error))?;
         let folder = page.with_file_name(self.scripts_directory()?);

@@ -37,9 +37,9 @@ pub(super) const UNDETECTABLE: [(Bug, &str); 7] = [
     (Bug::KeepTransfer, "leadership is never transferred on request here"),
 ];
 
-/// Bugs that affect clients only by a rare coincidence: the black-box simulator does not find them in 2,000
-/// s, as [a test](../../cli/tests/cli/commands/levels.rs) checks. The suite still searches for these bugs,
-/// but counts them separately.
+/// Bugs that rarely have an effect that clients can observe. [A test](../../cli/tests/cli/commands/levels.rs)
+/// checks that the black-box simulator doesn't find them in 2,000 seconds. The suite still searches for these
+/// bugs, but counts them separately.
 const RARE: [Bug; 9] = [
     Bug::ForgetVote,
     Bug::ForgetTerm,
@@ -67,7 +67,7 @@ struct Printed {
     series: Totals,
 }
 
-/// The result of the search for a bug.
+/// The result of the search for one bug, or of the control test if `bug` is `None`.
 struct Row {
     bug: Option<Bug>,
     runs: u64,
@@ -127,7 +127,7 @@ pub(super) fn suite(search: &Search<'_>) -> Result<Findings, Refusal> {
 }
 
 impl Search<'_> {
-    /// Searches until the first finding, or until the limit that these flags set.
+    /// Runs `harness search` until its first finding, or until the time or seed limit in `flags`.
     fn row(&self, bug: Option<Bug>, flags: &[String]) -> Result<Row, Refusal> {
         let mut arguments: Vec<_> =
             ["search", "--system=raft", "--fail-fast", "--no-shrink", "--json", "--out"]
@@ -154,7 +154,8 @@ fn run_harness(arguments: Vec<OsString>) -> Result<Printed, Refusal> {
     let (stdout, stderr) = (folder.path().join("stdout"), folder.path().join("stderr"));
     let launch = Launch {
         program: PathBuf::from("/proc/self/exe"),
-        // Pass on our `argv[0]`, because the child uses it in the repeat commands that it prints.
+        // Pass on our `argv[0]`, because the child uses it when it prints the command that reproduces a
+        // failure.
         name: std::env::args_os().next(),
         arguments,
         stdout: stdout.clone(),

@@ -16,7 +16,7 @@ use super::{Method, SuiteArgs};
 /// The default limit for each bug's search, in virtual time. This is about 530 runs, or under two minutes on
 /// one core.
 const BUDGET: Duration = Duration::from_hours(5);
-/// The default length of the control test, as a multiple of the longest successful search.
+/// The default length of the control test (no bug enabled), as a multiple of the longest successful search.
 const CONTROL: u32 = 5;
 /// The first seed of the control test, chosen so that it doesn't reuse the seeds of the bug searches.
 const FIRST: u64 = 1_000_000;

@@ -26,7 +26,7 @@ pub(super) struct ShrunkCase {
 }
 
 impl ShrunkCase {
-    /// Whether the case is small enough to be followed by hand.
+    /// True if the case replays successfully, and has at most `OPS` ops and `FAULTS` faults.
     pub(super) fn is_small(&self) -> bool {
         self.repeats && self.ops <= OPS && self.faults <= FAULTS
     }

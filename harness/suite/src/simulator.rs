@@ -1,4 +1,5 @@
-//! Searches for bugs in the simulator, then tests the code without a bug.
+//! Searches for each deliberate bug in the simulator, then runs a control test with no bug enabled to check
+//! for false alarms.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -36,7 +37,8 @@ pub(super) struct Search {
     /// The name of the suite.
     pub(super) suite: &'static str,
     pub(super) visibility: Visibility,
-    /// The plans for all bugs and for the control.
+    /// The simulation plans (workload, cluster size and faults) that each bug's search and the control test
+    /// use.
     pub(super) plans: Vec<Plan>,
     pub(super) bugs: Vec<Mutant>,
     /// The bugs that these plans can't detect, each with the reason.

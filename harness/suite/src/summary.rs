@@ -11,11 +11,12 @@ pub(super) struct Tally {
     pub(super) searched: usize,
     /// The size of the control test, such as `20 runs`. None if it was skipped.
     pub(super) control: Option<String>,
-    /// How the control test failed.
+    /// A description of the control test's failure, or `None` if it didn't fail.
     pub(super) false_alarm: Option<String>,
     /// Why the verdict is unknown.
     pub(super) doubts: Vec<String>,
-    /// The command that repeats the false alarm, or else searches longer for the first bug that was missed.
+    /// The command that reproduces the false alarm. Without a false alarm, the command that searches longer
+    /// for the first missed bug.
     pub(super) command: Option<String>,
 }
 

@@ -70,7 +70,7 @@ pub enum Rule {
         /// The ops that the model checks.
         scope: Scope,
     },
-    /// Acknowledged writes must survive.
+    /// A check that every acknowledged write is still present at the end of the run.
     Durability(Durability),
 }
 
@@ -79,13 +79,13 @@ pub enum Rule {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Durability {
-    /// The value that identifies a write.
+    /// The op argument or result field whose value identifies a write, such as `book.id`.
     pub acknowledged: OpField,
     /// The query or op that lists the stored values at the end of the run.
     pub listing: Listing,
     /// The op fields that name deliberately deleted values, which may be missing from the listing.
     pub unless: Vec<OpField>,
-    /// Whether a value must not appear twice.
+    /// True if a value that appears twice in the listing is a violation.
     pub exactly_once: bool,
 }
 
@@ -101,7 +101,7 @@ pub enum Listing {
         /// The role whose nodes run the query.
         on: Option<String>,
     },
-    /// The result of a final op.
+    /// The result of an op with `final = true`, which runs after all writes.
     FinalOp(OpField),
 }
 

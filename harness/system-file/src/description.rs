@@ -45,7 +45,8 @@ pub struct Description {
     pub unsupported: BTreeMap<Kind, String>,
     /// The roles in startup order. Each role comes after the roles that it waits for.
     pub roles: Vec<RoleSpec>,
-    /// Clients use the first of these destinations whose role has nodes. The last role always has nodes.
+    /// The roles that clients may connect to, in order of preference. Clients use the first role that is
+    /// enabled. The last role is always enabled.
     pub connect_to: Vec<Destination>,
     /// The node that is assumed to be the leader if the real leader can't be observed.
     pub primary: NodeId,
@@ -76,7 +77,7 @@ pub struct Description {
 }
 
 impl Description {
-    /// The role that clients use unless an option adds another one.
+    /// Returns the last role in `connect_to`, which clients use unless an option enables an earlier role.
     pub fn default_client_role(&self) -> &RoleSpec {
         let last = self.connect_to.last().expect("clients have a role");
         self.roles.iter().find(|role| role.name == last.role).expect("the file was checked")
@@ -130,7 +131,7 @@ impl ComposeSource {
     }
 }
 
-/// The protocol of a system file.
+/// The protocol that clients use to talk to the system.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::exhaustive_enums, reason = "it was released like this")]
 pub enum Speaks {
@@ -163,7 +164,7 @@ pub enum NetworkKind {
 }
 
 impl NetworkKind {
-    /// The name in flags and records.
+    /// Returns the network's name, as used on the command line and in run records.
     pub fn as_str(self) -> &'static str {
         self.into()
     }
@@ -192,17 +193,19 @@ pub struct RoleSpec {
     pub refuses_root: bool,
     /// Whether a killed node leaves shared memory behind.
     pub leaves_shared_memory: bool,
-    /// The default number of nodes. `None` only if it is inherited from an included system.
+    /// The default number of nodes. `None` if the role includes another system and inherits that system's
+    /// number.
     pub nodes: Option<u16>,
     /// The allowed node counts.
     pub node_limits: NodeLimits,
-    /// The faults that `all` selects. `None` only if they are inherited from an included system.
+    /// The faults that `--nemesis all` selects. `None` if the role includes another system and inherits that
+    /// system's faults.
     pub faults: Option<Vec<Kind>>,
     /// Faults that are only injected when requested by name, and not by `--nemesis all`.
     pub faults_by_name: Vec<Kind>,
     /// An option, and the value that it must have for the role to exist.
     pub only_if: Option<(String, String)>,
-    /// The protocol used to probe the role's nodes.
+    /// The built-in protocol that the harness uses to query the status of the role's nodes.
     pub protocol: Option<&'static str>,
     /// The account for logging in to the nodes, if their Compose services define one.
     pub login: Option<Account>,
@@ -238,7 +241,8 @@ pub struct RoleSpec {
     pub unset: Vec<String>,
     /// Defaults for `--set`.
     pub set: BTreeMap<String, String>,
-    /// The argument templates for a setting that is not a declared option. They use `{name}` and `{value}`.
+    /// The command-line arguments that pass a `--set` value to a node, unless the file declares it as an
+    /// option. The default is `["--{name}", "{value}"]`.
     pub set_as: Vec<String>,
     /// The dependencies that must be installed if the role is enabled.
     pub needs: Vec<Need>,
@@ -286,7 +290,7 @@ impl RoleSpec {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Runs {
-    /// The `start` command.
+    /// The harness starts each node with this command, from the `start` key.
     Command(CommandLine),
     /// The name of a bundled or catalog system, or the path of another system file.
     System(String),
@@ -349,7 +353,7 @@ pub struct Destination {
     pub follows_leader: bool,
 }
 
-/// A setting that the file declares.
+/// An option from the file's `options` table, which users can change with `--set`.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct OptionSpec {

@@ -20,7 +20,7 @@ impl CommandLine {
     }
 }
 
-/// The files of a system.
+/// The location of a system file and of the files next to it, such as templates and scripts.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Files {

@@ -13,7 +13,7 @@ pub const LOGIN: &str = "login";
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct HttpApi {
-    /// The requests of each op, in their order.
+    /// The HTTP requests of each op, by op name, in the order in which they are sent.
     pub ops: BTreeMap<String, Vec<HttpRequest>>,
     /// Whether each client keeps its cookies.
     pub keeps_cookies: bool,
@@ -35,15 +35,15 @@ pub struct HttpRequest {
     pub headers: Vec<HttpHeader>,
     /// The request body.
     pub body: Option<HttpBody>,
-    /// The origin of each placeholder.
+    /// The source of each placeholder's value, by placeholder name.
     pub placeholders: BTreeMap<String, Origin>,
     /// The placeholders that the request itself uses, not counting the shared headers.
     pub required: BTreeSet<String>,
     /// The values to extract from the response, by name.
     pub take: Vec<(String, Take)>,
-    /// The statuses that mean `ok`.
+    /// The HTTP statuses that mean that the request succeeded.
     pub ok: Vec<u16>,
-    /// The statuses that mean `fail`.
+    /// The HTTP statuses that mean that the request definitely had no effect.
     pub fail: Vec<u16>,
 }
 
@@ -63,7 +63,7 @@ pub struct HttpHeader {
 pub enum HttpBody {
     /// A value that is sent as JSON.
     Json(Value),
-    /// The fields of a form. A list repeats its field.
+    /// The fields of a form. If a value is a list, the field is sent once per item.
     Form(Vec<(String, Value)>),
     /// A string that is sent without encoding.
     Text(String),
@@ -75,7 +75,7 @@ pub enum HttpBody {
 pub enum Origin {
     /// An argument of the op, or a value extracted from the response to one of its earlier requests.
     Op,
-    /// An option of the file.
+    /// An option that the system file declares.
     Option,
     /// The environment variable with this name.
     Environment(String),
@@ -93,7 +93,7 @@ pub enum Origin {
 pub enum Take {
     /// A path of field names and list indexes in a JSON body.
     Field(Vec<String>),
-    /// A header.
+    /// The value of the response header with this name.
     Header(HeaderName),
     /// The first capture group of this regular expression, matched against the body.
     Pattern(Regex),

@@ -13,7 +13,7 @@ pub struct NodeLimits {
     why: String,
 }
 
-/// The value of `allowed` is malformed.
+/// The error for a malformed `node-limits.allowed` value.
 #[derive(Debug, thiserror::Error)]
 #[error("`allowed` must list numbers or ranges from 1 to {MAX_NODES}, such as \"1, 3-7\"")]
 pub(crate) struct BadLimits;

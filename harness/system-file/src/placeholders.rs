@@ -65,7 +65,7 @@ impl Placeholders {
         self.set("port", address.port);
     }
 
-    /// Sets one value.
+    /// Sets the value of the placeholder `{name}`.
     pub fn set(&mut self, name: &str, value: impl std::fmt::Display) {
         self.0.insert(name.to_owned(), value.to_string());
     }
@@ -264,7 +264,7 @@ pub(crate) fn names(text: &str) -> impl Iterator<Item = &str> {
     names_in_op(text).filter(|name| name.chars().all(is_of_name))
 }
 
-/// The names of the placeholders in the request or the statement of an op.
+/// Returns the placeholder names in an op's HTTP request or SQL statement. These names may contain capitals.
 pub(crate) fn names_in_op(mut text: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         let (_, name, after) = next(text)?;

@@ -17,7 +17,7 @@ pub struct Template {
 }
 
 impl Template {
-    /// Checks the placeholders of the file with this path. The error names the line.
+    /// Creates a template from a file's path and text. Fails with a line number if a placeholder is invalid.
     pub(crate) fn parse(path: &str, text: String, known: &Known) -> Result<Template, ParseError> {
         for (index, line) in text.lines().enumerate() {
             known.check_template(line).map_err(|why| ParseError::new(index + 1, why))?;

@@ -38,28 +38,28 @@ impl Timeouts {
         }
     }
 
-    /// The limit for the start of a role.
+    /// Returns the timeout for a role's nodes to become ready.
     pub fn for_start(self) -> Duration {
         self.start.unwrap_or(START_TIMEOUT)
     }
 
-    /// The limit for a command that prepares or sets up nodes.
+    /// Returns the timeout for each `prepare` or `setup` command.
     pub fn for_setup(self) -> Duration {
         self.setup.unwrap_or(self.for_start())
     }
 
-    /// The limit for recovery. It is never below the default startup timeout, because recovering takes more
-    /// work than starting empty.
+    /// Returns the timeout for nodes to recover after the last fault. It is never below the default startup
+    /// timeout, because recovering takes more work than starting empty.
     pub fn for_recovery(self) -> Duration {
         self.for_start().max(START_TIMEOUT)
     }
 
-    /// The limit for an op.
+    /// Returns the timeout for each client op.
     pub fn for_op(self) -> Duration {
         self.op.unwrap_or(PATIENCE)
     }
 
-    /// The limit for the start of a client program.
+    /// Returns the timeout for a client program to start.
     pub fn for_client(self) -> Duration {
         self.client.unwrap_or(CLIENT_TIMEOUT)
     }

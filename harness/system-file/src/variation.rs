@@ -1,4 +1,4 @@
-//! The settings that a search varies.
+//! The system settings, such as the node count, that `harness search` varies between runs.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! The errors for a rejected URL. They never include text from the URL, because any part could be the
-//! password.
+//! The errors for a rejected URL. They never include text from the URL, because any part of a malformed URL
+//! could be the password.
 
 use std::io;
 use std::path::PathBuf;

@@ -30,7 +30,7 @@ pub struct GivenLogin {
 }
 
 impl GivenLogin {
-    /// A login with these parts.
+    /// Creates login settings. `None` means that a field wasn't specified.
     pub fn new(user: Option<String>, password: Option<Password>, database: Option<String>) -> GivenLogin {
         GivenLogin { user, password, database }
     }
@@ -58,7 +58,7 @@ pub struct Startup {
     pub options: String,
     /// The name under which the server lists the connection.
     pub application_name: String,
-    /// Whether the server must prove that it both knows the password and is the other end of the TLS
+    /// True if SCRAM channel binding is required (`channel_binding=require`), which ties the login to the TLS
     /// connection.
     pub binds_channel: bool,
 }

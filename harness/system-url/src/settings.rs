@@ -139,7 +139,7 @@ impl Settings {
         self.get(key).filter(|value| key != Key::Ca || *value != "system").map(Path::new)
     }
 
-    /// Whether TLS is on, if a mode is set.
+    /// Returns whether the TLS mode enables TLS, or `None` if no mode is set.
     pub(crate) fn requests_tls(&self) -> Option<bool> {
         self.get(Key::Mode).map(|mode| mode != "disable")
     }
@@ -174,7 +174,7 @@ impl Settings {
         self.set(key, &itertools::join(parts, ","));
     }
 
-    /// Adds the settings of a source with a lower priority.
+    /// Fills in the unset settings from `other`, a source with lower priority.
     pub(crate) fn add_missing(&mut self, other: Settings) {
         for (key, value) in other.values {
             self.values.entry(key).or_insert(value);

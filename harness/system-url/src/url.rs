@@ -111,7 +111,7 @@ impl WrittenUrl {
     }
 
     /// Like `resolve`, for a [`Url`] that an earlier run recorded. The environment may supply the password,
-    /// but can't change the target.
+    /// but can't change any other setting, such as the host.
     pub fn resolve_recorded(
         &self,
         password: Option<Password>,

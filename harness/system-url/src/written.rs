@@ -233,7 +233,7 @@ impl<'a> Parts<'a> {
     /// Splits the part of a URL that follows `://`. Unescaped delimiters in a password are accepted, unless
     /// another client could mistake part of the password for a host.
     fn of(text: &'a str, scheme: &Scheme) -> Result<Parts<'a>, Problem> {
-        // The login ends at the last `@` before the first parameter.
+        // The login ends at the last `@` before the query string.
         let mut question_marks = text.match_indices('?').map(|(at, _)| at);
         let first_parameter = question_marks.find(|at| begins_with_parameter(&text[at + 1..]));
         let at_sign = text[..first_parameter.unwrap_or(text.len())].rfind('@');

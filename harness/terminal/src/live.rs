@@ -1,4 +1,4 @@
-//! The progress of a run with real processes, on standard error.
+//! Shows the progress of a run with real processes on standard error.
 
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
@@ -12,8 +12,8 @@ pub struct Screen {
     board: Board,
     limit: Duration,
     overtime: Mutex<Duration>,
-    /// The activity to show in the status line, or `None` while the workload runs. The line then shows the
-    /// time limit and the active faults instead.
+    /// The activity to show in the status line. `None` while the workload runs, when the line shows the time
+    /// limit and the active faults instead.
     activity: Mutex<Option<String>>,
 }
 

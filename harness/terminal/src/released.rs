@@ -75,7 +75,7 @@ pub mod build_server {
     }
 
     impl Outcome {
-        /// Parses a verdict.
+        /// Converts a verdict string, such as `valid`, and its reason to an outcome.
         pub fn of(verdict: &str, reason: Option<&str>) -> Outcome {
             let reason = reason.unwrap_or("no reason given").to_owned();
             match Verdict::of_word(verdict) {
@@ -87,12 +87,12 @@ pub mod build_server {
     }
 
     impl BuildServer {
-        /// Checks that the files can be written.
+        /// Checks that the requested report files can be written.
         pub fn check(&self) -> Result<(), Refusal> {
             Reports::from(self).check()
         }
 
-        /// Writes the requested files.
+        /// Writes the requested report files.
         pub fn write(&self, suite: &str, cases: &[Case]) -> Result<(), Refusal> {
             let cases: Vec<TestCase> = cases.iter().map(test_case).collect();
             Reports::from(self).write(suite, &cases)

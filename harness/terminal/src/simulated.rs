@@ -9,7 +9,7 @@ use sim::{AnyPlan, NoVerdict, Plan, SweepResult};
 
 use frontend::flags::{program, quote};
 
-/// How many seeds without a verdict are named for each reason.
+/// The maximum number of example seeds to list for each cause of an unknown verdict.
 const SHOWN: usize = 3;
 
 /// Returns the command that runs `plan` with these seeds. `schedule` is the fault schedule file, if any.
@@ -17,7 +17,7 @@ pub fn command(plan: &Plan, schedule: Option<&Path>, seeds: Range<u64>) -> Strin
     command_of(&plan.clone().into(), schedule, seeds)
 }
 
-/// Like [`command`], for any workload.
+/// Like [`command`], but takes an `AnyPlan`, which also supports the queue workloads and system options.
 pub fn command_of(plan: &AnyPlan, schedule: Option<&Path>, seeds: Range<u64>) -> String {
     format!("{} sim {} --seeds {seeds:?}", program(), flags_of(plan, schedule))
 }
@@ -27,7 +27,7 @@ pub fn flags(plan: &Plan, schedule: Option<&Path>) -> String {
     flags_of(&plan.clone().into(), schedule)
 }
 
-/// Like [`flags`], for any workload.
+/// Like [`flags`], but takes an `AnyPlan`, which also supports the queue workloads and system options.
 pub fn flags_of(plan: &AnyPlan, schedule: Option<&Path>) -> String {
     let workload = plan.workload();
     let options = plan.options();

@@ -37,7 +37,7 @@ pub struct Source {
     pub path: PathBuf,
     opening: Opening<Box<dyn BufRead>>,
     inference: Inference,
-    /// The format.
+    /// The file format, as specified by the user or detected.
     pub format: Format,
     /// How ambiguous lines are interpreted.
     pub reading: Reading,
@@ -135,7 +135,7 @@ pub struct RunRecord {
     workload: Option<String>,
     /// The names of the workload's flags that were given.
     workload_flags: Vec<String>,
-    /// The data type, if the ops do not determine it.
+    /// The model for the run's workload, or `None` if the model must be inferred from the ops.
     model: Option<Model>,
     /// The isolation level that the run has checked, for transactions.
     pub isolation: Option<Isolation>,
@@ -206,7 +206,8 @@ impl RunRecord {
         self.model == Some(Model::Bank)
     }
 
-    /// Returns the run's verdict if it is invalid or unknown for a reason outside the history.
+    /// Returns the run's verdict if it is invalid or unknown for a reason that checking the history can't
+    /// reveal, such as a node crash.
     pub fn own_verdict(&self) -> Option<&str> {
         (self.beyond_history && Verdict::of_word(&self.verdict) != Verdict::Valid)
             .then_some(self.verdict.as_str())
@@ -274,7 +275,7 @@ impl Source {
         })
     }
 
-    /// Reads times in this unit.
+    /// Sets the unit of the file's timestamps. `None` lets the reader determine it.
     #[must_use]
     pub fn in_unit(self, unit: Option<TimeUnit>) -> Source {
         Source { unit, ..self }
@@ -306,8 +307,8 @@ impl Source {
         Ok(())
     }
 
-    /// Returns `chosen`, unless it is `Auto`. The model then comes from the run's workload, or is inferred
-    /// from the ops.
+    /// Returns the model to check the history against. If `chosen` is `Auto`, the model comes from the run's
+    /// workload, or is inferred from the ops.
     pub fn ops(&self, chosen: Model) -> Result<Model, Refusal> {
         if self.is_untimed() {
             if !matches!(chosen, Model::Auto | Model::Transactions) {
@@ -326,9 +327,10 @@ impl Source {
         self.inference.ops().map_err(|why| refuse(&self.path, why))
     }
 
-    /// Finds the workload whose checker should be used, among the workloads that have no [`Model`] variant.
-    /// The choice is based on `--model` if given, else on the recorded or detected workload, else on the
-    /// first unrecognized op.
+    /// Returns the workload whose checker applies, if it is a workload without a [`Model`] variant.
+    ///
+    /// `model_name` is the value of `--model`. If it is `auto`, uses the recorded or detected workload. If
+    /// there is neither, looks for a workload that has the history's first unrecognized op.
     pub fn workload(&self, model_name: &str) -> Result<Option<&'static Entry>, Refusal> {
         let recorded = self.run.as_ref().and_then(|run| run.workload.as_deref());
         let name =
@@ -415,7 +417,8 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
     };
     let has_contradiction = record.details.checks.iter().any(is_contradiction)
         || failure.is_some_and(|failure| failure.sort == "history");
-    // If the checker gave up, a new check with different limits may reach a verdict.
+    // Determine whether the run's checker ran out of time or memory. If so, a new check with higher limits
+    // may still reach a verdict.
     let gave_up = record.details.checker_gave_up.unwrap_or_else(|| released::gave_up(reason.as_deref()));
 
     let setup = setup.unwrap_or_default();

@@ -123,8 +123,8 @@ impl Commands for AsyncSets {
     }
 }
 
-/// Parses the lost-write counters from `CACHE STATUS`. A cluster that isn't in async mode reports no window,
-/// and must not lose any writes.
+/// Parses the lost-write counters from `CACHE STATUS`. A cluster that isn't in async mode omits
+/// `async_window`. The window then defaults to 0, which allows no losses.
 fn losses(status: &Reply) -> Option<Losses> {
     let Reply::Text(status) = status else { return None };
     let lines = || str::from_utf8(status).unwrap_or_default().lines().filter_map(|line| line.split_once(':'));

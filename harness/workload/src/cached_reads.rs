@@ -46,7 +46,8 @@ impl Workload for CachedReads {
 
     fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Op, Ret = Ret>> {
         let spread = Spread::Halves { hot: self.hot, quiet: self.quiet };
-        // Never replace keys, so that cached values outlive the faults. This barely slows the checker.
+        // Never replace keys, so that clients still read their cached values during and after faults. The
+        // longer histories per key barely slow the checker.
         let share = Share { ops: u32::MAX, unanswered: u32::MAX };
         Box::new(per_key(Ops { last: 0 }, Keys::new(spread, share), seed))
     }

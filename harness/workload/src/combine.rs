@@ -4,8 +4,8 @@
 //! them guarantee that *a part observes exactly the history lines of its own ops*, as if it were running
 //! alone. A part's invariants, such as its limit on ops per key, therefore hold in any combination.
 //!
-//! Parts don't coordinate, so two parts can generate the same keys or values. Give them different subjects,
-//! or use a checker that tolerates duplicates.
+//! Parts don't coordinate, so two parts can generate the same keys or values. Give them separate keys and
+//! values, or use a checker that tolerates duplicates.
 //!
 //! At the end, every part issues its final reads, even if it finished early or never ran.
 
@@ -55,7 +55,8 @@ pub fn mix<G: Generator>(seed: u64, parts: impl IntoIterator<Item = (u32, G)>) -
 }
 
 impl<G> Mix<G> {
-    /// Picks one of these parts at random, by weight. Returns `None` if the list is empty.
+    /// Picks a random index from `among`, in proportion to the weights in `self.parts`. Returns `None` if
+    /// `among` is empty.
     fn drawn(&mut self, among: &[usize]) -> Option<usize> {
         let weight = |part: usize| u64::from(self.parts[part].weight.max(1));
         let all: u64 = among.iter().map(|&part| weight(part)).sum();
@@ -189,14 +190,14 @@ impl<G: Generator> Generator for Phases<G> {
 pub struct Reserve<G> {
     concurrency: u64,
     parts: Vec<Reserved<G>>,
-    /// The part to poll first. It advances after every op.
+    /// The index in `parts` of the generator to poll first. It advances after every op, for fairness.
     turn: usize,
 }
 
 #[derive(Clone, Debug)]
 struct Reserved<G> {
     inner: G,
-    /// The exclusive end of this part's range of slots.
+    /// The exclusive end of the range of client slots that this generator owns.
     end: u64,
     done: bool,
 }

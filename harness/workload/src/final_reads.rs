@@ -51,7 +51,8 @@ impl<Op: Clone> FinalReads<Op> {
         FinalReads { progress: Progress::new(ops.len()), ops }
     }
 
-    /// Decides what the driver does next.
+    /// Returns the next read to invoke, `Wait` if none can start now, or `Done` once all reads have succeeded
+    /// or been abandoned.
     pub fn next(&mut self, now: Now<'_>) -> Next<Op> {
         if let Some((process, position)) = self.progress.start(now.free) {
             let (key, op) = self.ops[position].clone();
@@ -101,8 +102,8 @@ impl Progress {
         if !served.is_empty() {
             return in_turn(&served, self.last);
         }
-        // Wait if any busy process hasn't failed yet. Errors often return faster than results, so that
-        // process may be connected to the only working node.
+        // Wait for any busy process whose last read didn't fail. Errors often return faster than results, so
+        // a slow process may be connected to the only working node.
         let is_promising = |process: &Process| !self.failed.contains(process);
         if self.open.keys().any(is_promising) { None } else { in_turn(free, self.last) }
     }

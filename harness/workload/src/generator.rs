@@ -33,7 +33,7 @@ pub struct Now<'a> {
     pub free: &'a [Process],
 }
 
-/// The driver's next action.
+/// A generator's instruction to its driver, which is the runner or the simulator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Next<Op> {
     /// Invoke this op now.
@@ -42,20 +42,21 @@ pub enum Next<Op> {
         process: Process,
         /// The key or object that the op acts on.
         key: Option<Key>,
-        /// The op.
+        /// The operation to invoke.
         op: Op,
     },
     /// No op is ready. Call again after an observation, when a process becomes free, or at `until` if it is
     /// set, whichever comes first.
     Wait {
-        /// Nanoseconds since the start of the run.
+        /// The time at which to call again, in nanoseconds since the start of the run.
         until: Option<u64>,
     },
-    /// This phase is over.
+    /// The generator has no more ops for the current phase, which is either the main workload or the final
+    /// reads.
     Done,
 }
 
-/// Decides the next op.
+/// A state machine that decides which op the clients invoke next, and when.
 pub trait Generator: Send {
     /// The type of the ops.
     type Op;
@@ -211,7 +212,8 @@ pub trait Workload: Send + Sync + 'static {
         None
     }
 
-    /// Kept for compatibility. Workloads now declare their own [flags](crate::registry::Flag).
+    /// Enables fencing tokens, if the workload has them. Kept for compatibility: workloads now declare their
+    /// own [flags](crate::registry::Flag).
     #[doc(hidden)]
     #[must_use]
     fn with_fencing(self) -> Self
@@ -221,7 +223,8 @@ pub trait Workload: Send + Sync + 'static {
         self
     }
 
-    /// Kept for compatibility with earlier releases.
+    /// Stops watchers from requesting progress notifications, if the workload has watchers. Kept for
+    /// compatibility.
     #[doc(hidden)]
     #[must_use]
     fn without_progress_requests(self) -> Self
@@ -255,7 +258,7 @@ pub trait Workload: Send + Sync + 'static {
         None
     }
 
-    /// Returns the number of other transactions that should commit while this one stays open.
+    /// Returns the number of other transactions that should commit while the transaction `_op` stays open.
     fn stays_open(&self, _op: &Self::Op) -> u32 {
         0
     }

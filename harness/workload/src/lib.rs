@@ -75,7 +75,7 @@ pub use transfers::Transfers;
 pub use unique_ids::UniqueIds;
 pub use watch::Watches;
 
-/// The old name, kept for compatibility.
+/// The old name of `ClientSlots`, kept for compatibility.
 #[doc(hidden)]
 pub use slots::ClientSlots as Seats;
 

@@ -65,14 +65,14 @@ pub(crate) struct ClientProgress {
 /// An op in progress.
 struct Open<Q> {
     process: Process,
-    /// The number of the op in this run.
+    /// The op's sequence number in the run, which identifies it in `Alarm::Timeout`.
     number: u64,
     /// The current call and its attempts.
     request: Request<Q>,
     /// The call ID of the latest attempt, which was sent to `node`.
     call: CallId,
     node: NodeId,
-    /// The server process that the last attempt was sent to, as a node ID and boot count.
+    /// The server process that the last attempt was sent to, as a node ID and that node's number of starts.
     at: (raft::NodeId, u32),
 }
 
@@ -101,7 +101,7 @@ pub(crate) struct Clients<M: Machine> {
 pub(crate) enum Issued {
     /// The generator has no more ops for the current phase of the run.
     Done,
-    /// No client can act now. Call again at this time, or earlier if an op ends.
+    /// No client can act now. Call again when an op ends, or at the given time if there is one.
     Until(Option<u64>),
 }
 
@@ -161,7 +161,7 @@ impl<M: Machine> Clients<M> {
         usize::try_from(process.0 % self.open.len() as u64).expect("there are few clients")
     }
 
-    /// Gives a call a request ID, if the client has a session.
+    /// Wraps a call in a `Request`. A write gets a request ID if the client has a session.
     fn with_request_id(&mut self, process: Process, mut call: Call<M::Query>) -> Request<M::Query> {
         let client = self.client(process);
         if let Some(session) = self.sessions.as_mut().map(|sessions| &mut sessions[client]) {
@@ -186,7 +186,8 @@ impl<M: Machine> Clients<M> {
         self.open[client] = Some(open);
     }
 
-    /// Handles the response to a call. If the client still waits for it, this may end the op.
+    /// Handles the response to a call by retrying the call, sending the op's next call, or ending the op.
+    /// Ignores the response if no client is waiting for it.
     pub(crate) fn receive(
         &mut self,
         cluster: &mut SimCluster<M>,
@@ -282,7 +283,7 @@ impl<M: Machine> Clients<M> {
         }
     }
 
-    /// Ends an op with a `fail` or `info` outcome.
+    /// Ends an op with a `fail` or `info` outcome, and records that outcome in the history.
     fn end(&mut self, cluster: &mut SimCluster<M>, open: &Open<M::Query>, outcome: Outcome<Infallible>) {
         self.ops.history_mut().end(cluster.now - self.start, open.process, outcome);
         self.ended(cluster, open);

@@ -58,7 +58,7 @@ pub(crate) trait Ops<M: Machine> {
         responder: Option<Responder<'_, M>>,
     ) -> Result<Then<M::Query>, InvalidResponse>;
 
-    /// Returns the [situations](Machine::situations) that the clients encountered, for the coverage report.
+    /// Returns the names of the [coverage scenarios](Machine::situations) that occur in the history.
     fn situations(&self) -> Vec<&'static str>;
 
     /// Returns the history so far.

@@ -1,4 +1,4 @@
-//! Clients with sessions: they repeat a request until they know its outcome.
+//! Retry logic for clients with sessions, which resend a write until they know its outcome or time out.
 //!
 //! A client of etcd sends a write once. Without a reply it never learns whether the write took effect, and
 //! must not send it again, since it could take effect twice. Our own protocol solves this with
@@ -106,7 +106,7 @@ impl<Q: Clone> Request<Q> {
         self.call.clone()
     }
 
-    /// The call.
+    /// Returns the call without counting an attempt.
     pub(crate) fn call(&self) -> &Call<Q> {
         &self.call
     }

@@ -15,7 +15,7 @@ pub(crate) struct Clock {
     /// no fault is active.
     drift: i8,
     pub(crate) usual_drift: i8,
-    /// How far the wall clock is ahead of true time.
+    /// How far the wall clock is ahead of true (simulator) time, in nanoseconds.
     pub(crate) offset: i64,
     /// The wall clock's offset when no fault is active.
     usual: i64,
@@ -57,7 +57,8 @@ impl Clock {
         self.since.saturating_add(ahead.saturating_mul(100).div_ceil(self.rate()))
     }
 
-    /// Changes the rate: from now on the clock runs this many percent too fast.
+    /// Makes the monotonic clock run `percent` percent too fast from `now` on, or too slow if `percent` is
+    /// negative.
     pub(crate) fn drift(&mut self, now: u64, percent: i8) {
         self.mono = self.mono_at(now);
         self.since = now;
@@ -76,7 +77,8 @@ impl Clock {
         self.jumps = 0;
     }
 
-    /// How far the monotonic clock is ahead of the true time since its process began, in nanoseconds.
+    /// Returns how many nanoseconds the monotonic clock has gained on true (simulator) time since the process
+    /// started.
     pub(crate) fn ahead(&self, now: u64) -> i64 {
         let (shown, true_time) = (self.mono_at(now), now.saturating_sub(self.began));
         i64::try_from(shown).unwrap_or(i64::MAX) - i64::try_from(true_time).unwrap_or(i64::MAX)

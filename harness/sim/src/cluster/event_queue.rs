@@ -29,7 +29,7 @@ impl<H> EventQueue<H> {
         self.add((time, self.pushed), event);
     }
 
-    /// Adds an event that happens after all others of that time.
+    /// Adds an event that runs after all events that `push` adds for the same time.
     pub(crate) fn push_last(&mut self, time: u64, event: H) {
         self.pushed += 1;
         self.add((time, LAST | self.pushed), event);

@@ -62,7 +62,8 @@ impl<M: Machine> SimCluster<M> {
         ProcessExit { node: id, pid, status: status.to_owned(), killed }
     }
 
-    /// True if a fault may kill this node. A cache keeps its data in memory, so other nodes must have copies.
+    /// True if a fault may kill this node. The cache keeps its data in memory, so a cache node may only be
+    /// killed if other nodes have copies of its data.
     fn can_end(&self, id: NodeId) -> bool {
         M::Second::can_end(&self.nodes, index_of(id))
     }
@@ -100,9 +101,9 @@ impl<M: Machine> SimCluster<M> {
         others < (self.nodes.len() - 1) / 2 && self.can_spare(index_of(id))
     }
 
-    /// Prepares the cluster for the progress check: disables settings that act like faults, restarts stopped
-    /// nodes, resumes paused nodes and makes links fast. Also repairs corrupt event files, because nodes
-    /// don't.
+    /// Prepares the cluster for the liveness check: disables stalls and random power cuts, makes links fast,
+    /// and resumes or restarts nodes. Also repairs the event store's corrupt event files, which nodes never
+    /// repair themselves.
     pub(crate) fn heal_all(&mut self) {
         self.calm();
         for index in 0..self.nodes.len() {
@@ -272,8 +273,8 @@ impl<M: Machine> Target for SimCluster<M> {
             }
             let node = self.node(*id);
             if let Some(rotten_bit) = node.disk.flip_bit(rot::is_protected(&node.disk, node.damaged)) {
-                // Don't mark the node as damaged if only an event file is corrupt, because the node must
-                // still be able to start.
+                // A `damaged` node is allowed to fail on startup. Don't set the flag for one of the event
+                // store's event files, because the node must start even if such a file is corrupt.
                 self.node_mut(*id).damaged |= !rotten_bit.0.ends_with(attachment::SUFFIX);
                 rotten.insert(*id, as_rot(rotten_bit));
             }

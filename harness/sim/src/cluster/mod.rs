@@ -59,15 +59,15 @@ use crate::system::{Background, Machine};
 
 const SECOND: u64 = 1_000_000_000;
 
-/// After a power cut in the middle of a disk call, the power returns after this time, in nanoseconds.
+/// The duration of a power cut that is triggered during a disk call, in nanoseconds.
 const POWER_BACK: u64 = 200_000_000;
 
 /// The event limit per virtual second, which detects runaway clusters. Nine healthy nodes produce about two
 /// thousand events.
 const MAX_EVENTS_PER_SECOND: u64 = 1_000_000;
 
-/// In runs with uneven speeds, a link, disk sync or event loop iteration is only slowed down if its normal
-/// latency is at most this many nanoseconds. This keeps heartbeats within the election timeout.
+/// The highest base latencies, in nanoseconds, at which `Settings::uneven` may slow down a link, a disk sync
+/// and an event loop iteration. These limits keep heartbeats within the election timeout.
 const SLOWEST_LINK: u64 = 20_000_000;
 const SLOWEST_SYNC: u64 = 5_000_000;
 const SLOWEST_TURN: u64 = 500_000;
@@ -99,7 +99,7 @@ pub(crate) enum SimEvent<M: Machine> {
     Late { node: usize, boot: u32, event: Event<M::Query> },
     /// A process takes a step of background work.
     Work { node: usize, boot: u32 },
-    /// A strobing wall clock jumps again.
+    /// A node's wall clock makes its next jump in a strobe fault, which moves the clock back and forth.
     Strobe { node: usize, strobe: Strobe },
     /// A message arrives on a connection between the data planes ([`SecondCore`]) of two nodes.
     Frame { link: Link, number: u64 },
@@ -145,7 +145,7 @@ pub(crate) struct ClusterConfig {
     pub(crate) bugs: Bugs,
     /// Whether processes run [background work](Background) in addition to the state machine.
     pub(crate) has_background: bool,
-    /// The cache's initial shard placement. Other systems ignore it.
+    /// The strategy for placing the cache's shards on nodes. Other systems ignore it.
     pub(crate) placement: Placement,
 }
 
@@ -156,7 +156,7 @@ pub(crate) struct SimCluster<M: Machine> {
     /// The network between the nodes' data planes ([`SecondCore`]), which is separate from the Raft network.
     pub(crate) second: SecondPlane<M>,
     pub(crate) coverage: Coverage,
-    /// The first violation.
+    /// The first violation that the simulator detected, such as a broken invariant. It ends the run.
     pub(crate) breach: Option<Breach>,
     /// True to ignore violations that can only be detected by inspecting a node's internal state.
     pub(crate) black_box: bool,
@@ -169,7 +169,8 @@ pub(crate) struct SimCluster<M: Machine> {
     pub(crate) leader_transfers: LeaderTransfers,
     /// The timestamped trace lines, if tracing is enabled.
     pub(crate) trace: Option<Vec<(u64, String)>>,
-    /// The number of events when the current virtual second began.
+    /// The total number of events processed before the current virtual second, for enforcing
+    /// `MAX_EVENTS_PER_SECOND`.
     before_this_second: u64,
     config: ClusterConfig,
     queue: EventQueue<SimEvent<M>>,
@@ -354,8 +355,8 @@ impl<M: Machine> SimCluster<M> {
         self.nodes.iter().position(|node| node.id == id && node.state != NodeState::Vacant)
     }
 
-    /// A hash of everything that happened so far: the content of each message, every change on a disk, every
-    /// state.
+    /// Returns a hash of the run so far, which covers delivered messages, disk changes and the current state
+    /// of each running node.
     pub(crate) fn digest(&self) -> Digest {
         let mut digest = self.digest;
         for node in &self.nodes {
@@ -368,7 +369,8 @@ impl<M: Machine> SimCluster<M> {
         digest
     }
 
-    /// Compares the states of all running nodes. All of them must have applied the whole log.
+    /// Checks that the state machines of all running nodes are identical. The nodes must have applied the
+    /// whole log.
     pub(crate) fn compare_states(&mut self) -> Result<(), Breach> {
         for node in &self.nodes {
             let Some(replica) = &node.replica else { continue };
@@ -378,7 +380,7 @@ impl<M: Machine> SimCluster<M> {
         Ok(())
     }
 
-    /// Adds a line to the trace, if there is one.
+    /// Adds a line to the trace, if tracing is enabled.
     pub(crate) fn trace_line(&mut self, line: impl FnOnce() -> String) {
         if let Some(trace) = &mut self.trace {
             trace.push((self.now, line()));
@@ -658,8 +660,8 @@ impl<M: Machine> SimCluster<M> {
         }
     }
 
-    /// Handles a node that halted itself. This is a violation unless a disk error, corruption or the node's
-    /// removal explains it.
+    /// Handles a node that halted itself. Records a violation unless a disk error, corruption or the node's
+    /// removal from the cluster explains the halt.
     fn on_halt(&mut self, index: usize, why: &Halt) {
         let id = self.nodes[index].id;
         self.trace_line(|| format!("{id} halts: {why}"));
@@ -694,7 +696,7 @@ impl<M: Machine> SimCluster<M> {
     }
 }
 
-/// Chooses slower nodes and links, in runs with uneven speeds.
+/// Chooses which disks, event loops and links to slow down when `Settings::uneven` is set.
 struct Uneven {
     rng: ChaCha8Rng,
     enabled: bool,

@@ -139,7 +139,7 @@ pub(crate) struct Arrivals {
     pub(crate) again: Option<Arrival>,
 }
 
-/// The in-flight messages that still arrive when a process exits.
+/// The portion of a link's in-flight messages that still arrives when a process exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Arriving {
     /// All in-flight messages arrive.
@@ -311,7 +311,8 @@ impl<L: Parcel> Network<L> {
         }
     }
 
-    /// Heals a link, and sends its held messages in order.
+    /// Heals a partitioned link and resends its held messages in order. Returns their arrivals, and how many
+    /// messages the partition held or dropped.
     pub(crate) fn mend(&mut self, now: u64, link: Link) -> (Vec<Arrival>, CutCounts) {
         let ordered = self.is_ordered();
         let wire = self.wire(link);
@@ -425,7 +426,8 @@ impl<L> Wire<L> {
         }
     }
 
-    /// Keeps a message at the sender. The oldest is dropped if there are too many.
+    /// Queues a message at the sender while the receiver is down. Drops the oldest message if the queue is
+    /// full.
     fn queue_at_sender(&mut self, parcel: L) {
         self.waiting.push_back(parcel);
         if self.waiting.len() > HELD {
@@ -493,7 +495,7 @@ mod tests {
         )
     }
 
-    /// A message that can be recognized by its term.
+    /// Creates a dummy message. Tests use `term` to tell messages apart.
     fn message(from: u16, to: u16, term: u64) -> Envelope {
         Envelope {
             from: Member(from),

@@ -32,13 +32,13 @@ pub(crate) enum NodeState {
 #[expect(clippy::struct_excessive_bools, reason = "each flag tracks a different fault")]
 pub(crate) struct Node<M: Machine> {
     pub(crate) id: NodeId,
-    /// The replica, while there is a process.
+    /// The Raft replica, or `None` while the node is down.
     pub(crate) replica: Option<Replica<M, SimDisk>>,
     /// The state of the process's background work, if the workload needs any.
     pub(crate) background: Option<M::Background>,
     /// The event loop of the data plane that runs beside the Raft replica. Only the cache has one.
     pub(crate) second: Option<SecondLoop<M>>,
-    /// The membership that the last process knew when it ended.
+    /// The Raft membership that the node had when its process last exited.
     pub(crate) members: Option<Arc<Membership>>,
     pub(crate) disk: SimDisk,
     pub(crate) clock: Clock,
@@ -65,7 +65,8 @@ pub(crate) struct Node<M: Machine> {
     /// The order of messages and timers in the next event loop iteration. Only set right after the node is
     /// resumed.
     pub(crate) wake_order: Option<WakeOrder>,
-    /// The boot count, which identifies the current process. Events for earlier processes are ignored.
+    /// The number of times that the node has been started. Scheduled events carry this number, so that events
+    /// from before a restart can be ignored.
     pub(crate) boot: u32,
     /// Events that the node hasn't handled yet.
     pub(crate) inbox: Vec<Event<M::Query>>,

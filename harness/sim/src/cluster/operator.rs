@@ -51,7 +51,7 @@ pub(crate) struct Operator {
     /// The schedule for random extra requests, as (mean interval in nanoseconds, next due time, allowed
     /// kinds).
     optional: Option<(u64, u64, OperatorRequest)>,
-    /// True once faults have ended. The operator then makes no optional requests, and shuts down removed
+    /// True once faults have ended. The operator then makes no more random requests, and shuts down removed
     /// members immediately.
     finishing: bool,
 }
@@ -86,12 +86,12 @@ impl Operator {
         }
     }
 
-    /// Marks this slot's member for removal.
+    /// Marks the member that runs in `slot` (a machine position) for removal from the cluster.
     pub(crate) fn vacate_slot(&mut self, slot: Slot) {
         self.to_vacate[index_of(slot)] = true;
     }
 
-    /// Allows a new member to fill this slot.
+    /// Undoes `vacate_slot`, so that the operator adds a new member if `slot` is vacant.
     pub(crate) fn refill_slot(&mut self, slot: Slot) {
         self.to_vacate[index_of(slot)] = false;
     }
@@ -108,7 +108,8 @@ impl Operator {
         self.to_vacate.fill(false);
     }
 
-    /// Returns the number of tasks left until every slot has a healthy voter.
+    /// Counts the problems that the operator still has to fix, such as a vacant slot, a corrupt disk, a node
+    /// that isn't a voter, or a joint membership.
     pub(crate) fn open_tasks<M: Machine>(cluster: &SimCluster<M>) -> u64 {
         let members = &cluster.members.1;
         let out_of_order = |(at, node): (usize, &crate::cluster::node::Node<M>)| {
@@ -192,7 +193,7 @@ impl Operator {
         }
     }
 
-    /// Whether the node found its disk damaged, and will not start again.
+    /// True if the node at index `at` failed to start because its disk is corrupt.
     fn has_lost_disk<M: Machine>(cluster: &SimCluster<M>, at: usize) -> bool {
         matches!(cluster.nodes[at].state, NodeState::Refused(_))
     }
@@ -259,8 +260,8 @@ impl Operator {
         if let Some(id) = orphan {
             return Some(vec![Change::Remove(id)]);
         }
-        // Make a requested removal only if the remaining voters are a majority of the full cluster size. This
-        // limit doesn't apply to a member with a lost disk.
+        // Honor `to_vacate` only if the remaining voters would be a majority of the full cluster size. Other
+        // removals, such as after disk corruption, have no such limit.
         let enough = members.voters().len() > cluster.nodes.len() / 2 + 1;
         let leaves = |at: &usize| {
             let wanted = (enough && self.to_vacate[*at])
@@ -268,7 +269,8 @@ impl Operator {
                 || matches!(removal(cluster, cluster.nodes[*at].id), Some(Removal::Due));
             wanted && !is_vacant(*at) && members.contains(cluster.nodes[*at].id)
         };
-        // One removal may have to wait for another, so prefer a node that can leave now.
+        // For the cache, prefer a node whose removal leaves a healthy quorum, because other removals have to
+        // wait.
         let can_leave = |at: &usize| {
             let next = members.change(&[Change::Remove(cluster.nodes[*at].id)]);
             M::Second::EXISTS && next.is_ok_and(|next| self.allows(cluster, members, &next))
@@ -350,8 +352,8 @@ impl Operator {
                 cluster.membership_unsure_until = cluster.now + PENDING_CHANGE_TIMEOUT;
                 // Like the admin commands, make the request conditional on the membership being unchanged.
                 let since = Change::Since(cluster.members.0);
-                // Omit the condition for systems with published seeds, because those seeds must keep
-                // producing the same runs. Workloads with background work have no published seeds.
+                // Omit the condition if it would change the runs of seeds that have been published. Workloads
+                // with background work have no published seeds, so they always include it.
                 let since = (!M::HAS_PUBLISHED_SEEDS || cluster.config.has_background).then_some(since);
                 (at, Call::Change(since.into_iter().chain(changes).collect()))
             }
@@ -380,7 +382,8 @@ impl Operator {
     }
 }
 
-/// Returns the precondition for removing this member, according to the most up-to-date node.
+/// Asks the most up-to-date state machine what must happen before `member` can be removed. Returns `None` if
+/// all nodes are down.
 fn removal<M: Machine>(cluster: &SimCluster<M>, member: NodeId) -> Option<Removal<M::Query>> {
     let is_lost = cluster.index_of_member(member).is_some_and(|at| Operator::has_lost_disk(cluster, at));
     Some(newest(cluster)?.removal(member, is_lost))
@@ -405,7 +408,8 @@ fn slot_context(at: usize) -> Bytes {
     Bytes::from(slot_at(at).to_string())
 }
 
-/// The member that was added for this vacant slot and has not started yet; the latest, if there are several.
+/// Returns the member that was added for the vacant slot at index `at` but hasn't started yet. If there are
+/// several, returns the newest.
 fn new_member_for<M: Machine>(members: &Membership, cluster: &SimCluster<M>, at: usize) -> Option<NodeId> {
     if cluster.nodes[at].state != NodeState::Vacant {
         return None;

@@ -1,4 +1,4 @@
-//! Processes and machines of the cluster: how they start, stop, pause, lose their disks, and are replaced.
+//! Starts, stops, resumes and replaces the simulated nodes, and applies clock faults to them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::system::{Background as _, Machine};
 const RECOVERY_CALLS: u64 = 12;
 
 impl<M: Machine> SimCluster<M> {
-    /// Starts a process, unless one runs already or the disk was found damaged. Returns whether it started.
+    /// Starts the node's process if it is down and may be restarted. Returns true if the process started.
     pub(crate) fn start_process(&mut self, index: usize) -> bool {
         let node = &self.nodes[index];
         if !node.can_start() {
@@ -114,7 +114,8 @@ impl<M: Machine> SimCluster<M> {
         }
     }
 
-    /// Chooses the number of disk calls after which the power fails again during recovery, if it does.
+    /// Decides whether a node that is recovering from a power cut loses power again. If so, returns the
+    /// number of disk calls before the new cut.
     fn power_cut_again(&mut self, index: usize) -> Option<u64> {
         // Cap the probability so that recovery eventually succeeds.
         let percent = u32::from(self.config.settings.power_cut_again.min(90));
@@ -291,7 +292,8 @@ impl<M: Machine> SimCluster<M> {
     pub(crate) fn can_spare(&self, index: usize) -> bool {
         let mut rest = self.sound_members();
         rest.remove(&self.nodes[index].id);
-        // Include the last membership of each node that is down, because it may restart with that membership.
+        // Also consider the last membership of each node that is down, because the node may restart with it.
+        // Systems with published seeds skip this check.
         let down = self.nodes.iter().filter(|node| node.replica.is_none() && !M::HAS_PUBLISHED_SEEDS);
         let down = down.filter_map(|node| node.members.as_ref());
         let believed = self.nodes.iter().filter_map(|node| node.replica.as_ref());

@@ -1,9 +1,9 @@
-//! Protects the bytes whose corruption no log could detect.
+//! Keeps bit rot faults away from the bytes whose corruption no write-ahead log could detect.
 //!
-//! Damage at the end of a log is either a torn write or bit rot in the last group. Only the persisted sync
-//! position (the [mark](mod@wal::hard)) distinguishes them, and it is written after the log has been idle for
-//! ten milliseconds. Until then, corruption looks like a torn write, so recovery truncates an acknowledged
-//! group. No implementation could avoid that, so such a run would prove nothing.
+//! Damage at the end of a log is either a torn write or bit rot in the last group of writes. Only the
+//! persisted sync position (the [mark](mod@wal::hard)) distinguishes them, and it is written after the log
+//! has been idle for ten milliseconds. Until then, corruption looks like a torn write, so recovery truncates
+//! an acknowledged group. No implementation could avoid that, so such a run would prove nothing.
 //!
 //! All other data may be corrupted. Older groups are followed by later groups, snapshots have checksums, and
 //! `hard` stores two copies of the term and vote. It stores the mark only once, however, and falls back to

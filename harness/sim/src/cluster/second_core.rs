@@ -114,7 +114,7 @@ pub(crate) struct Process<'a> {
     /// Whether faults are over, and progress is required.
     pub(crate) is_calm: bool,
     pub(crate) settings: &'a Settings,
-    /// The cache's initial shard placement.
+    /// The strategy for placing the cache's shards on nodes.
     pub(crate) placement: Placement,
 }
 
@@ -139,7 +139,7 @@ pub(crate) enum Input<M: Machine> {
 pub(crate) struct Output<M: Machine> {
     /// Messages to other nodes, each with the number of its connection. A new number opens a new connection.
     pub(crate) send: Vec<(NodeId, u64, MessageOf<M>)>,
-    /// Incoming connections to close.
+    /// The incoming connections to close, each as the sending node and the connection number.
     pub(crate) close: Vec<(NodeId, u64)>,
     pub(crate) reply: Vec<(CallId, Outcome<M::Reply>)>,
     /// Calls to the replica. Their outcomes are not reported.
@@ -152,7 +152,7 @@ pub(crate) struct Output<M: Machine> {
     pub(crate) has_left: bool,
     /// Lines to add to the trace.
     pub(crate) remarks: Vec<String>,
-    /// The [situations](Machine::situations) that occurred.
+    /// The names of the [coverage scenarios](Machine::situations) that occurred.
     pub(crate) occurred: Vec<&'static str>,
 }
 
@@ -193,7 +193,7 @@ pub(crate) struct SecondLoop<M: Machine> {
     busy_until: u64,
     /// The time of the next scheduled iteration.
     pass_at: Option<u64>,
-    /// The last applied index for which a notification was scheduled.
+    /// The highest applied Raft index for which an `Input::Applied` has been scheduled.
     notified: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Effects of single faults on a simulated cluster.
+//! Tests the effects of individual faults on a simulated cluster.
 
 use nemesis::{ClockReading, Nodes, Shift, Skew, Span, Target};
 use rand::SeedableRng;

@@ -12,14 +12,14 @@ use replica::{Call, CallId, Outcome};
 use crate::cluster::{SimCluster, index_of};
 use crate::system::Machine;
 
-/// The start of the call ID range for transfers. The progress check's probe writes use higher IDs.
+/// The start of the call ID range for leadership transfer requests.
 const FIRST_CALL: u64 = 1 << 50;
 
 /// Transfers that the nemesis has requested.
 #[derive(Default)]
 pub(crate) struct LeaderTransfers {
     calls: u64,
-    /// The node that each open call was sent to.
+    /// The node that each unanswered transfer request was sent to.
     asked: LiteMap<CallId, NodeId>,
     successors: LiteMap<NodeId, raft::NodeId>,
 }

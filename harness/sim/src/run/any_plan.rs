@@ -1,5 +1,5 @@
-//! Defines [`AnyPlan`], which extends [`Plan`] with system options and with the workloads that [`Name`]
-//! lacks.
+//! Defines [`AnyPlan`], which extends [`Plan`] with system options and with the queue workloads, which have
+//! no variant in [`Name`].
 
 use std::sync::atomic::AtomicBool;
 
@@ -55,7 +55,8 @@ impl System {
     }
 }
 
-/// The configuration that all runs of a sweep share, for any simulated workload.
+/// The configuration that all seeds of a sweep share. Unlike `Plan`, it supports the queue workloads and
+/// system options.
 #[derive(Clone, Debug)]
 pub struct AnyPlan {
     base: Plan,
@@ -105,7 +106,7 @@ impl AnyPlan {
         self.workload.as_str()
     }
 
-    /// Runs this seed, stopping early if `stop` is set.
+    /// Simulates the run for `seed`, stopping early if `stop` is set.
     pub fn run_until(&self, seed: u64, stop: &AtomicBool) -> RunResult {
         self.check(seed, stop).result
     }

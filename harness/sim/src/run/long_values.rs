@@ -1,4 +1,4 @@
-//! Extra writes that are invisible to the workload.
+//! Background writes of values with random lengths, which don't appear in the workload's history.
 //!
 //! Workloads write short values of similar length. Without extra writes, byte limits would rarely be reached,
 //! and a log entry would always fit in the space of the entry that it replaces. For the cache, these writes

@@ -68,8 +68,8 @@ const CATCH_UP: u64 = 20 * SECOND;
 /// The first call ID of the writes that test whether nodes can commit.
 const PROBE: CallId = CallId(1 << 52);
 
-/// The maximum number of membership changes that may restart the `CATCH_UP` timer. It allows for about two
-/// replacements per slot, including learner and joint consensus steps.
+/// The maximum number of membership changes that may restart the `CATCH_UP` timer. It allows each node to be
+/// replaced about twice, including learner and joint consensus steps.
 const MAX_MEMBERSHIP_CHANGES: u32 = 50;
 
 /// The maximum number of ops in a run. The history stays in memory until it is checked, and takes about two
@@ -89,9 +89,9 @@ pub struct RunConfig {
     pub time_limit: Duration,
     /// The settings of the simulated network, disks and nodes.
     pub settings: Settings,
-    /// The faults.
+    /// The schedule of faults to inject.
     pub schedule: Schedule,
-    /// Bugs to switch on.
+    /// The deliberate bugs to enable in the servers.
     pub bugs: Bugs,
     /// A power cut to inject at a specific disk call.
     pub power_cut: Option<PowerCut>,
@@ -133,7 +133,7 @@ pub struct RunResult {
     pub digest: u64,
     /// The faults as they were injected.
     pub faults: Vec<AppliedFault>,
-    /// How many calls each disk received.
+    /// The number of changes, such as writes and syncs, that each node's disk completed.
     pub disk_calls: Vec<u64>,
     /// The trace, with one line per event, if tracing was enabled.
     pub trace: Option<String>,
@@ -145,9 +145,9 @@ pub struct RunResult {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CheckedRun {
-    /// The result.
+    /// The run's outcome and statistics.
     pub result: RunResult,
-    /// The failed checks. The first one is the outcome of the run.
+    /// The failed checks. The first of them determines `result.outcome`.
     pub failures: Vec<Failure>,
 }
 
@@ -178,14 +178,14 @@ impl ObservedRun {
 pub(crate) struct Needs {
     /// Whether processes run background work in addition to the state machine.
     pub(crate) background: bool,
-    /// The workload-specific situations to include in the coverage report.
+    /// The names of the workload-specific scenarios that the coverage report counts.
     pub(crate) situations: &'static [&'static str],
     pub(crate) audit: Option<Audit>,
-    /// The cache's initial shard placement. Other systems ignore it.
+    /// The strategy for placing the cache's shards on nodes. Other systems ignore it.
     pub(crate) placement: Placement,
 }
 
-/// Runs one configuration.
+/// Simulates one run, and returns its result, failed checks and history.
 pub(crate) fn run<M: Machine>(
     config: &RunConfig,
     ops: Box<dyn Ops<M>>,
@@ -193,7 +193,8 @@ pub(crate) fn run<M: Machine>(
     options: RunOptions<'_>,
 ) -> ObservedRun {
     let mut run = Run::new(config, ops, needs, options);
-    // After a panic, the run doesn't continue. `finish` only collects what was recorded.
+    // Report a panic as a failure. The run's state may be inconsistent afterwards, but `finish` only collects
+    // what was recorded.
     match panics::catch(|| run.run()).unwrap_or_else(|panic| Err(vec![Failure::from_panic(panic)])) {
         Ok(outcome) => run.finish(outcome, Vec::new()),
         Err(failures) => run.finish(failures[0].outcome.clone(), failures),
@@ -221,7 +222,7 @@ struct Run<'a, M: Machine> {
     start: u64,
     /// When the next [`Alarm::Check`] is due.
     next_check: Option<u64>,
-    /// See [`RunResult::unproven`].
+    /// Why the run tested too little to reveal a violation. See [`RunResult::unproven`].
     unproven: Option<String>,
 }
 
@@ -643,7 +644,8 @@ impl<'a, M: Machine> Run<'a, M> {
         outcome
     }
 
-    /// Audits the log and records its coverage. Returns the first violation, except in black-box mode.
+    /// Runs the workload's own check of the Raft log, if it has one, and records the scenarios covered.
+    /// Returns the first violation, except in black-box mode.
     fn audit_log(&mut self) -> Option<Failure> {
         let findings = self.audit?(self.cluster.view.timeline.as_ref()?, self.config.bugs);
         self.cluster.coverage.occurred(&findings.situations);
@@ -722,8 +724,9 @@ impl<'a, M: Machine> Run<'a, M> {
         format!("{open}{unanswered_reads}{copies}{outstanding}{}", nodes.join("; "))
     }
 
-    /// Computes [`RunResult::digest`]. It includes the error messages in the history. It excludes the
-    /// checker's explanation, because how far a witness is reduced depends on the time available.
+    /// Computes [`RunResult::digest`]. The hash includes the error messages in the history. It excludes the
+    /// checker's explanation, because the size of a counterexample depends on the time available to reduce
+    /// it.
     fn digest(&self, outcome: &RunOutcome) -> u64 {
         let mut digest = self.cluster.digest();
         self.clients.ops.history().digest(&mut digest);

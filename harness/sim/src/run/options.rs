@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// what counts as a failure.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct RunOptions<'a> {
-    /// Record what happens, line by line.
+    /// Record a trace, with one line per event.
     pub trace: bool,
     /// Record the inputs of each Raft core.
     pub core_inputs: bool,
@@ -22,7 +22,7 @@ impl<'a> RunOptions<'a> {
         RunOptions::default()
     }
 
-    /// Records a trace.
+    /// Returns the default options with tracing enabled.
     pub fn traced() -> RunOptions<'static> {
         RunOptions { trace: true, ..RunOptions::default() }
     }

@@ -1,4 +1,5 @@
-//! The parameters of a sweep, and how they combine with a seed to define a run.
+//! The parameters of a sweep (one simulated run for each of many seeds), and how they combine with a seed to
+//! define a run.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -22,7 +23,7 @@ use crate::system::{OpSource, System, simulate};
 pub struct Plan {
     /// The system, or `None` for the workload's default system.
     pub system: Option<System>,
-    /// The workload.
+    /// The workload that the clients run.
     pub workload: Name,
     /// The number of nodes.
     pub nodes: u16,
@@ -32,11 +33,11 @@ pub struct Plan {
     pub rate: f64,
     /// How long clients and faults are active, in virtual time.
     pub time_limit: Duration,
-    /// The kinds of faults to mix.
+    /// The kinds of faults that a random schedule may contain.
     pub kinds: Kinds,
     /// A fixed schedule of faults, instead of a random one.
     pub schedule: Option<Schedule>,
-    /// Bugs to switch on.
+    /// The deliberate bugs to enable in the servers.
     pub bugs: Bugs,
 }
 
@@ -88,8 +89,8 @@ impl Plan {
         } else {
             let drawn = settings.within_leases(drawn_schedule());
             let settings = settings.for_faults(&self.kinds);
-            // Only the event store gets extra power cuts. They would change the runs of published Raft seeds,
-            // and could destroy a cache shard's last copy.
+            // Only the event store gets power cuts outside the schedule. For Raft, they would change the runs
+            // of published seeds. For the cache, they could destroy a shard's last copy.
             let settings = match self.simulated() {
                 System::Raft | System::Cache => settings,
                 System::EventStore => {
@@ -120,12 +121,12 @@ impl Plan {
         }
     }
 
-    /// Runs this seed.
+    /// Simulates the run for `seed`.
     pub fn run(&self, seed: u64) -> RunResult {
         self.run_with(&self.config(seed), RunOptions::none())
     }
 
-    /// Runs this seed, stopping early if `stop` is set.
+    /// Simulates the run for `seed`, stopping early if `stop` is set.
     pub fn run_until(&self, seed: u64, stop: &AtomicBool) -> RunResult {
         self.run_with(&self.config(seed), RunOptions::none().until(stop))
     }

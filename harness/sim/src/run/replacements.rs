@@ -84,7 +84,8 @@ impl<M: Machine> Run<'_, M> {
         self.cluster.coverage.fault(fault.kind(), false);
     }
 
-    /// Checks the progress of all replacements.
+    /// Records the progress of each `membership` fault, and stops tracking a fault once its new member is a
+    /// voter.
     pub(super) fn check_replacements(&mut self) {
         let mut pending = std::mem::take(&mut self.replacements);
         pending.retain_mut(|replacement| !self.is_replaced(replacement));

@@ -46,7 +46,7 @@ impl OperatorRequest {
     }
 }
 
-/// Limits that are low enough to be reached in a run.
+/// Server resource limits, set low enough for a short run to reach them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Limits {
@@ -74,9 +74,10 @@ pub struct Settings {
     pub sync: u64,
     /// The size of a log segment, in bytes.
     pub segment_size: u64,
-    /// How many bytes of zeros are written ahead of the log.
+    /// The number of zero bytes that a node preallocates after the end of its log.
     pub zeros_ahead: u64,
-    /// The maximum size of the entries in one append, in bytes. With 1, each append has one entry.
+    /// The maximum size of the entries in one Raft append message, in bytes. A limit of 1 gives one entry per
+    /// message.
     pub append: usize,
     /// How many appends may be in flight to a follower.
     pub window: usize,
@@ -106,8 +107,8 @@ pub struct Settings {
     /// transfers.
     #[serde(default, rename = "wishes", skip_serializing_if = "Option::is_none")]
     pub operator_interval: Option<Span>,
-    /// The kinds of random request that the operator makes. Older replay files omit this field, which allows
-    /// both kinds.
+    /// The kinds of random request that the operator makes. Older replay files omit this field, and get both
+    /// membership changes and leadership transfers.
     #[serde(default, rename = "wish", skip_serializing_if = "OperatorRequest::is_any")]
     pub operator_requests: OperatorRequest,
     /// Whether clients have sessions, and so can repeat a request whose outcome they do not know.
@@ -118,17 +119,18 @@ pub struct Settings {
     /// Whether nodes stall now and then, for up to 50 ms.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stalls: bool,
-    /// Low limits, and values long enough to reach them. `None` for the defaults.
+    /// Lowers the servers' resource limits, and enables extra writes of long values to reach them. `None`
+    /// keeps the default limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<Limits>,
     /// If set, repeatedly cuts each node's power after a random number of disk calls, below this limit. This
     /// tests crashes between back-to-back disk calls, which faults scheduled by time rarely hit.
     #[serde(default, rename = "power", skip_serializing_if = "Option::is_none")]
     pub power_cut_within: Option<u64>,
-    /// Settings that are specific to the cache. Older files omit them.
+    /// Settings that are specific to the cache. Older replay files omit them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache: Option<CacheSettings>,
-    /// Settings that are specific to the event store. Older files omit them.
+    /// Settings that are specific to the event store. Older replay files omit them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub event_store: Option<EventStoreSettings>,
 }
@@ -235,7 +237,8 @@ impl Settings {
         Settings { power_cut_within: goes.then(|| *pick(rng, &[300, 1_000, 3_000])), ..self }
     }
 
-    /// Picks a clock's drift without faults, in percent: zero, or the lease's bound in either direction.
+    /// Picks the drift that a node's clock has while no fault is active, in percent. With lease reads, it is
+    /// zero or the maximum allowed drift in either direction. Without them, it is zero.
     pub(crate) fn usual_drift(&self, rng: &mut ChaCha8Rng) -> i8 {
         let most = self.lease.map_or(0, percent);
         if most == 0 { 0 } else { *pick(rng, &[-most, 0, most]) }

@@ -17,7 +17,7 @@ pub(crate) enum Placement {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Variant {
     pub(crate) system: System,
-    /// The cache's placement. Other systems have the default.
+    /// The way in which the cache distributes its keys. Always the default for other systems.
     pub(crate) placement: Placement,
 }
 
@@ -56,7 +56,7 @@ impl Variant {
             .or_else(|| System::named(name).map(Variant::from))
     }
 
-    /// Returns the name for a replay file.
+    /// Returns the name that identifies this variant in a replay file.
     pub(crate) fn name(self) -> &'static str {
         match self.placement {
             Placement::Balanced => self.system.name(),
@@ -65,7 +65,7 @@ impl Variant {
         }
     }
 
-    /// Sets an option.
+    /// Applies `--set name=value`. Only the cache has options: `placement` and `unsharded`.
     pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
         let mut is_ring = self.placement == Placement::Ring;
         let mut is_unsharded = self.placement == Placement::Unsharded;

@@ -37,7 +37,7 @@ use crate::run::{ObservedRun, RunConfig, RunResult, nanoseconds};
 use crate::shrink::recorded_ops::ReplayOp;
 use crate::system::{OpSource, simulate};
 
-/// The maximum number of simulated events across all runs.
+/// The budget for reducing one failure, in simulated events across all runs.
 const BUDGET: u64 = 100_000_000;
 /// Starting and checking a run costs about as much as this many events.
 const RUN_COST: u64 = 2_000;
@@ -47,14 +47,16 @@ const ROUNDS: usize = 8;
 const SEEDS: u64 = 4;
 /// The maximum number of seeds to try per candidate. Short runs are cheap, so they get more seeds.
 const MAX_SEEDS: u64 = 40;
-/// The event budget per candidate. A candidate always gets at least [`SEEDS`] seeds.
+/// The number of simulated events to spend on each candidate case, which determines how many seeds to try.
+/// The minimum is [`SEEDS`] seeds.
 const CANDIDATE_BUDGET: u64 = 200_000;
 /// The maximum number of seeds to try for the unreduced case.
 const FIRST_SEEDS: u64 = 40;
-/// Each suffix that `cut_head` tries may use `1 / SHARE` of the remaining budget.
+/// `cut_head` tries to reproduce the failure with ever longer suffixes of the run. Each suffix may use
+/// `1 / SHARE` of the remaining budget.
 const SHARE: u64 = 20;
 
-/// Everything that determines a run, with its ops.
+/// A test case to reduce: a run's configuration with its recorded faults and ops.
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
     pub(crate) variant: Variant,
@@ -105,7 +107,8 @@ impl Case {
 /// The reason that a failure couldn't be reduced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotShrunk {
-    /// The failure needs a generator that reacts to responses. Replaying recorded ops doesn't reproduce it.
+    /// Replaying the recorded ops doesn't reproduce the failure, for example because it needs a generator
+    /// that reacts to responses.
     #[error("the failure does not occur when the same ops are repeated from a list")]
     NotReproducible,
     /// The reduction was stopped before it had reproduced the failure.
@@ -135,8 +138,8 @@ pub(crate) fn shrink(
 /// The failure that each smaller case must have.
 struct Goal<'a> {
     reason: &'a Reason,
-    /// True if this is the run's first failure. It must then stay first, or a replay would report a different
-    /// outcome.
+    /// True if `reason` was the original run's first failure. It must then be first in each smaller case too,
+    /// or a replay would report a different outcome.
     is_first: bool,
     stop: &'a AtomicBool,
 }
@@ -340,7 +343,7 @@ impl Shrinker<'_> {
         {}
     }
 
-    /// Shortens the time between two ops or faults.
+    /// Tries to shorten each idle gap between consecutive ops and faults by 99%, or failing that by half.
     fn close_gaps(&mut self) {
         let mut after = 0;
         loop {

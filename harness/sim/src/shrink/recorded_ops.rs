@@ -50,8 +50,8 @@ impl ReplayOp {
     }
 }
 
-/// Extracts the ops from a history whose final reads begin at line `concluded`. Retries of final reads are
-/// dropped, because a replay makes its own.
+/// Extracts the ops from a history whose final reads begin at line `concluded`. Keeps only the first final
+/// read of each key, because a replay does its own retries.
 pub(crate) fn record<O: Operation>(
     lines: &[Line<O, O::Ret>],
     concluded: usize,
@@ -179,8 +179,8 @@ impl<O: Operation> Generator for RecordedOps<O> {
     }
 }
 
-/// A generator that replays recorded ops, but uses the workload's own generator to empty the queue at the
-/// end.
+/// A generator for queue workloads. It replays recorded ops, then switches to the workload's own generator to
+/// drain the queue.
 pub(crate) struct Drained<O: Operation> {
     current: OpSource<O>,
     drain: Option<OpSource<O>>,

@@ -29,9 +29,9 @@ use crate::system::{OpSource, System, simulate};
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReplayFile {
-    /// The system, or `cache-ring` or `cache-unsharded` for the cache in that mode.
+    /// The system's name. The cache's ring and unsharded modes are named `cache-ring` and `cache-unsharded`.
     pub system: String,
-    /// The workload.
+    /// The workload's name, such as `register`.
     pub workload: String,
     /// The seed for all remaining random choices, such as delays, timeouts and data lost in power cuts.
     pub seed: u64,
@@ -48,7 +48,7 @@ pub struct ReplayFile {
     pub bugs: Vec<String>,
     /// The fault schedule in TOML, with one string per line.
     pub schedule: Vec<String>,
-    /// The ops.
+    /// The client ops to replay.
     #[serde(rename = "asks")]
     pub ops: Vec<ReplayOp>,
 }
@@ -62,11 +62,11 @@ pub enum ReplayError {
     /// The system is not simulated, or does not serve this workload.
     #[error("`system` is `{system}`, but the workload `{workload}` is simulated with `{needed}`")]
     System {
-        /// The system.
+        /// The system that the file names.
         system: String,
         /// The system that serves the workload.
         needed: &'static str,
-        /// The workload.
+        /// The workload that the file names.
         workload: Name,
     },
     /// There is no such workload.
@@ -78,7 +78,7 @@ pub enum ReplayError {
     /// The schedule is invalid.
     #[error("`schedule`, {0}")]
     Schedule(#[from] nemesis::BadSchedule),
-    /// The workload has no such op, or it would never be issued.
+    /// An op is invalid for the workload, or its client or time is out of range.
     #[error("`asks`, op {index} of {of}: {problem}")]
     Op {
         /// The op's position in the file, counted from 1.
@@ -96,16 +96,16 @@ pub enum ReplayError {
 /// A run, with the history of its clients in JSON lines.
 #[derive(Clone, Debug)]
 pub struct RecordedRun {
-    /// The result.
+    /// The run's outcome and statistics.
     pub result: RunResult,
-    /// The history.
+    /// The client history as JSON Lines.
     pub history: Vec<u8>,
 }
 
 /// A reduced failure.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
-    /// The replay file.
+    /// The replay file that reproduces the failure.
     pub file: ReplayFile,
     /// The result of running the replay file.
     pub recorded: RecordedRun,
@@ -121,7 +121,8 @@ pub struct Shrunk {
 }
 
 impl Shrunk {
-    /// Exports the failure as a script for the Raft cores alone. Setting `stop` ends its reduction early.
+    /// Exports the failure as a script of inputs to the Raft cores, without disks or clients. The script is
+    /// reduced further, unless `stop` is set.
     ///
     /// # Errors
     /// Fails if the Raft cores alone can't reproduce the failure.
@@ -323,7 +324,7 @@ fn check_settings(settings: &Settings) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// The set of these bugs.
+/// Converts a list of deliberate bugs to the set that enables them.
 #[cfg(feature = "bugs")]
 pub fn bugs_of(bugs: &[Bug]) -> Bugs {
     Bugs::of(bugs.iter().copied())
@@ -351,10 +352,10 @@ impl Plan {
         ReplayFile::of(&Case::of(&self.clone().into(), &config, &observed))
     }
 
-    /// See [`AnyPlan::shrink`].
+    /// Reduces the failed run of `seed`. See [`AnyPlan::shrink`].
     ///
     /// # Errors
-    /// Fails if the failure can't be reproduced from recorded ops, or `stop` is set before it is.
+    /// Fails if the recorded ops don't reproduce the failure, or if `stop` is set before they do.
     pub fn shrink(
         &self,
         seed: u64,
@@ -375,7 +376,7 @@ impl AnyPlan {
     /// the total number of simulated events. If `stop` is set, returns the smallest case so far.
     ///
     /// # Errors
-    /// Fails if the failure can't be reproduced from recorded ops, or `stop` is set before it is.
+    /// Fails if the recorded ops don't reproduce the failure, or if `stop` is set before they do.
     pub fn shrink(
         &self,
         seed: u64,
@@ -389,7 +390,7 @@ impl AnyPlan {
     /// first failure.
     ///
     /// # Errors
-    /// Fails if the failure can't be reproduced from recorded ops, or `stop` is set before it is.
+    /// Fails if the recorded ops don't reproduce the failure, or if `stop` is set before they do.
     pub fn shrink_failure(
         &self,
         seed: u64,

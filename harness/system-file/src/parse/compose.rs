@@ -1,7 +1,8 @@
 //! Reads the parts of a system file that refer to a Compose project.
 //!
-//! The services are roles, so the project has to be read before the rest of the file. The caller gets its
-//! files from [`compose_source`], and passes the services to the parser in a [`ParseContext`].
+//! Each service becomes part of a role, so the project has to be read before the rest of the file. The caller
+//! gets the Compose files from [`compose_source`], and passes the services to the parser in a
+//! [`ParseContext`].
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -169,7 +170,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Returns the number of containers that these services have.
+    /// Returns the total number of containers in these services, capped at `MAX_NODES + 1`.
     pub(super) fn replicas(&self, services: &[String]) -> u16 {
         let chosen = self.context.services.iter().filter(|(name, _)| services.contains(name));
         chosen.fold(0_u16, |sum, (_, replicas)| sum.saturating_add(*replicas)).min(MAX_NODES + 1)

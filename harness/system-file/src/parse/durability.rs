@@ -74,8 +74,8 @@ impl Reader<'_> {
         self.check_name("op", &op, text.span(), &application.ops.keys().map(String::as_str).collect_vec())?;
         let field = OpField { op, path: path.collect() };
 
-        // Validate the field name only if the op uses `take`. Otherwise, the fields of its result aren't
-        // known until it runs.
+        // Validate the field name only if the op declares its result fields with `take`. Without that key,
+        // the fields aren't known until the op runs.
         let requests = application.http.ops.get(&field.op).into_iter().flatten();
         let mut known =
             requests.flat_map(|request| &request.take).map(|(name, _)| name.as_str()).collect_vec();

@@ -116,8 +116,8 @@ impl Reader<'_> {
         Ok(InvariantSpec { name: entry.name.into_inner(), rule, eventually })
     }
 
-    /// Reads the ops and the key of a model. An op without the key argument could change state that the model
-    /// doesn't see, so the user must exclude it explicitly.
+    /// Reads which ops a model invariant checks, and the argument (`key`) that partitions them. Rejects a
+    /// checked op that lacks that argument, because it could change state that the model doesn't see.
     fn scope(
         &self,
         chosen: Option<Vec<Spanned<String>>>,

@@ -233,7 +233,8 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
         defaults.insert("workload".to_owned(), workload::application::NAME.to_owned());
     }
 
-    // External nodes restrict the network, the load, and the roles that clients can use.
+    // With external nodes, use the proxy network, default to a low load, and allow only one role in
+    // `connect-to`.
     let network = match document.network.as_ref() {
         Some(name) if has_running_nodes => {
             return Err(reader.error(name.span(), "`network` is not supported with external nodes"));
@@ -301,7 +302,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
     })
 }
 
-/// True if this word selects nodes in a fault or a placeholder.
+/// True if `name` can't be a role name because it already selects nodes, as `leader` and `n1` do.
 fn is_reserved_role_name(name: &str) -> bool {
     let selectors = ["leader", "one", "minority", "majority", "all", "clients", "each"];
     selectors.contains(&name) || name.parse::<NodeId>().is_ok()

@@ -106,7 +106,7 @@ impl Reader<'_> {
             return Err(self.error(span, "at least one op needs a `weight` above 0"));
         }
 
-        // Read how each op is sent.
+        // Read each op's HTTP requests or SQL statements.
         let shared: SharedEntry = self.toml()?;
         self.reject_generated_secrets(&entries, &shared.secrets)?;
         let mut http = HttpApi::default();

@@ -8,7 +8,7 @@ use itertools::Itertools as _;
 pub(super) fn start_order(after: &[Vec<usize>]) -> Result<Vec<usize>, Vec<usize>> {
     let mut order = Vec::new();
     while let Some(waiting) = (0..after.len()).find(|role| !order.contains(role)) {
-        // Follow the chain of waiting roles to one that can start.
+        // Follow the dependencies until reaching a role that waits for no unstarted role.
         let mut chain = vec![waiting];
         let mut role = waiting;
         while let Some(&next) = after[role].iter().find(|next| !order.contains(*next)) {

@@ -52,7 +52,7 @@ pub(super) enum NeedEntry {
     Checked { check: Vec<String>, install: String },
 }
 
-/// One name, or several.
+/// A TOML value that is either a single string or a list of strings.
 #[derive(Deserialize)]
 #[serde(untagged, expecting = "expected a name in quotes, or a list of names")]
 pub(super) enum Names {

@@ -16,7 +16,7 @@ use crate::error::ParseError;
 use crate::http::{HttpBody, HttpHeader, HttpRequest, Origin, Take};
 use crate::placeholders::Known;
 
-/// The keys of one request.
+/// The TOML keys that describe one HTTP request.
 pub(super) const REQUEST_KEYS: [&str; 7] = ["body", "fail", "form", "headers", "ok", "request", "take"];
 
 pub(super) type Headers = BTreeMap<Spanned<String>, String>;

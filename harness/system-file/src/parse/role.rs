@@ -158,7 +158,8 @@ impl RoleEntry {
         self.addresses.is_some() || self.system.as_ref().is_some_and(|system| is_url(system.get_ref()))
     }
 
-    /// Drops the keys that have a different meaning at the top level of a file.
+    /// Clears `protocol` and `needs`. At the top level of a file, these keys describe the whole system rather
+    /// than a role.
     pub(super) fn at_top_level(self) -> RoleEntry {
         RoleEntry { protocol: None, needs: BTreeMap::new(), ..self }
     }
@@ -185,7 +186,8 @@ impl Reader<'_> {
         entry: RoleEntry,
         file: &FileFacts<'_>,
     ) -> Result<RoleSpec, ParseError> {
-        // Decide what the nodes run.
+        // Determine where the role's nodes come from: a command, an external cluster, an included system or
+        // Compose services.
         let mut protocol = entry.protocol.map(|name| self.probed_protocol(&name)).transpose()?;
         let has_clients = file.client_role.is_none_or(|role| role == name);
         let spoken = if has_clients { Some(file.protocol) } else { protocol };
@@ -209,7 +211,8 @@ impl Reader<'_> {
             }
         };
 
-        // Apply defaults, except to an included system, which has its own.
+        // Fill in the default node count and faults. A role that includes another system inherits them
+        // instead.
         let mut nodes = entry.nodes.map(|nodes| self.nodes(&nodes)).transpose()?;
         let mut faults = entry
             .faults

@@ -14,7 +14,7 @@ use crate::description::{FaultCommands, FaultSpec};
 use crate::error::ParseError;
 use crate::placeholders::Known;
 
-/// The keys allowed in an external role.
+/// The keys allowed in a role whose nodes are external, meaning that the harness doesn't start them.
 const EXTERNAL_KEYS: [&str; 10] = [
     "addresses",
     "after",
@@ -28,7 +28,8 @@ const EXTERNAL_KEYS: [&str; 10] = [
     "setup",
 ];
 
-/// Names other than fault kinds that `--nemesis` or history lines already use.
+/// Names that a custom fault can't have, because `--nemesis` or the history already uses them. Built-in fault
+/// kinds are checked separately.
 const RESERVED_NAMES: [&str; 7] =
     ["all", "invariants", "none", "observed-calls", "restart-all", "roles", "upgrade"];
 
@@ -86,8 +87,8 @@ impl Reader<'_> {
             return Err(self.error(span, format!("this URL does not match the protocol `{protocol}`")));
         }
 
-        // The file's login applies to its built-in client. Without such a client, it applies to the SQL
-        // database that invariants query.
+        // Apply the file's user and password only to the nodes that its built-in client talks to. With HTTP
+        // or a client program, apply them to the SQL database that invariants query.
         let has_own_client = ["http", "command"].contains(&file.protocol);
         let has_login = if has_own_client { url.is_sql() } else { url.protocol() == file.protocol };
         let given = if has_login { file.login.clone() } else { GivenLogin::default() };

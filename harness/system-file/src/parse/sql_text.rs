@@ -1,7 +1,7 @@
 //! Separates the code of a SQL statement from its strings, quoted names and comments.
 //!
-//! A value can be safely substituted as a literal only in code. Inside quotes or a comment, it could
-//! terminate them.
+//! A value can be safely substituted as a literal only in code. Inside a string or a comment, the value could
+//! end that string or comment early.
 
 /// A part of a statement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,7 +26,8 @@ pub(super) fn parts(mut sql: &str, is_postgres: bool) -> Vec<Part<'_>> {
     }
 }
 
-/// The length of the quoted part at the start of `text`, if there is one.
+/// Returns the length of the string, quoted name or comment that starts `text`, if any. `before` is the
+/// preceding code.
 fn quoted_length(before: &str, text: &str, is_postgres: bool) -> Option<usize> {
     let up_to =
         |from: usize, end: &str| text[from..].find(end).map_or(text.len(), |at| from + at + end.len());

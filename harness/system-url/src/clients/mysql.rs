@@ -168,7 +168,8 @@ fn apply_option(
     }
     let value = value.map(str::from_utf8).transpose().map_err(|_| BadValue::NotUtf8)?;
     match (meaning, modifier, value) {
-        // After a bare `password`, the client prompts for one and ignores the other sources.
+        // A bare `password` option makes `mysql` prompt for the password and ignore all other sources, so
+        // clear it. Do the same for `password=` and `skip-password`.
         (Sets(Key::Password), None, None | Some(""))
         | (Sets(Key::Password), Some(Modifier::Disable), None) => {
             settings.clear_password();

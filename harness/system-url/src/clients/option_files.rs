@@ -1,7 +1,8 @@
-//! The option files of MySQL and MariaDB, such as `~/.my.cnf`.
+//! Parses the option files of MySQL and MariaDB, such as `~/.my.cnf`.
 //!
-//! The client reads bytes, not characters. A comment may have any encoding, only a line feed ends a line, and
-//! a byte order mark is an error. A file that the client rejects is rejected here too.
+//! Like the `mysql` client, this parser reads bytes, not characters. A comment may have any encoding, only a
+//! line feed ends a line, and a byte order mark is an error. A file that `mysql` rejects is rejected here
+//! too.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
@@ -199,7 +200,7 @@ fn unescape(value: &[u8]) -> Vec<u8> {
     unescaped
 }
 
-/// True for the white space of Latin-1, which the client assumes.
+/// True if `byte` is white space in Latin-1, the encoding that `mysql` assumes for option files.
 fn is_space(byte: u8) -> bool {
     matches!(byte, b'\t'..=b'\r' | b' ' | 0xa0)
 }

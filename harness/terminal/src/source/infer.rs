@@ -12,7 +12,7 @@ use workload::registry::{self, Entry};
 
 use super::{Model, workloads_without_model};
 
-/// The evidence collected from the lines so far.
+/// The clues about a history's data type, collected from the lines read so far.
 #[derive(Default)]
 pub(crate) struct Inference {
     /// The model, once a line has identified it.
@@ -35,7 +35,7 @@ enum Shape {
     Map,
 }
 
-/// The names of all ops.
+/// Returns the op names of all supported data types, for suggestions in error messages.
 fn known_ops() -> Vec<&'static str> {
     // Gets a data type's op names from its error for an unknown op. This is needed for `kv` and `log`, which
     // have no workload in the registry.
@@ -150,7 +150,8 @@ impl Inference {
                     .to_owned())
             }
             (None, false, Some(Shape::Map)) => Ok(Model::Bank),
-            // An empty history fits any data type. If the file is invalid, the parser reports that later.
+            // Default to a register if the history is empty or only reads single values. If the file is
+            // invalid, the parser reports that later.
             (None, false, Some(Shape::One) | None) => Ok(Model::CasRegister),
         }
     }

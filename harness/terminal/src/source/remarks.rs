@@ -18,7 +18,7 @@ const MAX_LISTED_FIELDS: usize = 8;
 pub struct Remarks {
     /// Notes to show to the user.
     pub notes: Vec<String>,
-    /// Whether `--semantics` decides the meaning of any line.
+    /// True if the meaning of any line depends on the `--semantics` flag.
     pub has_ambiguous_lines: bool,
     /// True if any timestamp in the history was used.
     pub has_times: bool,
@@ -39,7 +39,7 @@ pub struct Remarks {
 }
 
 impl Remarks {
-    /// Adds a reader's observations. Fails if only some ops have keys.
+    /// Adds the notes and caveats that `reader` collected. Fails if some ops have a key and others don't.
     pub fn add<R: BufRead, O: Operation>(
         &mut self,
         path: &Path,

@@ -90,8 +90,8 @@ impl Source {
         let from = Box::new(Cursor::new(writer.into_inner()));
         let source = Source::from_lines(from, joined, FormatArg::Jsonl, semantics, None)?;
         remarks.notes.push("line numbers refer to all files merged in timestamp order".to_owned());
-        // Discard the per-file warning about implausibly short ops, which only makes sense for the merged
-        // history. The merged timestamps are already in nanoseconds.
+        // Discard the per-file warning about implausibly short ops (`doubt`), because durations must be
+        // judged on the merged history.
         let remarks = Remarks { doubt: None, ..remarks };
         let unit = unit.and(Some(TimeUnit::Nanoseconds));
         Ok(Source { is_joined: true, unit, remarks, ..source })
@@ -107,7 +107,8 @@ impl Source {
 /// The caller must make sure that a violation doesn't depend on the chosen order.
 fn order(entries: &[Entry]) -> Vec<usize> {
     let mut turns: Vec<u32> = Vec::with_capacity(entries.len());
-    // Each client's last line, and how many follow-up ops it has invoked at that timestamp.
+    // For each client, the index of its latest line, and the number of ops that it has invoked since its
+    // first line with that timestamp.
     let mut last: HashMap<Client, (usize, u32)> = HashMap::new();
     for (number, Entry { time, client, begins, completes }) in entries.iter().enumerate() {
         let before = client.and_then(|client| last.get(&client).copied());

@@ -15,7 +15,7 @@ impl Source {
         self.opening.untimed().is_some()
     }
 
-    /// True if the format defines every register's initial value as 0.
+    /// True if the file is in the `polysi-text` format, in which every register's initial value is 0.
     pub fn begins_with_zero(&self) -> bool {
         self.opening.untimed() == Some(Untimed::Steps)
     }

@@ -35,7 +35,8 @@ impl Call {
     }
 }
 
-/// The fields that a history file uses for the results of one kind of op.
+/// Records whether a history file puts the results of one kind of op in the `value` field, the `result` field
+/// or both.
 #[derive(Clone, Copy, Default)]
 struct AnswerFields {
     value: bool,
@@ -129,7 +130,7 @@ impl Operation for Call {
         self.is_write
     }
 
-    /// Always false, because only the user knows what a result means.
+    /// Always false, because the harness can't tell whether a user-defined result is a rejection.
     fn is_refused(&self, _: &Value) -> bool {
         false
     }

@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::call::{Call, text_of};
 use super::retries::merge_retries;
 
-/// The maximum number of ops in a witness.
+/// The maximum number of ops to show as evidence of a violation.
 const MAX_SHOWN: usize = 24;
 
 /// Whether an invariant holds.
@@ -65,7 +65,7 @@ pub struct Survival {
     pub acknowledged: usize,
     /// The number of acknowledged ops whose values were definitely found.
     pub kept: usize,
-    /// The index at which each lost op was invoked.
+    /// The history index of each lost op's invocation.
     pub lost: Vec<u64>,
 }
 
@@ -82,7 +82,8 @@ pub struct Finding {
     /// The ops involved in a violation, each identified by the index of its invocation or completion.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ops: Vec<u64>,
-    /// Pairs of an argument's name and value. Earlier ops with any of these arguments are also involved.
+    /// Pairs of an argument's name and value. Any op that has one of these arguments, and was invoked before
+    /// the finding was recorded, counts as involved in the violation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub arguments: Vec<(String, String)>,
     /// The kind of violation, if a durability rule is violated.
@@ -91,8 +92,8 @@ pub struct Finding {
     /// The kept and lost writes, if a durability rule was evaluated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writes: Option<Survival>,
-    /// The offending rows, as pairs of a column and a value. They aren't stored, because they may hold
-    /// secrets.
+    /// The query result rows that violate the invariant, as pairs of a column and a value. They aren't
+    /// serialized, because they may hold secrets.
     #[serde(skip)]
     pub rows: Vec<Vec<(String, String)>>,
 }
@@ -197,7 +198,7 @@ impl Checker<Call, Value> for Recorded {
         assessment
     }
 
-    /// Stops at the first recorded violation.
+    /// Checks the history while it is being recorded, and stops at the first line that reports a violation.
     fn watch(
         &self,
         lines: &mut dyn Iterator<Item = Line<Call, Value>>,

@@ -41,7 +41,8 @@ pub(super) struct Clients {
     preferred: Vec<String>,
     final_ops: Option<FinalReads<Call>>,
     final_logins: u32,
-    /// The process that logged in last for the final ops.
+    /// The process that made the latest login attempt for the final ops. Processes take turns at these
+    /// attempts.
     last_final_login: Option<Process>,
 }
 
@@ -103,8 +104,8 @@ impl Clients {
 
     /// Chooses a preferred op for this process, or else an op whose result a preferred op needs.
     fn choose_preferred(&mut self, process: Process) -> Option<String> {
-        // Half of the ops stay random, because a preferred op may depend on others in ways that only the
-        // system knows.
+        // Ignore the preference half of the time, because a preferred op may depend on other ops in ways that
+        // the system file doesn't declare.
         if self.preferred.is_empty() || self.rng.random() {
             return None;
         }
@@ -324,7 +325,7 @@ impl Generator for Clients {
     }
 
     fn conclude(&mut self) {
-        // Make the clients log in again, because their logins may have expired while they were idle.
+        // Make the clients log in again, because a session may have expired while its client was idle.
         self.sessions.clear();
         let ops = Arc::clone(&self.ops);
         let due: Vec<_> = ops.iter().filter(|(f, spec)| spec.is_final && self.is_possible(f, None)).collect();

@@ -66,7 +66,8 @@ impl UserModel {
             return Ok(with_evidence());
         }
 
-        // Get the verdict before reducing the witness, because reduction may crash the program.
+        // Get the verdict without reducing the counterexample first, because reduction tries unusual states
+        // that may crash the model program.
         let without_evidence = |program| {
             let mut setup = Setup::default();
             setup.bare = true;

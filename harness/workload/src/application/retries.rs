@@ -35,7 +35,7 @@ const MAX_TRACKED: usize = 256;
 pub(super) enum Sender {
     /// Any client that logged in with these arguments. Without a login, all clients are the same user.
     User(Option<Value>),
-    /// One process, and the index at which it logged in.
+    /// A single session, identified by its process and the history index of its login, if any.
     Session(Process, Option<u64>),
 }
 
@@ -51,7 +51,8 @@ struct Tracked {
     is_acknowledged: bool,
 }
 
-/// Decides when to repeat which operation. It uses no random numbers until an operation is tracked.
+/// Schedules the retries of idempotent operations. It consumes no random numbers unless such an operation is
+/// invoked.
 #[derive(Default)]
 pub(super) struct Retries {
     /// The operations, by the index of their first invocation.
@@ -99,7 +100,7 @@ impl Retries {
         rng: &mut ChaCha8Rng,
     ) -> Option<(Process, Call)> {
         self.urgent = None;
-        // The newest operation goes first, since it may still be in flight.
+        // Try the newest operation first, so that its retry can overlap an attempt that is still in flight.
         for (index, op) in self.tracked.iter_mut().rev() {
             if op.due.is_none_or(|due| due > now.time) {
                 continue;

@@ -29,7 +29,8 @@ pub(crate) use self::set::definition as set;
 use crate::messages::bad;
 use crate::registry::Flag;
 
-/// The time allowed for convergence. It is capped because a run's final reads must finish within a minute.
+/// The `--settle` flag: the time allowed for convergence, 10 s by default. The maximum is 40 s, because a
+/// run's final reads must finish within a minute.
 const SETTLE: Flag =
     Flag::seconds("settle", "How long the healed nodes may take to converge before the final reads", 10, 40);
 

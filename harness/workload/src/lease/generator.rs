@@ -91,7 +91,8 @@ impl Clients {
             return Some((release, 0));
         }
         let moves = if let Purpose::Move(earlier) = lease.purpose { earlier + 1 } else { 0 };
-        // To race with the expiry, the renewal must be sent earlier when latency is high.
+        // Compute a delay that makes a renewal race with the lease's expiry. Subtract up to the previous op's
+        // latency, to allow for the time in transit.
         let expiry = TTL + self.rng.random_range(EXPIRY_LAG);
         let last_moment = expiry.saturating_sub(self.rng.random_range(0..=took));
         let soon = self.rng.random_range(HOLD_TIME);
@@ -143,7 +144,8 @@ impl Clients {
         }
     }
 
-    /// Returns the earliest due time among the ready holders, and that holder's process.
+    /// Among the lock holders for which `is_ready` is true, finds the holder whose next op is due first.
+    /// Returns that time and its process.
     fn first_due(&self, is_ready: impl Fn(&Process) -> bool) -> Option<(u64, Process)> {
         let ready = self.holders.iter().filter(|(process, _)| is_ready(process));
         ready.map(|(process, holder)| (holder.due, *process)).min()

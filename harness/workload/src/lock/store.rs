@@ -30,7 +30,7 @@ pub enum Stage {
     Changing,
 }
 
-/// The key that an op reads and changes.
+/// Returns the store key that an op uses: the protected register for a write, and otherwise the lock.
 fn place(op: &Op, key: Option<&Key>) -> Bytes {
     match op {
         Op::Write(_) => whole(&register(object(key))),
@@ -100,7 +100,7 @@ impl Asking for Locks {
                 Asked::Over(Outcome::Fail("the lease ended before it was used".to_owned()))
             }
             (_, Stage::Changing) => {
-                // Revisions only increase, so they work as fencing tokens.
+                // Use the store's revision as the fencing token, because revisions only increase.
                 let token = reply.revision.0.unsigned_abs();
                 let done =
                     if matches!(op, Op::Acquire(_)) && self.fencing { Ret::Token(token) } else { Ret::Done };

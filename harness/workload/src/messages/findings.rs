@@ -1,8 +1,8 @@
-//! Counts a history's anomalies by kind, and derives the verdict from them.
+//! Counts the anomalies in a queue or topic history by kind, and derives the verdict from them.
 //!
-//! Every kind is reported with one example, because the first anomaly might be an allowed one that hides a
-//! violation. Each forbidden kind becomes a finding, unless it is only a consequence of another. For example,
-//! a consumer has to skip a message that the broker has lost.
+//! Every kind is reported with one example, so that an allowed anomaly can't hide a violation. Each forbidden
+//! kind becomes a finding, unless it is only a consequence of a different anomaly. For example, a consumer
+//! has to skip a message that the broker has lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,7 @@ pub(crate) enum Anomaly {
     /// A message was redelivered after a consumer had requeued it.
     RepeatedAfterReturn,
     OvertakenByRedelivery,
-    /// A skip or rewind between two polls of a member of a consumer group.
+    /// A consumer group member skipped or reread messages between two polls, which a rebalance can explain.
     Rebalanced,
     UnknownButDelivered,
 }
@@ -49,7 +49,8 @@ impl Anomaly {
     fn finding_name(self, fates: &Fates) -> String {
         let words = self.to_string().replace('-', " ");
         match self {
-            // Consumers saw the message, but its send was never acknowledged.
+            // No acknowledged send was lost. The missing message was seen by a consumer, but its send was
+            // never acknowledged.
             Anomaly::Lost if fates.lost.is_empty() => "vanished message".to_owned(),
             Anomaly::Lost => "lost write".to_owned(),
             Anomaly::MissingAtNode => "message missing at a node".to_owned(),
@@ -108,8 +109,8 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// Runs an analysis. Losses are found last but can explain other anomalies, so the analysis runs a second
-    /// time if there were any.
+    /// Runs `analyze` and returns its findings. If it finds lost messages, runs it again with those losses
+    /// known from the start, because they can explain other anomalies.
     pub(crate) fn collect(analyze: impl Fn(&mut Findings)) -> Findings {
         let mut findings = Findings::default();
         analyze(&mut findings);

@@ -1,4 +1,4 @@
-//! Finds the situations that watchers encountered in a history, for the coverage report.
+//! Scans a history for the watch scenarios that the coverage report counts, such as a watch on a single key.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The content of a file.
+//! The in-memory bytes of a simulated file.
 
 /// The content of a file. As in a sparse file, zeros after the last written byte take no memory. This matters
 /// because log segments are preallocated, and most of that space is never read.
@@ -50,7 +50,7 @@ impl Content {
         (offset + length).saturating_sub(self.written.len()).min(length)
     }
 
-    /// Flips a bit of the written part.
+    /// Flips the bit at offset `bit`, which must lie within `self.written`.
     pub(super) fn flip(&mut self, bit: usize) {
         self.written[bit / 8] ^= 1 << (bit % 8);
     }

@@ -14,7 +14,7 @@
 //! or to the directory, may be reordered.
 //!
 //! A power cut loses unsynced changes at random, separately for each 512-byte sector and each directory
-//! entry. One cut in four loses all unsynced data, and another one in four loses none.
+//! entry. One cut in four loses all unsynced file contents, and another one in four loses none.
 //!
 //! # Power cuts at every call
 //! The disk counts completed changes, and [`cut_after`](SimDisk::cut_after) cuts the power after a given
@@ -55,7 +55,7 @@ pub struct SimDisk {
     state: Rc<RefCell<State>>,
 }
 
-/// The kind of call that [fails](SimDisk::fail_next) next.
+/// The kind of disk call that [`fail_next`](SimDisk::fail_next) causes to fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Failing {
     /// A sync of a file.
@@ -69,7 +69,7 @@ pub enum Failing {
 pub struct Lost {
     /// Bytes that are missing or have an older value.
     pub bytes: u64,
-    /// File names that are missing, present again, or belong to another file.
+    /// The number of directory entries that disappeared, reappeared or now point to a different file.
     pub names: u64,
 }
 
@@ -130,8 +130,8 @@ impl SimDisk {
         self.second().iter().for_each(SimDisk::kill);
     }
 
-    /// Cuts the power, and restores it. Waiting changes are lost, and data that was not synced is lost as a
-    /// whole, in part or not at all.
+    /// Cuts the power and restores it. Queued changes are discarded, and a random part of the unsynced data
+    /// is lost, which may be all or none of it.
     pub fn cut_power(&self) -> Lost {
         if let Some(second) = self.second() {
             second.cut_power();
@@ -161,13 +161,13 @@ impl SimDisk {
         hanging.into_iter().map(|ticket| (ticket, state.time(ticket, now))).collect()
     }
 
-    /// Makes every sync take this much longer.
+    /// Adds `by` to the latency of every sync. `None` heals the fault.
     pub fn slow(&self, by: Option<Duration>) {
         self.state().faults.slow = by.unwrap_or_default();
     }
 
-    /// Fills the disk except for a few kilobytes. Half of the time, overwrites still succeed. Otherwise the
-    /// disk is copy-on-write, so overwrites need free space too.
+    /// Fills the disk except for a few kilobytes, or heals that fault if `full` is false. In half of these
+    /// faults, the disk acts as copy-on-write, so that overwrites need free space too.
     pub fn fill(&self, full: bool) {
         self.state().fill(full);
     }
@@ -212,17 +212,19 @@ impl SimDisk {
 
     // --- counters and contents ----------------------------------------------------------------
 
-    /// How many changes were completed, including failed ones.
+    /// Returns the number of completed changes (writes, syncs, renames and so on), including changes that
+    /// failed.
     pub fn calls(&self) -> u64 {
         self.state().calls
     }
 
-    /// How many changes failed.
+    /// Returns the number of disk calls that failed, not counting failures caused by a power cut.
     pub fn refused(&self) -> u64 {
         self.state().refused
     }
 
-    /// How many syncs took longer because the disk was slow or stuck.
+    /// Returns the number of syncs that a slow disk delayed, plus the number of changes that a stuck disk
+    /// blocked.
     pub fn slowed(&self) -> u64 {
         self.state().slowed
     }

@@ -65,7 +65,7 @@ impl Names {
         }
     }
 
-    /// Whether the file has a name, durable or not.
+    /// True if a visible or a durable directory entry points to the file.
     pub(super) fn is_named(&self, file: FileId) -> bool {
         self.now.iter().chain(self.durable.iter()).any(|(_, there)| *there == file)
     }

@@ -69,7 +69,7 @@ impl Queue {
         Ticket(self.last)
     }
 
-    /// The next change that has not begun.
+    /// Dequeues the oldest change that hasn't started, and returns its ticket.
     pub(super) fn next(&mut self) -> Option<Ticket> {
         std::iter::from_fn(|| self.waiting.pop_front()).find(|ticket| self.changes.get(ticket).is_some())
     }
@@ -84,7 +84,7 @@ impl Queue {
         hanging
     }
 
-    /// Whether an incomplete change is a sync.
+    /// True if `ticket` identifies a pending file or directory sync.
     pub(super) fn is_sync(&self, ticket: Ticket) -> bool {
         self.changes.get(&ticket).is_some_and(is_sync)
     }

@@ -24,7 +24,7 @@ pub(super) struct State {
     pub(super) rng: ChaCha8Rng,
     pub(super) names: Names,
     files: LiteMap<FileId, File>,
-    /// Files that the process does not use any more.
+    /// Files that the process has closed, but that haven't been freed yet.
     closed: Vec<FileId>,
     last_file: u64,
     pub(super) queue: Queue,
@@ -38,18 +38,18 @@ pub(super) struct State {
     pub(super) cut_after: Option<u64>,
     pub(super) is_cut: bool,
     pub(super) refused: u64,
-    /// How many syncs were slowed down by a fault.
+    /// The number of changes that a slow or stuck disk has delayed.
     pub(super) slowed: u64,
     /// The last flipped bit, unless newer data has overwritten or hidden it.
     pub(super) rot: Option<Rot>,
     /// All flipped bits, each as its file, its bit offset and the corrupted byte's value.
     pub(super) rotten: Vec<(FileId, usize, u8)>,
     pub(super) digest: Digest,
-    /// See [`SimDisk::add_second`].
+    /// The machine's second disk, if it has one. See [`SimDisk::add_second`].
     pub(super) second: Option<SimDisk>,
 }
 
-/// A flipped bit.
+/// A bit that a corruption fault has flipped, identified by its file and bit offset.
 #[derive(Debug)]
 pub(super) struct Rot {
     pub(super) name: String,
@@ -72,7 +72,7 @@ pub(super) struct DiskFaults {
 #[derive(Debug)]
 struct Full {
     room: usize,
-    /// Whether overwriting needs room as well, as on file systems that copy on write.
+    /// True if overwrites need free space, as on a copy-on-write file system.
     copies: bool,
 }
 
@@ -385,7 +385,7 @@ impl State {
         }
     }
 
-    /// The files that survive a power cut, with the lengths of their written parts.
+    /// Returns the name, ID and written length of each file that has a durable name and durable data.
     fn written(&self) -> impl Iterator<Item = (&String, FileId, usize)> {
         let length = |file: FileId| self.file(file).durable().written().len();
         let files = self.names.durable().map(move |(name, file)| (name, file, length(file)));
