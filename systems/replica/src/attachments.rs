@@ -26,11 +26,11 @@ use crate::replica::Replica;
 /// The minimum size of a chunk, in bytes. The last chunk of an attachment may be smaller.
 const MIN_CHUNK_BYTES: u64 = 64 << 10;
 
-/// The attachment that is being stored.
+/// The progress of writing an attachment to disk.
 #[derive(Default)]
 pub(crate) struct Storing {
     content: Option<Content>,
-    /// The number of bytes applied since the previous chunk.
+    /// The total size of the log entries applied since the previous chunk was queued, in bytes.
     pub(crate) executed: u64,
     /// After a failed write, the replica retries once it has applied this log index. It retries sooner if it
     /// applies enough bytes to trigger a snapshot.
@@ -51,7 +51,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         let number = self.machine.attachments().len() as u64 + 1;
         match self.wal.begin_attachment(Source::Taken, number) {
             Ok(()) => {
-                // This also resets the byte count and the retry delay.
+                // The default values reset the count of applied bytes and the retry delay.
                 self.storing = Storing { content: Some(content), ..Storing::default() };
             }
             Err(_) => self.store_later(),

@@ -139,7 +139,7 @@ impl FetchWindow {
         }
     }
 
-    /// Forgets the open requests, but keeps the size of the window for the next file.
+    /// Discards the current file's pending requests, but keeps the window size for the next file.
     pub(crate) fn end_file(&mut self) {
         self.slots.clear();
     }

@@ -1,4 +1,4 @@
-//! Fetching a snapshot from a peer, with the attachments on which it depends.
+//! Fetches a snapshot from a peer, along with its attachments (immutable state files that it refers to).
 //!
 //! A follower that is offered a snapshot requests it piece by piece, by offset. A [`FetchWindow`] decides
 //! how many requests are in flight, puts the pieces in order, and repeats the requests for lost pieces. A
@@ -40,8 +40,8 @@ pub(crate) struct Fetching {
     /// How many bytes of the file have been passed to the disk.
     received: u64,
     window: FetchWindow,
-    /// True while pieces are being written. Nothing is requested meanwhile, so a slow disk can't fill the
-    /// memory.
+    /// True while pieces are being written to disk. No more are requested meanwhile, so that pieces don't
+    /// pile up in memory if the disk is slow.
     writing: bool,
     /// The length of the file, once it is known.
     total: Option<u64>,
@@ -144,7 +144,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.request_pieces(effects);
     }
 
-    /// Fills the window with requests, and arms the timer that repeats them.
+    /// Requests as many pieces as the flow control window allows, and arms the retry timer.
     fn request_pieces(&mut self, effects: &mut Effects<M::Reply>) {
         let Some(fetching) = &mut self.snapshots.fetching else { return };
         effects.arm.insert(Timer::Fetch, Wait::Exactly(fetching.window.timeout()));

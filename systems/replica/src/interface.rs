@@ -25,7 +25,7 @@ pub enum Call<Q> {
     Write {
         /// The client's request id, if it has a session; otherwise the replica assigns one.
         request: Option<RequestId>,
-        /// The command.
+        /// The encoded command for the state machine.
         command: Command,
     },
     /// Change the membership. All listed changes go into one log entry.
@@ -52,7 +52,7 @@ pub enum Event<Q> {
     Disk(Ticket, io::Result<()>),
     /// A client's call.
     Call(CallId, Call<Q>),
-    /// A peer has executed the entry that removed this node from the cluster.
+    /// A peer reported that it has applied the log entry that removes this node from the cluster.
     Removed,
 }
 
@@ -103,7 +103,7 @@ impl<R> Default for Effects<R> {
 /// The outcome of a call. The checker relies on the difference between done, failed and unknown.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Outcome<R> {
-    /// The call was executed, with this reply.
+    /// The call succeeded. Holds the state machine's reply.
     Done(R),
     /// Leadership was transferred to this member.
     Leads(NodeId),
@@ -111,14 +111,14 @@ pub enum Outcome<R> {
     Failed(Failed),
     /// The call may have been executed, or may be executed later.
     Unknown(Unknown),
-    /// The members of the cluster.
+    /// The cluster's membership, in response to `Call::Members`.
     Members(Members),
 }
 
 /// The cluster's membership as of the last applied entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Members {
-    /// The members.
+    /// The current voters and learners.
     pub now: Arc<Membership>,
     /// The index of the entry that last changed the membership, or 0 if it never changed. Pass it in
     /// [`Change::Since`] to make a change only if the membership is still the same.
@@ -186,7 +186,8 @@ pub enum Unknown {
     /// The call timed out.
     #[error("no answer in time")]
     Timeout,
-    /// The request's session is unknown or was evicted, or has already discarded the reply.
+    /// The session table can't tell whether the request was executed. Its session is unknown or was evicted,
+    /// or its reply has been discarded.
     #[error("the session does not remember it")]
     Forgotten,
     /// This node halted while the call was waiting.
@@ -250,7 +251,7 @@ pub enum Noted<R> {
     Asked(Vec<RequestId>),
     /// The Raft core responded to a request.
     Answered(Answer),
-    /// An entry was executed.
+    /// This log entry was applied, with this result.
     Executed(Entry, Fate<R>),
     /// The state had this hash after the entry at this index was applied.
     Reached(Index, u64),
@@ -259,7 +260,7 @@ pub enum Noted<R> {
     /// The attachment with this number became durable. The [`Source`] says whether it was created locally or
     /// fetched from a peer.
     Attached(Source, u64, Attachment),
-    /// A fetched snapshot was discarded, complete or not.
+    /// The snapshot that ends at this entry was discarded, either during or after its fetch.
     Discarded(EntryId, Discarded),
 }
 

@@ -12,12 +12,12 @@ use wal::{Disk, Failure};
 
 use crate::replica::Replica;
 
-/// The reason for reclaiming space, which decides how much is freed.
+/// The reason for reclaiming disk space, which determines how much of the log is kept.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum Reclaim {
-    /// The state has shrunk. A snapshot of the larger state that is still being written is cancelled. The
-    /// usual tail of the log stays, so that a node that was down briefly can catch up.
+    /// The state has shrunk. A snapshot of the larger state that is still being written is cancelled. The log
+    /// keeps its usual number of recent entries, so that a node that was down briefly can catch up.
     Shrunk,
     /// An operator has asked to free as much space as possible. Of the entries that the snapshot covers, the
     /// log keeps only those that a connected follower still needs.
@@ -77,7 +77,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Removes the old files if the requested snapshot is durable. No write of the log may be in progress.
+    /// Removes older snapshots and compacted log segments once the requested snapshot is durable. Must not be
+    /// called while a log write is in progress.
     pub(crate) fn finish_reclaiming(&mut self) {
         let Reclaiming::Waiting(wanted, amount) = self.reclaiming else { return };
         // Wait until the snapshot is recent enough and has been reported to the Raft core. Until then, the

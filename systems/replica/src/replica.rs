@@ -62,7 +62,7 @@ pub struct Replica<M: StateMachine, D: Disk> {
     /// The Raft core's write requests that haven't been submitted to the log yet, and the ID of the last
     /// request.
     unwritten: (Group, PersistId),
-    /// The ID of the last write in the group that is being written.
+    /// The ID of the last write request in the batch that is being written to disk, or `None` if no batch is.
     writing: Option<PersistId>,
     /// Outgoing messages that are waiting for the disk, each with the write that must be durable before it is
     /// sent.
@@ -149,7 +149,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         Ok(replica)
     }
 
-    /// Processes one event. Calls are only collected; [`Replica::flush`] passes them to the core.
+    /// Processes one event. Writes and linearizable reads are queued until [`Replica::flush`] passes them to
+    /// the Raft core.
     pub fn step(&mut self, now: Now, event: Event<M::Query>, effects: &mut Effects<M::Reply>) {
         if self.halted {
             if let Event::Call(call, _) = event {
@@ -206,7 +207,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         proposals
     }
 
-    /// Passes the collected calls to the core, and starts the next write if the disk is idle.
+    /// Passes the queued client calls to the Raft core, and starts the next log write unless one is in
+    /// progress.
     pub fn flush(&mut self, now: Now, effects: &mut Effects<M::Reply>) {
         if self.halted {
             return;
@@ -242,7 +244,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.wal.close()
     }
 
-    /// The current status.
+    /// Returns this node's role, term and log positions.
     pub fn status(&self) -> Status {
         Status {
             id: self.raft.id(),
@@ -281,7 +283,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.wal.draft(Source::Fetched).is_some()
     }
 
-    /// The session table.
+    /// Returns the session table, which detects duplicate requests.
     pub fn sessions(&self) -> &Sessions<M::Reply> {
         &self.sessions
     }

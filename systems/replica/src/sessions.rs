@@ -41,7 +41,8 @@ struct Session<R> {
     floor: u64,
     /// The timestamp of the last request, and its log index to break ties.
     used: (Wall, u64),
-    /// The replies to executed requests at or above the floor; `None` for those without a reply.
+    /// The replies to executed requests, keyed by sequence number, from `floor` up. A value is `None` if the
+    /// request has no reply.
     replies: BTreeMap<u64, Option<R>>,
 }
 

@@ -1,4 +1,4 @@
-//! Snapshots: taking, sending and installing them.
+//! Takes snapshots, sends them to peers and installs them.
 //!
 //! # Taking
 //! When a snapshot is due ([`Rule`]), the replica freezes the state machine between two entries. It includes
@@ -17,7 +17,8 @@
 //! snapshot from memory, so that a follower doesn't keep fetching corrupt data. On startup there is no state
 //! in memory, so a node with a corrupt snapshot fails to start.
 //!
-//! # Full disks If a snapshot can't be written, the node abandons it and keeps running. It tries again after
+//! # Full disks
+//! If a snapshot can't be written, the node abandons it and keeps running. It tries again after
 //! the usual number of entries, and the log grows until then.
 //!
 //! # Limitations
@@ -84,8 +85,8 @@ pub(crate) struct Snapshots<F> {
     since_last: u64,
     taking: Option<Taking<F>>,
     pub(crate) fetching: Option<Fetching>,
-    /// A flag that is true if an attachment was stored after index `since`, and the number of bytes of the
-    /// latest snapshot that attachments have made redundant.
+    /// Field 0 is true if an attachment file was stored after index `since`. Field 1 estimates how many bytes
+    /// of the latest snapshot have moved to attachment files.
     attached: (bool, u64),
     /// The snapshots that peers have requested since the latest snapshot was written.
     requested: BTreeSet<EntryId>,
@@ -256,9 +257,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
 
     fn write_state(&mut self) {
         let Some(taking) = &mut self.snapshots.taking else { return };
-        // Write one piece, or more if the snapshot is falling behind the log. New entries stay in memory
-        // until the snapshot is complete, so the log's growth may exceed the bytes written by at most
-        // `Rule::bytes`.
+        // Write one piece, or more if the log is growing faster than the snapshot is written. New entries
+        // stay in memory until the snapshot is complete, so don't fall more than `Rule::bytes` behind.
         let min_written = self.snapshots.bytes.saturating_sub(self.config.snapshots.bytes);
         while let Some(piece) = taking.next() {
             self.wal.add_state(&piece);
@@ -272,7 +272,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         let _ = self.wal.finish_draft(Source::Taken);
     }
 
-    /// Cancels the snapshot that is being taken, unless its draft is already being finalized.
+    /// Cancels the snapshot that is being taken, unless its file is complete and is being synced and renamed.
     pub(crate) fn cancel_snapshot(&mut self) {
         if self.snapshots.taking.take().is_some() {
             self.wal.give_up_draft(Source::Taken);

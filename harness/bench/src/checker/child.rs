@@ -8,7 +8,8 @@ use super::report::RowReport;
 
 /// Runs `harness bench checker` with `arguments` in a child process, and parses the report that it prints.
 pub(super) fn measure(arguments: &[String]) -> Result<RowReport, String> {
-    // Use `/proc/self/exe`, because another build may replace the binary in the meantime.
+    // Use `/proc/self/exe` instead of the binary's path, because a rebuild may replace that file during the
+    // benchmark.
     let child = Command::new("/proc/self/exe")
         .args(["bench", "checker"])
         .args(arguments)

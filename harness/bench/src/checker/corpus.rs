@@ -36,13 +36,13 @@ pub(super) struct RecordedHistory {
 }
 
 impl RecordedHistory {
-    /// Whether a verdict contradicts the expected one.
+    /// True if `verdict` contradicts the expected verdict. An unknown verdict never does.
     pub(super) fn contradicts(&self, verdict: Verdict) -> bool {
         self.expected.is_some_and(|expected| verdict != Verdict::Unknown && verdict != expected)
     }
 }
 
-/// Reads an index and its histories, grouped by directory.
+/// Reads `INDEX.tsv` in `root` and loads the histories that it lists, grouped by directory.
 pub(super) fn read(root: &Path) -> Result<Vec<HistoryDir>, Refusal> {
     let index = root.join("INDEX.tsv");
     let text = fs::read_to_string(&index).map_err(|error| source::refuse(&index, error))?;
@@ -86,7 +86,7 @@ const TARGETS: [Target; 2] = [
     Target { dir: "porcupine-kv", sum: None, worst: None, files: &[("c50-bad", 0.5), ("c10-ok", 0.2)] },
 ];
 
-/// Checks every history in a directory.
+/// Times the checker on every history in a directory, and compares the verdicts with the expected verdicts.
 pub(super) fn measure(dir: &HistoryDir, options: &Options) -> RowReport {
     let mut report = RowReport::new(&dir.name, "recorded histories with expected verdicts");
     let mut times = Vec::new();

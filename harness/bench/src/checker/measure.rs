@@ -30,7 +30,7 @@ impl Options {
     }
 }
 
-/// A timed check.
+/// The checker's verdict for one history, and the time that it took.
 #[derive(Clone, Debug)]
 pub(super) struct TimedCheck {
     pub verdict: Verdict,
@@ -41,7 +41,8 @@ pub(super) struct TimedCheck {
 }
 
 impl TimedCheck {
-    /// Times repeated checks. A check that hits a limit is not repeated, since it would hit it again.
+    /// Checks the history `options.runs` times, and records the median times. Stops early if a check runs out
+    /// of time or memory.
     pub(super) fn of(history: &TypedHistory, options: &Options) -> TimedCheck {
         let (mut times, mut processor) = (Vec::new(), Vec::new());
         loop {

@@ -53,7 +53,7 @@ impl FromStr for Peer {
     }
 }
 
-/// The peer's result for one history.
+/// The JSON result that the external checker prints for one history.
 #[derive(Clone, PartialEq, Debug, Deserialize)]
 struct Answer {
     verdict: Verdict,
@@ -67,7 +67,7 @@ pub(super) struct Compared {
     pub theirs: Verdict,
     pub our_ms: f64,
     pub peer_ms: f64,
-    /// The peer's time divided by ours.
+    /// The external checker's time divided by ours, as the median over all runs.
     pub ratio: f64,
 }
 
@@ -139,7 +139,7 @@ impl Peer {
         })
     }
 
-    /// Runs the peer once. After `timeout`, it is stopped, and its verdict is unknown.
+    /// Runs the external checker once. If it exceeds `timeout`, kills it and returns an unknown verdict.
     fn ask(&self, history: &TypedHistory, files: &Files, timeout: Duration) -> Result<Answer, String> {
         let describe = |error: io::Error| format!("{}: {error}", self.name);
         let mut out = File::options()

@@ -132,7 +132,8 @@ impl fmt::Display for Figure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Figure { name, value, unit, target, .. } = self;
         write!(f, "{name:<24} {:>10} {unit}", number(*value))?;
-        // A time depends on the machine, so a fixed target says little. The JSON output still has it.
+        // Don't print targets for times, because times depend on the machine. The JSON output still includes
+        // those targets.
         let is_time = unit == "ms";
         if !is_time && let (Some(target), Some(holds)) = (target, self.holds) {
             let word = if holds { "holds" } else { "MISSED" };
@@ -152,7 +153,7 @@ pub(super) fn number(value: f64) -> String {
     }
 }
 
-/// The maximum; `None` for no values.
+/// Returns the largest value, or `None` if the slice is empty.
 pub(super) fn maximum(values: &[f64]) -> Option<f64> {
     values.iter().copied().reduce(f64::max)
 }

@@ -28,7 +28,7 @@ pub(super) enum Measurement {
 #[derive(Clone, Debug)]
 pub(super) struct Checks {
     pub data_type: DataType,
-    /// The generator's plan. Its seed is replaced by 0, 1, 2 and so on.
+    /// The settings for the history generator. The seed is replaced by each value in `0..seeds`.
     pub plan: Plan,
     pub seeds: u64,
     pub expected: Expected,
@@ -40,12 +40,13 @@ pub(super) struct Checks {
 pub(super) enum Expected {
     Valid,
     Invalid,
-    /// A result was replaced with a different value, which may be correct by chance.
+    /// Either verdict is possible, because a read's result was replaced with a value that may be correct by
+    /// chance.
     Either,
 }
 
 impl Expected {
-    /// Whether a verdict may be right. `unknown` is never wrong.
+    /// True if `verdict` is consistent with this expectation. An unknown verdict always is.
     pub(super) fn allows(self, verdict: Verdict) -> bool {
         match self {
             Expected::Valid => verdict != Verdict::Invalid,

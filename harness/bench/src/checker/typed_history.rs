@@ -30,7 +30,7 @@ impl DataType {
     }
 }
 
-/// A history of one of the measured data types.
+/// A history of one of the data types that the checker benchmark supports.
 #[derive(Debug)]
 pub(super) enum TypedHistory {
     Register(History<register::Op, register::Ret>),
@@ -73,7 +73,7 @@ impl TypedHistory {
         }
     }
 
-    /// Checks the history.
+    /// Runs the linearizability checker for this history's data type.
     pub(super) fn check(&self, setup: Setup, budget: &Budget) -> Verdict {
         fn check<O: Operation>(
             checker: impl Into<Box<dyn Checker<O, O::Ret>>>,

@@ -57,7 +57,7 @@ pub struct Bench {
 pub struct Table {
     /// The number of nodes of the event store.
     pub nodes: u16,
-    /// A row for each load.
+    /// One row per measured load, such as single-event appends or reading all events.
     pub rows: Vec<Row>,
 }
 

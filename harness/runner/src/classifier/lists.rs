@@ -2,11 +2,12 @@
 
 use yaml_rust2::parser::{Event, Parser};
 
-/// Returns the scalars of each list, up to the first syntax error. Aliases aren't expanded.
+/// Returns the scalar items of each list in a YAML document. Stops at the first syntax error, and doesn't
+/// expand aliases.
 pub(super) fn in_yaml(text: &str) -> Vec<Vec<String>> {
     let mut parser = Parser::new_from_str(text);
     let mut lists = Vec::new();
-    // The enclosing collections, with `None` for a mapping.
+    // Keep a stack of the open collections. A list holds its scalars so far, and a mapping is `None`.
     let mut open: Vec<Option<Vec<String>>> = Vec::new();
     while let Ok((event, _)) = parser.next_token() {
         match event {

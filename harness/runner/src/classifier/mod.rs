@@ -219,8 +219,8 @@ fn name_at<'a>(keys: &[&'a str], declared: &BTreeSet<String>) -> &'a str {
         return name;
     }
     match keys {
-        // Return no name for keys that only look secret. `secrets` and `take.*` hold the names of arguments
-        // and response fields, and `key` holds a workload's key.
+        // Return an empty name for TOML keys that look secret but aren't. `secrets` and `take.*` list the
+        // names of arguments and response fields, and `key` is a data key that a workload accesses.
         [] | ["secrets"] | [.., "take", _] | [.., "key"] | [.., "key", "one-of"] => "",
         [.., name, "default" | "one-of"] | [.., name] => name,
     }

@@ -1,4 +1,5 @@
-//! Picks names and their literal values out of a line, without knowing its exact language.
+//! Extracts name-value pairs, such as `password=x`, from a line of a script or configuration file in any
+//! language.
 
 use super::rules::without_scheme;
 
@@ -9,7 +10,7 @@ const CODE_STARTS: [&str; 10] = ["{", "[", "(", ")", "<", ">", ",", "%s", "--", 
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Syntax {
-    /// A program, in which a word without quotes is an expression.
+    /// Source code, in which an unquoted word is an expression rather than a literal value.
     Code,
     /// A configuration file or shell script, in which a line can be a directive such as `requirepass sesame`.
     Configuration,

@@ -28,7 +28,7 @@ pub(crate) const FAULTS: [Kind; 10] = [
 /// The faults that a node injects into itself, controlled by files in its fault directory.
 const SELF_INJECTED_FAULTS: [Kind; 4] = [Kind::Clock, Kind::SlowDisk, Kind::FullDisk, Kind::FailedSync];
 
-/// The flags that describe the cluster to a node.
+/// Returns a node's flags for its name, directories, metrics address and peers.
 pub(crate) fn of_cluster(node: NodeId, map: &ClusterMap, plan: &Plan) -> Vec<Flag> {
     let endpoints = &map.nodes[&node];
     let members = map.nodes.iter().map(|(member, endpoints)| format!("{member}={}", url(endpoints.peer)));

@@ -32,7 +32,7 @@ methods! {
     LIST: read_models::ListRequest => read_models::ListResponse, "/events.v1.Projections/List";
 }
 
-/// Runs a call with the probe timeout.
+/// Runs a gRPC call, and fails it if it takes longer than `PROBE_TIMEOUT`.
 pub(super) async fn probe_call<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let response = timeout(PROBE_TIMEOUT, call).await;
     response.map_err(|_| Status::deadline_exceeded(format!("no response within {PROBE_TIMEOUT:?}")))?

@@ -1,4 +1,5 @@
-//! The addresses of a cluster.
+//! The network addresses and directories of a cluster's nodes, and the proxy addresses through which they
+//! reach each other.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -97,7 +98,7 @@ pub enum Links {
     PerDestination,
 }
 
-/// The URL of this address.
+/// Formats the address as an `http://` URL.
 pub(crate) fn url(address: SocketAddr) -> String {
     format!("http://{address}")
 }

@@ -24,8 +24,8 @@ impl Claims {
             return self.terms.get(&node).copied();
         }
 
-        // If the newest claim is withdrawn, the previous one wins again. Give it a new term, or it would look
-        // stale.
+        // If the newest leadership claim is withdrawn, the previous claimant is the leader again. Give its
+        // claim a new term, or it would look stale.
         let was_newest = self.terms.remove(&node) == Some(self.last_term);
         let previous = self.terms.iter().max_by_key(|(_, term)| **term).map(|(node, _)| *node);
         if was_newest && let Some(previous) = previous {

@@ -1,4 +1,4 @@
-//! The changes that a run must undo outside its own processes: custom faults, containers, and its data in an
+//! Tracks and undoes side effects that could outlive a run: custom faults, containers, and test data in an
 //! external cluster.
 //!
 //! Each item is written to `cleanup.json` in the run directory before the change is made, and removed once it
@@ -168,7 +168,7 @@ async fn remove_data(data: &ForeignData, run_folder: &Path, retry_for: Duration)
 #[derive(Clone)]
 pub(crate) struct Cleanup {
     folder: Folder,
-    /// Looks up the client for a data item, which records only a URL.
+    /// Looks up the client that deletes test data from an external cluster, by the protocol in its URL.
     clients: FindClient,
     /// The secrets to redact from errors. Empty in `harness heal`, which doesn't know the run's secrets.
     secrets: Arc<Secrets>,
@@ -209,7 +209,7 @@ impl Cleanup {
         command(self.folder.path())
     }
 
-    /// Records an item that is about to be created.
+    /// Adds an item to `cleanup.json`. Call this before making the change that the item undoes.
     pub(crate) fn add(&self, item: Item) -> Result<(), Error> {
         let mut state = self.state();
         state.had_fault |= matches!(item, Item::Fault { .. });
@@ -217,8 +217,8 @@ impl Cleanup {
         self.write(&state.items).inspect_err(|_| drop(state.items.pop()))
     }
 
-    /// Records data that is about to be created. Runs the removal once first, so that a run that couldn't
-    /// clean up fails before it writes anything.
+    /// Adds the test data in an external cluster to the cleanup list, before that data is created. Tries the
+    /// removal once first, so that a run that couldn't clean up fails before it writes anything.
     pub(crate) async fn add_data(&self, data: &ForeignData) -> Result<(), Error> {
         let password = Some(data.remote.login.password.clone());
         let item = Item::Data { url: data.remote.url.to_string(), prefix: data.prefix.clone(), password };
@@ -248,7 +248,7 @@ impl Cleanup {
             .collect()
     }
 
-    /// Deletes an item that has been undone.
+    /// Removes an item from the cleanup list after it has been undone.
     pub(crate) fn remove(&self, item: &Item) -> Result<(), Error> {
         let mut state = self.state();
         state.items.retain(|other| other != item);
@@ -281,7 +281,8 @@ impl Cleanup {
             match undone {
                 Ok(done) => {
                     tell(&done);
-                    // A stale entry is harmless, because undoing an item is idempotent.
+                    // Only warn if the list can't be updated. A stale entry is harmless, because undoing an
+                    // item is idempotent.
                     if let Err(error) = self.remove(item) {
                         tracing::warn!("could not update the list of pending cleanup: {error}");
                     }

@@ -61,7 +61,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Passes an entry to the state machine. Entries without a command or a change have no reply.
+    /// Passes an entry's command or membership change to the state machine, and records the reply in the
+    /// session table. Other entries have no reply.
     fn execute(&mut self, id: RequestId, entry: &Entry) -> Fate<M::Reply> {
         let reply = match &entry.payload {
             Payload::Command(command) => self.machine.apply(entry, command),

@@ -13,7 +13,7 @@ use crate::snapshots::Rule;
 pub struct Config {
     /// This node's identity. Opening fails if the data directory belongs to a different node.
     pub identity: Identity,
-    /// The settings of the log.
+    /// The settings of the write-ahead log, such as the segment size.
     pub log: wal::Options,
     /// The cluster's initial membership. Empty for a node that is waiting to be added to a cluster.
     pub membership: Membership,

@@ -86,8 +86,9 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
                 self.waiting.transferred(id, Outcome::Leads(to), &mut effects.reply);
             }
             Answer::Refused { id, why } => {
-                // Don't retry a rejected request to open the session immediately. A node that is wrong about
-                // the leader would retry in a tight loop. Wait for the backoff or a leader change instead.
+                // If the rejected request was to open this node's session, don't retry it immediately. A node
+                // that is wrong about the leader would retry in a tight loop. Wait for the backoff or a
+                // leader change instead.
                 self.own.refused(id);
                 self.waiting.refused(id, why, &mut effects.reply);
             }

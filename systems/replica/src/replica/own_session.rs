@@ -79,7 +79,7 @@ impl OwnSession {
         OwnSession { id, next: 2, state: Opening::Closed, pause: CHECK_CALLS, parked: Vec::new() }
     }
 
-    /// The request that opens the session.
+    /// Returns the ID of the request that opens the session.
     fn opening(&self) -> RequestId {
         RequestId { session: self.id, seq: 1 }
     }
@@ -114,14 +114,15 @@ impl OwnSession {
         }
     }
 
-    /// Treats the opening request as lost once the backoff has expired.
+    /// Allows the request that opens the session to be sent again once the backoff has expired.
     pub(super) fn check_timeout(&mut self, now: Mono) {
         if matches!(self.state, Opening::Requested(until) if until <= now) {
             self.state = Opening::Closed;
         }
     }
 
-    /// Allows an immediate retry, because the new leader may not have the opening request.
+    /// Allows the request that opens the session to be resent immediately, because the new leader may not
+    /// have received it.
     pub(super) fn on_new_leader(&mut self) {
         self.pause = CHECK_CALLS;
         if let Opening::Requested(_) = self.state {
@@ -129,7 +130,8 @@ impl OwnSession {
         }
     }
 
-    /// Syncs the state with the session table. `known` is true if the table contains this session.
+    /// Marks this session as open if the session table contains it (`known`). Replaces an open session that
+    /// is no longer in the table.
     pub(crate) fn update(&mut self, known: bool) {
         match (self.state, known) {
             (_, true) => self.state = Opening::Open,

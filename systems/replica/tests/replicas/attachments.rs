@@ -20,7 +20,7 @@ fn stored(cluster: &Cluster, id: NodeId) -> &[Attachment] {
     &cluster.replica(id).machine().attachments
 }
 
-/// The names and contents of the files with attachments.
+/// Returns the name and contents of each attachment file on a node's disk.
 fn attachment_files(cluster: &Cluster, id: NodeId) -> Vec<(String, Vec<u8>)> {
     cluster.disks[&id].image().into_iter().filter(|(name, _)| name.ends_with(".events")).collect()
 }

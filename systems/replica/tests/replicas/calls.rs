@@ -96,7 +96,7 @@ fn stale_read_is_answered_immediately_by_every_node() {
     assert_eq!(cluster.outcome(read), Some(&Outcome::Done(Vec::new())));
 }
 
-/// A node that skipped an unknown command would diverge from the other nodes.
+/// A node must halt on an unknown command, because skipping the command would make its state diverge.
 #[test]
 fn command_of_a_later_version_stops_the_node_before_it_is_executed() {
     let mut cluster = Cluster::new().led_by(N1);

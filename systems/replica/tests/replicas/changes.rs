@@ -87,7 +87,7 @@ fn repeated_change_is_made_if_the_first_was_truncated() {
     }
 }
 
-/// A node whose session was evicted opens another one before it requests a change.
+/// A node whose session was evicted opens a new session before it requests a membership change.
 #[test]
 fn change_is_made_after_the_session_was_evicted() {
     let mut cluster = Cluster::new();

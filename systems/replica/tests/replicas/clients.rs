@@ -1,8 +1,10 @@
-//! The clients of a random run, and the checks on their responses.
+//! Simulated clients for randomized tests, and the checks on the responses that they receive.
 //!
-//! Each write adds a line of its own to the journal. So the history is easy to check: all nodes have the same
-//! lines in the same order, no line occurs twice, acknowledged lines are never lost, failed ones never occur,
-//! and a client that has seen a line always sees it later.
+//! Each write appends a unique line to the state machine, a journal. This makes the history easy to check:
+//!
+//! - All nodes have the same lines in the same order, without duplicates.
+//! - Acknowledged writes are never lost, and failed writes never appear.
+//! - Once any client has seen a line, all later reads include it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,7 +24,8 @@ pub(crate) struct Clients {
     /// The calls that are still waiting for an outcome.
     open: BTreeMap<CallId, PendingCall>,
     done: BTreeSet<CallId>,
-    /// All lines in order, as reported by the first node to apply each line.
+    /// The lines that every node's journal must have, in order. The first node to reach a position determines
+    /// its line.
     expected: Vec<Bytes>,
     /// For each node, the number of journal lines that have been checked against `expected`.
     compared: BTreeMap<NodeId, usize>,
@@ -107,8 +110,8 @@ impl Clients {
         self.check();
     }
 
-    /// Heals all faults, and advances time until every node serves requests again. Panics after 16 simulated
-    /// seconds.
+    /// Heals all faults, and advances time until every node serves requests again. Panics if that takes more
+    /// than 16 simulated seconds.
     pub(crate) fn run_until_served(&mut self) {
         self.cluster.cut.clear();
         for id in NODES {
@@ -271,7 +274,8 @@ impl Clients {
 }
 
 impl Session {
-    /// Decides how the client continues after an outcome of its latest request.
+    /// Decides from a call's outcome whether the client retries, sends its next request or opens a new
+    /// session.
     fn on_outcome(&mut self, call: CallId, outcome: &Outcome) {
         match outcome {
             Outcome::Done(_) => self.is_waiting = false,

@@ -251,7 +251,8 @@ impl Cluster {
 
     // --- network, disks and time --------------------------------------------------------------
 
-    /// Delivers the message at this place in the queue. Returns false if there is none.
+    /// Delivers the queued message at index `place`, or drops it if its link is cut. Returns false if there
+    /// is no such message.
     pub(crate) fn deliver(&mut self, place: usize) -> bool {
         let Some(envelope) = self.mail.remove(place) else { return false };
         if !self.cut.contains(&(envelope.from, envelope.to)) {
@@ -268,14 +269,14 @@ impl Cluster {
         true
     }
 
-    /// Executes all queued changes of all disks.
+    /// Executes the queued operations on every disk that isn't stalled.
     pub(crate) fn run_disks(&mut self) {
         for id in NODES {
             while self.run_disk(id) {}
         }
     }
 
-    /// Delivers messages and lets disks work until nothing changes any more.
+    /// Delivers messages and executes disk operations until none can run.
     pub(crate) fn settle(&mut self) {
         for _ in 0..100_000 {
             let was_delivered = self.deliver(0);
@@ -339,7 +340,7 @@ impl Cluster {
 
     // --- leaders ------------------------------------------------------------------------------
 
-    /// Makes `id` the leader by firing its election timer first.
+    /// Makes `id` the leader by firing only that node's election timer.
     pub(crate) fn elect(&mut self, id: NodeId) {
         self.advance(Duration::from_millis(600));
         self.expire(id, ELECTION);

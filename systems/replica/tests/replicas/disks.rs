@@ -10,7 +10,7 @@ use wal::{MemoryDisk, Operation};
 
 use crate::cluster::{Cluster, ELECTION, N1, N2, N3, Outcome};
 
-/// Delivers a message from a node to n3, in this term.
+/// Delivers `message` from node `from` to n3, with the given term, and lets the cluster settle.
 fn deliver(cluster: &mut Cluster, from: NodeId, term: u64, message: Message) {
     cluster.step(N3, Event::Peer(Envelope { from, to: N3, term: Term(term), message }));
     cluster.settle();

@@ -13,7 +13,7 @@ pub(crate) struct Journal {
     pub(crate) lines: Vec<Bytes>,
     /// The number of lines per attachment file, or 0 to disable attachments.
     pub(crate) attachment_lines: usize,
-    /// The stored attachments.
+    /// The length and hash of each attachment file that has been written to disk.
     pub(crate) attachments: Vec<Attachment>,
 }
 

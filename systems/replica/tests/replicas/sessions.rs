@@ -7,7 +7,7 @@ use replica::{Call, Event, Failed, Timer, Unknown};
 
 use crate::cluster::{Cluster, N1, N2, N3, NODES, Outcome};
 
-/// The id of a client's request.
+/// Builds a request ID from a session ID and a sequence number.
 pub(crate) fn request(session: u64, seq: u64) -> RequestId {
     RequestId { session: SessionId(session), seq }
 }

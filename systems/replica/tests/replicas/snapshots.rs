@@ -84,8 +84,8 @@ fn snapshot_fetch_survives_unreliable_network() {
     assert!(cluster.halts.is_empty());
 }
 
-/// A client's session and its replies are part of a snapshot: a repeated request is not executed again,
-/// neither by a restarted node nor by one that installed another node's snapshot.
+/// Snapshots include the session table. A retried request therefore isn't executed again, even by a node that
+/// has restarted from another node's snapshot.
 #[test]
 fn exactly_once_survives_a_snapshot() {
     let mut cluster = Cluster::with_snapshots(10).led_by(N1);

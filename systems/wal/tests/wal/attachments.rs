@@ -1,5 +1,5 @@
-//! Tests attachment files. After a power failure, an attachment must be either complete or absent, and
-//! corruption of one block must leave the other blocks readable.
+//! Tests attachments, the immutable state files that snapshots refer to. After a power failure, an attachment
+//! must be either complete or absent, and corruption of one block must leave the other blocks readable.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use crate::common::{extend, open};

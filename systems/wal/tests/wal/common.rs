@@ -1,4 +1,4 @@
-//! Helpers for all tests: writing groups and reading logs.
+//! Shared test helpers that open a log and append groups (batches of entries) to it.
 #![allow(dead_code, unreachable_pub, reason = "each test uses a part of it")]
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -34,7 +34,7 @@ pub fn entry(index: u64, term: u64, size: usize) -> Entry {
     }
 }
 
-/// Builds a group that sets the term, and appends one entry of each size after `after`.
+/// Builds a batch of log writes that sets the term and appends one entry of each size after entry `after`.
 pub fn group(after: EntryId, term: u64, sizes: &[usize]) -> Group {
     let indexes = after.index.0 + 1..;
     let entries = indexes.zip(sizes).map(|(index, &size)| entry(index, term, size)).collect();
@@ -48,7 +48,7 @@ pub fn group(after: EntryId, term: u64, sizes: &[usize]) -> Group {
     group
 }
 
-/// Writes a group, and waits until it is durable.
+/// Appends a batch of writes to the log, and waits until it is durable.
 pub fn write(wal: &mut Wal<MemoryDisk>, group: Group) {
     let number = wal.append(group).unwrap();
     assert_eq!(wal.settle(), Some(Completion::Durable(number)));

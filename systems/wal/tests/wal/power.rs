@@ -154,11 +154,13 @@ fn missing_page_before_a_later_group_is_rejected() {
 #[test]
 fn truncated_records_stay_invalid() {
     let (disk, mut wal) = three_groups();
-    // Replace 2@t1. The truncated records after it stay on disk.
+    // Replace entry 2 with an entry from term 2. This truncates entries 3 and 4, but their bytes stay on
+    // disk.
     write(&mut wal, group(EntryId::new(1, 1), 2, &[20]));
     let (mut wal, recovered) = open(&disk).unwrap();
     assert_eq!(names(&recovered), "1@t1 2@t2");
-    // Lose the next group's write. The stale records that it would have overwritten must stay invalid.
+    // Append another entry, and simulate losing that write. Recovery must still ignore the truncated records
+    // that the write would have overwritten.
     let before = disk.image();
     extend(&mut wal, 2, &[20]);
     let torn = disk.copy();

@@ -12,7 +12,7 @@ use wal::{Completion, GroupNumber, MemoryDisk, Wal};
 /// A model of the states that the log may have after a crash.
 struct Expected {
     acknowledged: Vec<EntryId>,
-    /// The in-flight group, and the log that it will produce.
+    /// The number of the append that is in flight, and the log's entries after that append.
     next: Option<(GroupNumber, Vec<EntryId>)>,
     term: u64,
 }
@@ -24,8 +24,8 @@ impl Expected {
         }
     }
 
-    /// True if `found` is a legal log after a crash. It must be either the acknowledged log, or a partial
-    /// result of the in-flight write that has lost only entries which that write replaces.
+    /// True if `found` is a legal log after a crash. It must be the acknowledged log, or a prefix of the log
+    /// that the in-flight write produces. The prefix must include all entries that those two logs share.
     fn allows(&self, found: &[EntryId]) -> bool {
         if found == self.acknowledged {
             return true;
@@ -113,7 +113,7 @@ fn disk_that_does_not_sync_is_detected() {
     assert!(caught > 25, "only {caught} of 50 runs noticed");
 }
 
-/// A caller that acknowledges a group before it is reported as durable can lose that group.
+/// Checks that the `Expected` model detects data loss when an append is acknowledged before it is synced.
 #[test]
 fn acknowledgement_before_the_sync_is_detected() {
     let disk = MemoryDisk::new();

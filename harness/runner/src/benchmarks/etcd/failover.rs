@@ -40,7 +40,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause between a recovery and the next kill.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
 
-/// The settings of the benchmark.
+/// The settings of the leader failover benchmark.
 #[derive(Clone, Debug)]
 pub struct Failover {
     /// The systems to measure.
@@ -53,14 +53,14 @@ pub struct Failover {
     pub out: PathBuf,
 }
 
-/// The outages of all systems.
+/// The failover benchmark's results for all systems.
 #[derive(Clone, Debug, Serialize)]
 pub struct Outages {
     /// One entry per system, in the order of [`Failover::systems`].
     pub systems: Vec<Outage>,
 }
 
-/// The outages of one system.
+/// The durations for which one system couldn't serve writes after its leader was killed.
 #[derive(Clone, Debug, Serialize)]
 pub struct Outage {
     /// The system that was measured.

@@ -16,7 +16,7 @@ use crate::clients::etcd;
 use crate::clients::grpc::{PUT, RANGE};
 use crate::execution::latency::Latencies;
 
-/// The kind of request.
+/// The kind of request that the benchmark's clients send.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
@@ -24,12 +24,12 @@ pub enum Kind {
     Put,
     /// Read a value linearizably.
     Read,
-    /// Read a value from the node's own state.
+    /// Read a value from the node's local state, which may be stale.
     SerializableRead,
 }
 
 impl Kind {
-    /// All kinds.
+    /// All request kinds that can be benchmarked.
     pub const ALL: [Kind; 3] = [Kind::Put, Kind::Read, Kind::SerializableRead];
 }
 

@@ -44,7 +44,7 @@ use crate::folder::Folder;
 use crate::report::figures::count;
 use crate::settings::plan::Plan;
 
-/// The settings of the benchmark.
+/// The settings of the throughput and watch benchmarks.
 #[derive(Clone, Debug)]
 pub struct Bench {
     /// The system to measure, optionally followed by a system to compare it with.
@@ -59,7 +59,7 @@ pub struct Bench {
     pub turn: Duration,
     /// The number of measurements per system for each row of the results.
     pub rounds: usize,
-    /// The number of keys.
+    /// The number of distinct keys that the clients read and write.
     pub keys: u64,
     /// The time to wait for outstanding responses at the end of a turn.
     pub patience: Duration,
@@ -168,7 +168,7 @@ async fn measure(bench: &Bench, subjects: &mut [Subject], progress: Progress<'_>
     Ok(rows)
 }
 
-/// A cluster under load.
+/// A running cluster that is being benchmarked, and its settings.
 struct Subject {
     plan: Plan,
     cluster: Cluster,
@@ -235,7 +235,7 @@ impl Subject {
     }
 }
 
-/// Waits for a leader.
+/// Polls the cluster until it has a leader. Fails if a node exits or the `ELECTION` timeout expires.
 async fn await_leader(cluster: &mut Cluster, system: &str) -> Result<TermLeader, Error> {
     let deadline = Instant::now() + ELECTION;
     loop {

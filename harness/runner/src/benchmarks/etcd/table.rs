@@ -23,7 +23,8 @@ pub struct Sample {
     /// CPU time of all nodes per request.
     #[serde(rename = "cpu_per_op_us", serialize_with = "micros")]
     pub cpu_per_op: Duration,
-    /// Anonymous resident memory of all nodes at the end of the turn. It includes what earlier turns wrote.
+    /// The total anonymous resident memory of all nodes at the end of the measurement, in bytes. It includes
+    /// the data that earlier measurements wrote.
     #[serde(rename = "memory_bytes")]
     pub memory: u64,
 }
@@ -57,7 +58,7 @@ pub struct Row {
     pub ratio: Option<Ratio>,
     /// The samples by system and round. `None` means that every attempt was discarded.
     pub turns: Vec<Vec<Option<Sample>>>,
-    /// All discarded attempts.
+    /// The measurements that were discarded, for example because the leader changed.
     #[serde(rename = "spoilt")]
     pub discarded: Vec<DiscardedTurn>,
 }

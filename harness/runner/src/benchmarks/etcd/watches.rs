@@ -35,7 +35,7 @@ const PER_CONNECTION: usize = 10;
 const IDLE: u32 = 1000;
 const CLIENTS: usize = 64;
 
-/// The number of watches and keys, and the total write rate across all keys.
+/// A load for measuring event latency: the numbers of watches and keys, and the total write rate.
 #[derive(Clone, Copy, Debug, Serialize)]
 struct Scenario {
     watches: u32,

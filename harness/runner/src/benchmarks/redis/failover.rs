@@ -50,13 +50,13 @@ const SETTLE_TIME: Duration = Duration::from_millis(500);
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
 pub struct Failover {
-    /// How many nodes are killed, one after the other.
+    /// The number of times to kill a node. Each node is restarted before the next kill.
     pub kills: usize,
     /// The directory for the nodes' data.
     pub out: PathBuf,
 }
 
-/// The outages of all kills.
+/// The failover benchmark's results: how long keys were unwritable after each kill.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct Outages {
     /// The number of kills.
@@ -140,7 +140,7 @@ async fn await_copies(subject: &mut Subject) -> Result<(), Error> {
     }
 }
 
-/// The address that served a key before the kill, and the key's outage.
+/// The address that served a key before the kill, and how long the key was unwritable.
 type KeyOutage = (SocketAddr, Duration);
 
 /// Kills a node, waits until all keys are served, and starts the node again.

@@ -55,7 +55,7 @@ pub struct Delay {
     pub max_ms: f64,
 }
 
-/// Runs the benchmark.
+/// Starts a `cache-server` cluster and measures its invalidation latency.
 pub fn invalidations<'a>(
     asked: &'a Invalidations,
     progress: impl Fn(&str) + Send + Sync + 'a,
@@ -75,7 +75,8 @@ pub fn invalidations<'a>(
                     Connection::open(address).await?.with_tracking().await?,
                     Connection::open(address).await?,
                 );
-                // Find a key that this node serves.
+                // Find a key whose primary is this node, by writing keys until a write isn't rejected or
+                // redirected.
                 for number in 0.. {
                     let words: [Bytes; 3] = ["SET".into(), key(number).into(), "1".into()];
                     if let Answer::Reply(_) = writer.call(&words).await? {

@@ -16,10 +16,10 @@ pub(super) type Routes = BTreeMap<SocketAddr, Vec<u32>>;
 
 /// The number of writes per pipelined batch.
 const BATCH_SIZE: usize = 500;
-/// The limit on redirections per key, which may repeat while shards are moving.
+/// The maximum number of attempts to write a key. It can be redirected repeatedly while shards are moving.
 const REDIRECTIONS: usize = 20;
 
-/// A key of 16 bytes.
+/// Formats `number` as a 16-byte key, such as `key:000000000007`.
 pub(super) fn key(number: u32) -> String {
     format!("key:{number:012}")
 }

@@ -1,7 +1,7 @@
 //! The load generator: closed-loop connections that each send a batch of commands and wait for the replies.
 //!
-//! The server must be the bottleneck, so all requests are encoded before the turn. Replies have known
-//! lengths, so they are matched against expected prefixes in a reused buffer instead of being parsed.
+//! The server must be the bottleneck, so all requests are encoded before the measurement starts. Replies have
+//! known lengths, so they are matched against expected prefixes in a reused buffer instead of being parsed.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;

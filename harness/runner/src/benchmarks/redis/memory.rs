@@ -43,7 +43,7 @@ pub struct Resident {
     pub before_bytes: u64,
     /// Anonymous resident memory after all keys were written.
     pub after_bytes: u64,
-    /// The increase divided by the number of keys.
+    /// The increase in memory, divided by the number of keys.
     pub bytes_per_key: f64,
 }
 

@@ -41,7 +41,7 @@ pub struct Bench {
     pub clients: usize,
     /// The pipeline depths to measure.
     pub pipelines: Vec<usize>,
-    /// The number of keys.
+    /// The number of distinct keys that the clients access.
     pub keys: u32,
     /// The duration of each measurement.
     pub turn: Duration,

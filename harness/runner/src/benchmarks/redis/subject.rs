@@ -24,7 +24,7 @@ const POLL: Duration = Duration::from_millis(50);
 /// The maximum number of attempts at a measurement that is interrupted because keys moved to another node.
 const ATTEMPTS: usize = 3;
 
-/// A system that is measured.
+/// A server or cluster configuration that the cache benchmark measures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum System {
     Cache,
@@ -33,7 +33,7 @@ pub(super) enum System {
     Sharded,
     /// An unsharded cluster whose clients connect to the primary.
     Unsharded,
-    /// An unsharded cluster whose clients connect to a replica.
+    /// An unsharded cluster whose clients connect to a replica, which relays their commands to the primary.
     Relayed,
 }
 

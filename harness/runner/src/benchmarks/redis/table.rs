@@ -21,9 +21,9 @@ pub struct Sample {
     pub p50_us: f64,
     /// The 99th percentile latency of a pipelined batch.
     pub p99_us: f64,
-    /// CPU time of all processes of the system for each command.
+    /// The total CPU time of all server processes per command, in microseconds.
     pub cpu_per_command_us: f64,
-    /// CPU time of the clients for each command.
+    /// The clients' CPU time per command, in microseconds.
     pub client_cpu_per_command_us: f64,
 }
 
@@ -61,10 +61,10 @@ pub struct Measured {
     pub turns: Vec<Sample>,
 }
 
-/// The results for one kind of load.
+/// The results for one command and pipeline depth.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct Row {
-    /// The command.
+    /// The measured command, `SET` or `GET`.
     pub command: Command,
     /// The number of commands per pipelined batch.
     pub pipeline: usize,
@@ -100,7 +100,7 @@ pub struct Table {
     pub nodes: u16,
     /// The number of connections.
     pub clients: usize,
-    /// The number of keys.
+    /// The number of distinct keys that the clients accessed.
     pub keys: u32,
     /// The duration of each measurement.
     #[serde(rename = "turn_seconds", serialize_with = "crate::benchmarks::as_seconds")]

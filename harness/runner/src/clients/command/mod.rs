@@ -64,15 +64,15 @@ pub struct Command {
     has_own_ops: bool,
 }
 
-/// The data that all clients share.
+/// The settings and state that all processes of one client program share.
 struct Program {
     programs: Programs,
     /// The secrets to redact when an error message quotes the program's input or output.
     secrets: Arc<Secrets>,
     /// How long a program may take to start and to connect.
     start_timeout: Duration,
-    /// The shortest time that any process took to respond after reading its first op. If this stays `None`,
-    /// the program itself is broken and faults are not to blame.
+    /// The shortest time that any process took to respond after reading its first op. While this is `None`,
+    /// an exit of the program is treated as a bug in the program and aborts the run.
     fastest_first_answer: Mutex<Option<Duration>>,
 }
 
@@ -170,7 +170,7 @@ struct Line {
     /// True if the system rejected the op because of its stored data, rather than failing because of a fault.
     #[serde(default)]
     refused: bool,
-    /// The verdict of the program's own check, if any.
+    /// The program's own verdict on whether the result is correct, if it checked the result.
     verdict: Option<Ruling>,
     /// `offset`, `redelivered` and `confirmed` are optional fields that are merged into the result. See
     /// [`history::DETAILS`].

@@ -126,7 +126,8 @@ async fn invalid_line_is_a_program_error() {
     }
 }
 
-/// An impossible result is blamed on the system, because the program only relayed it.
+/// An impossible result, such as a set with duplicates, is blamed on the system under test, because the
+/// client program only relayed it.
 #[tokio::test]
 async fn impossible_answer_is_a_violation() {
     let _clock = stop_clock();

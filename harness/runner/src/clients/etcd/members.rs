@@ -42,7 +42,7 @@ pub(crate) enum Changed {
 pub(crate) struct MembershipClient {
     nodes: Vec<Channel>,
     turn: usize,
-    /// The last error.
+    /// The message of the most recent failed request.
     last: String,
 }
 
@@ -79,7 +79,7 @@ impl MembershipClient {
         Some(self.members().await?.into_iter().find(|member| is_at(member, url)))
     }
 
-    /// Removes this member.
+    /// Removes `member` from the cluster, retrying until `deadline`.
     pub(crate) async fn remove(&mut self, member: &Member, deadline: Instant) -> Changed {
         let id = member.id;
         let wanted = |members: &[Member]| {

@@ -1,4 +1,4 @@
-//! Replaces members: removes one from a running cluster, and adds a new one in its place.
+//! Replaces a member of a running cluster through etcd's API, by removing it and adding a new member.
 //!
 //! Each node in a run is a *slot* with a fixed name, ports and proxies. A replacement member reuses the
 //! slot's address, with an empty data directory and a new member ID. Clients, links and roles therefore know

@@ -1,4 +1,4 @@
-//! A client for the etcd v3 API, and a table of the errors that mean `fail`.
+//! A client for the etcd v3 API. It also decides which errors prove that an op had no effect.
 //!
 //! The workload [decides](workload::store) which calls an op makes: up to three, all to the same node.
 //! Neither this code nor its gRPC library retries a call, because the first attempt could take effect even if
@@ -157,7 +157,8 @@ struct Client {
     reads: Reads,
     /// The open watch streams, at most one per key range.
     watches: Vec<watch::Stream>,
-    /// The run's namespace, if the store is an external cluster that holds other keys too.
+    /// The run's key prefix and credentials. Only set for an external cluster, which may hold other users'
+    /// keys.
     namespace: Option<Arc<running::Namespace>>,
 }
 

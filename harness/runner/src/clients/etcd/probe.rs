@@ -1,4 +1,4 @@
-//! Probes nodes of etcd.
+//! Probes an etcd node for its status, readiness and cluster ID.
 
 use std::io;
 use std::net::SocketAddr;

@@ -21,7 +21,7 @@ use crate::clients::grpc::{HASH_KV, RANGE};
 /// How long a node may take to read all of its data.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Describes the first difference between two nodes, if there is one.
+/// Compares the nodes' data, and describes the first difference that it finds.
 pub(super) async fn disagreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Option<String> {
     let now = hashes(addresses, 0).await;
     let revisions = now.iter().filter_map(|(_, answer)| Some(answer.header.as_ref()?.revision));

@@ -38,8 +38,8 @@ impl System for Raft {
         vec![
             // Short timeouts fit more elections into a run.
             Variation::of(&[("heartbeat-interval", &["20"]), ("election-timeout", &["100"])]),
-            // Killing a process loses no writes on a real disk, so use a lossy one. Slow syncs leave more
-            // data unsynced, but several syncs must fit in an election timeout.
+            // Killing a process loses no writes on a real disk, so use a lossy disk, which drops unsynced
+            // data. Slow syncs leave more data unsynced, but several syncs must fit in an election timeout.
             Variation::of(&[
                 ("disk", &["lossy"]),
                 ("n1:sync-delay", &["0", "25"]),

@@ -70,7 +70,8 @@ async fn only_definite_errors_mean_fail() {
             (Code::FailedPrecondition, "etcdserver: rpc not supported for learner"),
             (Code::Unavailable, "transport error"),
             (Code::Unknown, "h2 protocol error: error reading a body from connection"),
-            // Both the code and the message must match exactly.
+            // These near misses of a `DEFINITE` error don't count, because both its code and its message must
+            // match exactly.
             (Code::Unknown, "etcdserver: no leader"),
             (Code::Unavailable, "etcdserver: no leader yet"),
         ];

@@ -1,4 +1,5 @@
-//! A watch whose stream stays open from one op to the next.
+//! The client side of an etcd watch. Its gRPC stream stays open across ops, and each op collects the next
+//! events.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -27,7 +28,7 @@ const WAIT: Duration = Duration::from_millis(150);
 #[derive(Debug)]
 pub(super) struct Stream {
     pub(super) keys: Keys,
-    /// The revision at which the stream resumes.
+    /// The first revision whose events the stream hasn't returned yet.
     pub(super) next: Revision,
     present: Present,
     requests: mpsc::Sender<RequestUnion>,
@@ -57,7 +58,7 @@ impl Present {
     }
 }
 
-/// The revision after the latest one that this node has applied.
+/// Returns this node's latest applied revision plus one.
 async fn next_revision(node: &Channel, key: Bytes) -> Result<Revision, Status> {
     let request = RangeRequest { key, serializable: true, count_only: true, ..RangeRequest::default() };
     let applied = revision(RANGE.call(node, request).await?.header.as_ref());
@@ -107,7 +108,8 @@ impl Stream {
         requests_progress: bool,
     ) -> Result<(Reply, Option<Stream>), Status> {
         if requests_progress {
-            // If the queue is full, a request is already pending.
+            // Ask the server for a progress notification. Ignore a full queue, which means that a request is
+            // already pending.
             let _ = self.requests.try_send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
         }
         let mut got = Events { from: self.next, events: Vec::new(), progress: None };

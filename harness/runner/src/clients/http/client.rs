@@ -49,7 +49,7 @@ struct Exchange<'a> {
     visits: Vec<Visit>,
 }
 
-/// Why a request has not succeeded.
+/// An unsuccessful request: whether it may have taken effect, and the error message.
 pub(super) struct Failure {
     pub(super) cause: Cause,
     pub(super) why: String,
@@ -170,7 +170,8 @@ impl Client {
         let late = || AnyError::from(format!("no response within {limit:?}"));
         let not_sent = |error: AnyError| Cause::NoEffect.because(format_args!("not sent: {error}"));
 
-        // Until the request is handed to the connection, it has had no effect.
+        // Build the request and connect. An error here is a definite failure, because nothing has been sent
+        // yet.
         let request = self.request(kind, exchange.arguments, &exchange.taken).map_err(not_sent)?;
         let path = request.uri().to_string();
         let connecting = Connection::ready(self.connection.take(), &self.service.transport, self.address);
@@ -329,7 +330,7 @@ impl Client {
     }
 }
 
-/// The value in `name=value; attributes`.
+/// Extracts `value` from a cookie of the form `name=value; attributes`.
 fn value_of(cookie: &str) -> &str {
     let pair = cookie.split(';').next().and_then(|pair| pair.split_once('='));
     pair.map_or("", |(_, value)| value.trim().trim_matches('"'))

@@ -1,4 +1,4 @@
-//! One client's connection to its node, which is kept from one request to the next.
+//! A client's HTTP/1.1 connection to its node, which is reused across requests.
 
 use std::net::SocketAddr;
 

@@ -45,7 +45,7 @@ pub(crate) struct Http {
     pub(crate) options: OptionsOf,
 }
 
-/// The state that all clients share.
+/// The configuration and state that all HTTP clients of a run share.
 pub(crate) struct Service {
     pub(crate) api: Arc<HttpApi>,
     pub(crate) transport: Transport,

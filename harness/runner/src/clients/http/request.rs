@@ -31,7 +31,8 @@ pub(super) fn build(kind: &HttpRequest, values: &Value, host: &str) -> Result<Re
         Some(HttpBody::Text(text)) => fill_arguments(text, values, text_of),
         _ => String::new(),
     };
-    // `hyper` omits the length of an empty body, and some servers then respond with 411.
+    // Set `Content-Length: 0` explicitly. `hyper` omits it for an empty body, and some servers then respond
+    // with 411 Length Required.
     if kind.body.is_some() && body.is_empty() {
         request = request.header(CONTENT_LENGTH, 0);
     }
@@ -46,8 +47,8 @@ pub(super) fn build(kind: &HttpRequest, values: &Value, host: &str) -> Result<Re
 }
 
 fn path_of(kind: &HttpRequest, values: &Value) -> Result<String, AnyError> {
-    // A template without a leading `/` expands to a link. Keep only the link's path and query, so that the
-    // request goes to the client's node whatever host the link names.
+    // A path template without a leading `/`, such as `{next}`, may expand to a full URL. Keep only that URL's
+    // path and query, so that the request always goes to the client's node.
     if !kind.path.starts_with('/') {
         let link = fill_arguments(&kind.path, values, text_of);
         let uri = link.parse::<Uri>().ok();

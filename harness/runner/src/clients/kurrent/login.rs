@@ -50,7 +50,7 @@ impl Interceptor for Credentials {
     }
 }
 
-/// [`Kurrent::KURRENT`] with a login.
+/// The [`Kurrent::KURRENT`] protocol, with credentials that are sent on every call.
 pub(super) struct LoggedIn(Credentials);
 
 impl LoggedIn {

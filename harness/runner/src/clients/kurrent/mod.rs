@@ -52,12 +52,12 @@ use crate::cluster::membership::Membership as _;
 use crate::settings::layout::Ports;
 use crate::settings::plan::Reads;
 
-/// How long a read of all events may take.
+/// The time allowed for reading all events in the store.
 const READ_ALL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
 /// How long a `follow` op may keep its subscription open.
 const SUBSCRIPTION_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
 const MAX_SUBSCRIPTION_EVENTS: usize = 2000;
-/// The largest message that a client accepts.
+/// The maximum size of a gRPC response message, in bytes.
 const MAX_MESSAGE_SIZE: usize = 64 << 20;
 
 /// The `KurrentDB` gRPC protocol, with the workloads that a particular server supports.
@@ -73,7 +73,8 @@ impl Kurrent {
         workloads: &[workload::Name::Events, workload::Name::Subscription, workload::Name::Projection],
         has_audit: true,
     };
-    /// The subset that every compatible server supports.
+    /// The protocol for third-party servers, which excludes `event-store`'s projections API and data
+    /// verification.
     pub const KURRENT: Kurrent =
         Kurrent { workloads: &[workload::Name::Events, workload::Name::Subscription], has_audit: false };
 }
@@ -137,7 +138,7 @@ impl Protocol for Kurrent {
     }
 }
 
-/// A client of one node.
+/// A `KurrentDB` client that executes ops against one node.
 struct Client {
     streams: StreamsClient<AuthorizedChannel>,
     reads: Reads,
@@ -226,7 +227,8 @@ impl Client {
             Ok(Some(answer)) => answer,
             Ok(None) => return Ok(OpOutcome::Indeterminate("the call ended without a response".to_owned())),
             Err(status) if !was_sent(&status) => return Ok(OpOutcome::Failed(error_message(&status))),
-            // The batch holds only this append, so a rejected call wrote nothing.
+            // Treat a rejected call as a definite failure. It carried only this append, so nothing was
+            // written.
             Err(status) if is_rejection(&status) => return Ok(OpOutcome::Failed(error_message(&status))),
             Err(status) => return Ok(OpOutcome::Indeterminate(error_message(&status))),
         };

@@ -1,4 +1,4 @@
-//! Probes nodes of an event store.
+//! Probes an event store node for its status, readiness and cluster identity.
 
 use std::io;
 use std::net::SocketAddr;
@@ -56,7 +56,7 @@ impl Probe {
         let leader = members.iter().find(|member| member.state() == VNodeState::Leader && member.is_alive);
         Some(NodeStatus {
             member: number(own.or(members.first())?),
-            // The gossip API has no equivalent of a term.
+            // Report term 0, because the gossip API has no equivalent of a term.
             term: 0,
             leader: leader.map_or(0, number),
             version: features.ok()?.into_inner().event_store_server_version,

@@ -55,7 +55,7 @@ pub(super) struct Queue {
     arrived: u64,
 }
 
-/// An open subscription.
+/// A consumer's open connection to the persistent subscription.
 struct Consumer {
     answers: mpsc::Sender<ReadReq>,
     events: Streaming<ReadResp>,
@@ -167,7 +167,8 @@ impl Queue {
         self.groups.replay_parked(ReplayParkedReq { options: Some(options) }).await.map(drop)
     }
 
-    /// Takes the next message, if one arrives.
+    /// Returns the next message from the subscription, or `None` if nothing arrives for `EMPTY_AFTER`.
+    /// Deliberately parks or ignores some deliveries, to exercise redelivery.
     async fn dequeue(&mut self) -> Result<Result<Option<u64>, InvalidResponse>, Status> {
         let mut consumer = self.take_consumer().await?;
         let message = loop {

@@ -19,7 +19,7 @@ use super::{Client, OpOutcome, READ_ALL_TIMEOUT, append_of, error_message, read}
 use crate::clients::grpc::{CREATE, REPLACE};
 use crate::settings::plan::Reads;
 
-/// The projection that is tested.
+/// The name of the projection under test, which computes account balances from transfers.
 const NAME: &str = "balances";
 const DEFINITION: &str = r#"name = "balances"
 emit_from = "start"
@@ -37,9 +37,9 @@ key = "data.to"
 sum.balance = "data.amount"
 "#;
 
-/// How long to wait for every transfer to get a receipt.
+/// How long to wait for the projection to emit a receipt event for every transfer.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The number of queries between a client's replacements of the projection.
+/// Each client replaces the projection with an equivalent version after this many queries.
 const REPLACED_EVERY: u64 = 100;
 
 /// The gRPC clients for the projection services.
@@ -60,7 +60,8 @@ impl ReadModels {
     async fn balance(&mut self, account: &Key, after: Option<u64>) -> Result<(Option<String>, u64), Status> {
         if self.queries == 0 {
             match CREATE.call(&self.channel, CreateRequest { definition: DEFINITION.to_owned() }).await {
-                // Another client has already replaced the projection.
+                // Ignore `AlreadyExists`. It means that another client has created the projection and changed
+                // its definition since.
                 Err(status) if status.code() == Code::AlreadyExists => {}
                 created => drop(created?),
             }
@@ -120,7 +121,8 @@ impl Client {
                 Ok(Ok((record, position))) => {
                     let record = record.map(|text| serde_json::from_str::<Value>(&text)).transpose();
                     let record = record.map_err(|why| invalid(why.to_string()))?;
-                    // An account without transfers has no record.
+                    // Treat a missing record as a zero balance, because an account gets its record with its
+                    // first transfer.
                     let balance = record.map_or(Some(0), |record| record["balance"].as_i64());
                     let balance = balance.ok_or_else(|| invalid("a record without a balance"))?;
                     Ok(OpOutcome::Answer(Ret::Balance { balance, position }))
@@ -155,7 +157,8 @@ impl Client {
         }
     }
 
-    /// Waits until every transfer has a receipt, then returns the transfers in position order.
+    /// Waits until the projection has emitted a receipt event for every transfer. Returns the transfers with
+    /// their log positions, in order.
     async fn transfers(&mut self) -> Result<Result<Vec<(u64, Transfer)>, InvalidResponse>, Status> {
         let end = Instant::now() + RECEIPT_TIMEOUT;
         loop {

@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for projections to catch up and store their emitted events.
 const OUTPUT: Duration = Duration::from_secs(10);
 
-/// Describes the first problem that a node finds in its data.
+/// Asks every node to verify its stored data, and describes the first problem that is reported.
 pub(super) async fn disagreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Option<String> {
     let all = addresses.iter().map(|(node, address)| async move {
         let fault = match fault(*address).await {
@@ -37,7 +37,7 @@ pub(super) async fn disagreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Op
     join_all(all).await.into_iter().flatten().next()
 }
 
-/// Whether the node's own check of its files fails.
+/// Asks a node to verify its files, and returns true if it reports corruption.
 pub(super) async fn reports_damage(address: SocketAddr) -> bool {
     match verify(channel(address)).await {
         Ok(fault) => fault.is_some(),
@@ -53,7 +53,8 @@ fn is_absent(status: &Status) -> bool {
 async fn fault(address: SocketAddr) -> Result<Option<String>, Status> {
     let channel = channel(address);
     let listed = LIST.call(&channel, ListRequest::default()).await?;
-    // The workloads' projections can apply every event, so none of them should have failed.
+    // Report any failed projection. The workloads only write events that their projections can apply, so a
+    // failure is a bug.
     if let Some((name, why)) = listed.projections.into_iter().find_map(|one| Some((one.name, one.failure?))) {
         return Ok(Some(format!("`{name}` has {why}")));
     }

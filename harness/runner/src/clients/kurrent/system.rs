@@ -1,4 +1,4 @@
-//! `event-store`: a replicated event store.
+//! Launches `event-store`, the bundled replicated event store.
 
 use nemesis::{Kind, NodeId};
 use nemesis_net::Launch;

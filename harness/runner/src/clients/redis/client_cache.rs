@@ -75,7 +75,7 @@ impl ClientCache {
     }
 }
 
-/// Returns the command's key if its reply can be cached.
+/// Returns the key of a `GET` command, or `None` for other commands, whose replies aren't cached.
 fn key_of(command: &Command) -> Option<&Bytes> {
     match &command.words[..] {
         [name, key] if name == "GET" => Some(key),
@@ -91,7 +91,7 @@ impl Connection {
         Ok(self)
     }
 
-    /// Like [`Connection::call`], but also returns the pushes that precede the response.
+    /// Like [`Connection::call`], but also returns the invalidation messages that precede the response.
     pub(crate) async fn call_tracking(&mut self, words: &[Bytes]) -> io::Result<(Vec<Push>, Answer)> {
         resp::send(&mut self.stream, words).await?;
         let mut pushes = Vec::new();
@@ -120,7 +120,7 @@ impl Connection {
         }
     }
 
-    /// Returns the pushes that have already arrived, without waiting.
+    /// Returns the invalidation messages that have already arrived, without waiting.
     fn take_pushes(&mut self) -> io::Result<Vec<Push>> {
         let bad = |why| io::Error::new(io::ErrorKind::InvalidData, why);
         // Without `unconstrained`, Tokio's cooperative scheduling could hide an invalidation that has

@@ -19,7 +19,7 @@ use crate::settings::plan::{Plan, Reads};
 
 const REDIS: Redis = Redis(Dialect::Redis);
 
-/// [`Redis`] with a login, which may be empty.
+/// The [`Redis`] protocol with credentials. Clients skip `AUTH` if the credentials are empty.
 pub(super) struct LoggedIn(pub(super) Login);
 
 impl Protocol for LoggedIn {

@@ -1,4 +1,5 @@
-//! A client for Redis, and a table of the errors that mean `fail`.
+//! A client for Redis and compatible servers. It also decides whether an unsuccessful op is recorded as
+//! `fail` (no effect) or `info` (unknown outcome).
 //!
 //! Each command is sent once. An error means `fail` only if its code is in [`DEFINITE`]: Redis checks those
 //! before it executes anything. After any other error, a command that could change something is `info`.
@@ -40,7 +41,7 @@ use crate::settings::plan::{Plan, Reads};
 /// The default ports of Redis, the Redis Cluster bus and Sentinel.
 const PORTS: Ports = Ports { client: 6379, peer: 16379, metrics: 26379 };
 
-/// The protocol of Redis, RESP2, with the commands of one dialect.
+/// The Redis protocol (RESP2). The dialect selects between the commands for Redis and for `cache-server`.
 pub struct Redis(pub Dialect);
 
 pub(crate) const CLIENT: ClientEntry = ClientEntry {
@@ -120,7 +121,7 @@ async fn obstacle(nodes: &BTreeMap<NodeId, SocketAddr>, plan: &Plan, login: &Log
     is_unsupported.then(|| why.to_owned())
 }
 
-/// A client of one node.
+/// A Redis client that sends each op to its assigned node, and follows redirects from there.
 struct Client {
     address: SocketAddr,
     dialect: Dialect,
@@ -174,7 +175,8 @@ impl Client {
         let deadline = Instant::now() + pending.timeout();
         let mut address = self.address;
         for _ in 0..REDIRECTIONS {
-            // A node that redirects has executed nothing.
+            // Resending after a `MOVED` redirect is safe, because the redirecting node didn't execute the
+            // command.
             let Some(Moved(to)) = self.ask_at(address, &command, deadline, pending).await? else {
                 return Ok(());
             };
@@ -328,7 +330,8 @@ impl Connection {
         if !user.is_empty() || !password.is_empty() {
             let user = Some(user.as_str()).filter(|user| !user.is_empty());
             let words: Vec<&str> = ["AUTH"].into_iter().chain(user).chain([password.expose()]).collect();
-            // An "unknown command" error echoes the arguments, which include the password.
+            // Replace an "unknown command" error, because it echoes the arguments, which include the
+            // password.
             let without_password = |error: io::Error| match error.to_string() {
                 said if said.starts_with("ERR unknown") => {
                     io::Error::other("the server does not support AUTH")
@@ -343,7 +346,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Sends a command that changes the state of the connection.
+    /// Sends a connection setup command, such as `AUTH` or `SELECT`. An error reply becomes an I/O error.
     async fn configure(&mut self, words: &[&str]) -> io::Result<()> {
         let words: Vec<Bytes> = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
         match self.call(&words).await? {

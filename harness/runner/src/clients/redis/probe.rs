@@ -181,8 +181,8 @@ impl Probe {
         Fields::of_list(all.first()?)
     }
 
-    /// Checks that a primary serves clients, a replica is connected to its primary, and the Sentinel is
-    /// ready. Works even if the server has disabled every command except `GET`.
+    /// Checks that the node is ready: it serves a `GET`, it is connected to its primary if it is a replica,
+    /// and its Sentinel is ready. Works even if the server has disabled all other commands.
     async fn check(&self) -> Result<(), NotReadyError> {
         // Use a new connection, to check that clients can connect too.
         let fresh =

@@ -35,7 +35,8 @@ pub(super) async fn agreement(
     login: &Login,
     marks: &TargetOffsets,
 ) -> Result<(), NoAgreement> {
-    // A primary's pings advance its offset even without clients, so compare replicas with an earlier offset.
+    // Record the primaries' replication offsets first, and compare the replicas with those. The current
+    // offsets are a moving target, because pings advance them even without clients.
     let mut before = states(addresses, login).await?;
     for (_, info) in before.iter_mut().filter(|(_, info)| info.get("role") == Some("master")) {
         marks.hold_back(info);
@@ -64,7 +65,7 @@ pub(super) async fn is_cluster(addresses: &BTreeMap<NodeId, SocketAddr>, login: 
     states.iter().any(|(_, info)| info.get("cluster_enabled") == Some("1"))
 }
 
-/// The `INFO` of each node; empty for a server that does not have this command.
+/// Reads each node's `INFO` fields. The fields are empty if the server rejects the command.
 async fn states(
     addresses: &BTreeMap<NodeId, SocketAddr>,
     login: &Login,

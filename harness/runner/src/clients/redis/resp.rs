@@ -9,7 +9,7 @@ use workload::redis::{Answer, LONGEST, NotAnAnswer};
 /// The longest header line, status or error, in bytes.
 const MAX_LINE_LEN: usize = 64 << 10;
 
-/// Sends a command.
+/// Encodes a command, writes it to `stream` and flushes.
 pub(super) async fn send(stream: &mut (impl AsyncWrite + Unpin), words: &[Bytes]) -> io::Result<()> {
     let mut out = BytesMut::new();
     encode(words, &mut out);
@@ -17,7 +17,7 @@ pub(super) async fn send(stream: &mut (impl AsyncWrite + Unpin), words: &[Bytes]
     stream.flush().await
 }
 
-/// Encodes a command.
+/// Appends a command to `out` as a RESP array of bulk strings.
 pub(crate) fn encode(words: &[Bytes], out: &mut BytesMut) {
     out.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
     for word in words {

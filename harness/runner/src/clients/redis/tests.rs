@@ -172,7 +172,7 @@ async fn client_of_an_unsharded_cache_reconnects_after_a_failover_and_rejects_re
         assert_eq!(ask(&mut *client, WRITE).await.unwrap(), Outcome::Fail(error.to_owned()));
     }
     assert!(matches!(ask(&mut *client, WRITE).await, Ok(Outcome::Ok(_))));
-    // The server closes the connection once it has read this write.
+    // This write's outcome is unknown, because the mock server closes the connection without responding.
     assert!(matches!(ask(&mut *client, WRITE).await, Ok(Outcome::Info(_))));
     assert!(ask(&mut *client, WRITE).await.is_err());
 }

@@ -56,7 +56,8 @@ impl Client {
     }
 }
 
-/// Returns the redirect if the error is one, and otherwise records the op as `fail`.
+/// Handles an error that means the transaction wasn't executed. Returns the target of a `MOVED` redirect, and
+/// records any other error as `fail`.
 fn not_executed(why: String, pending: &mut dyn PendingOp) -> Option<Moved> {
     let moved = redirected(&why);
     if moved.is_none() {

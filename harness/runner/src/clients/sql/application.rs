@@ -66,7 +66,8 @@ impl Protocol for OwnOps {
     }
 }
 
-/// Runs the statements as one transaction. The result is the rows of the last one that has columns.
+/// Runs the statements as one transaction. The op's result is the rows from the last statement that returns a
+/// result set.
 pub(super) async fn execute(
     transaction: &mut Transaction<'_>,
     statements: &[String],

@@ -13,7 +13,8 @@ const ECDSA: [u8; 7] = [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03];
 /// Hashes a DER certificate with the hash function of its signature algorithm. Returns `None` for unsupported
 /// algorithms, such as Ed25519.
 pub(super) fn of_certificate(certificate: &[u8]) -> Option<Vec<u8>> {
-    // A certificate is a sequence of its content, the algorithm of its signature, and the signature.
+    // Extract the signature algorithm's OID. A certificate is a DER sequence of its content, its signature
+    // algorithm and its signature.
     let (fields, _) = split_element(certificate)?;
     let (_content, rest) = split_element(fields)?;
     let (algorithm, _) = split_element(rest)?;

@@ -1,4 +1,4 @@
-//! Compares the tables of all nodes.
+//! Detects diverged SQL replicas by comparing the test tables on all nodes.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ pub(super) async fn rows<'a>(
     Ok(all)
 }
 
-/// The first table or row that differs between two nodes.
+/// Describes the first table or row that differs between two nodes, or returns `None` if all nodes agree.
 pub(super) fn difference(nodes: &[(NodeId, Rows<'_>)]) -> Option<String> {
     nodes.iter().tuple_windows().find_map(|((one, here), (other, there))| {
         let table = first_difference(here, there)?;

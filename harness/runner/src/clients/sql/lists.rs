@@ -12,7 +12,7 @@ use workload::Isolation;
 
 use super::dialect::{Dialect, Upsert, quoted};
 
-/// How a transaction reads.
+/// The SQL form that a list-append transaction uses to read a list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reads {
     Plain,
@@ -107,7 +107,7 @@ pub(super) fn compare(table: &str, key: &str, text: &str) -> String {
     )
 }
 
-/// The name of a step's key.
+/// Returns the key of a transaction step, such as `k1` for `["append", "k1", 5]`.
 pub(super) fn key_of(step: &Value) -> String {
     step[1].as_str().map_or_else(|| step[1].to_string(), str::to_owned)
 }

@@ -20,7 +20,8 @@ impl Session for Conn {
                 columns = results.columns_ref().iter().map(|column| column.name_str().into_owned()).collect();
                 rows = results.collect().await?;
             }
-            // An error in any statement after the first is only reported here.
+            // Drain the results, because the driver reports an error in a later statement of the request only
+            // through this call.
             results.drop_result().await?;
             let rows = rows.into_iter().map(|row| row.unwrap().into_iter().map(text).collect()).collect();
             Ok(Answer {

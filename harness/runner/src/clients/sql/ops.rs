@@ -1,4 +1,4 @@
-//! The ops of each workload as SQL statements.
+//! Translates each workload's ops into SQL statements, and executes them.
 
 use history::{Answered, Asked};
 use serde_json::{Value, json};
@@ -187,8 +187,8 @@ async fn read_list(
         shared.lists.insert(&key, text);
     }
     if reads == Reads::Comparing && !is_expected {
-        // The list's value had to be read with a `SELECT`. Roll back, because a committed `Comparing`
-        // transaction must have read only through its upsert.
+        // Roll back, because the upsert didn't confirm the expected list and a `SELECT` was needed. Reports
+        // assume that a committed `Comparing` transaction read only through its upsert.
         return Err(Failure::RolledBack("the list was not as the client expected").into());
     }
     Ok(())
@@ -233,8 +233,9 @@ async fn lock(
         }
         _ => {
             let id = quoted(&format!("{key}-register"));
-            // A fenced write: store the token unless the register holds a higher one. Try the insert first.
-            // Rows are never deleted, so if the row exists, the update alone decides the outcome.
+            // Execute a fenced write, which stores the fencing token unless the register holds a higher
+            // token. Try to insert the row first. Rows are never deleted, so if it already exists, the update
+            // alone decides the outcome.
             let new = on.dialect.insert_new(registers, &format!("{id}, {number}"));
             let mut changed = on.alone(&new).await?.changed;
             if changed == 0 {
@@ -276,7 +277,8 @@ fn text(answer: &Answer) -> Option<&str> {
     answer.rows.first()?.first()?.as_deref()
 }
 
-/// The number in the only row, if there is a row.
+/// Parses the first column of the first row as an integer. Returns `None` if there is no row or the value is
+/// NULL.
 fn one(answer: &Answer) -> Result<Option<i64>, Stop> {
     text(answer).map(|text| text.parse().map_err(|_| wrong(text))).transpose()
 }

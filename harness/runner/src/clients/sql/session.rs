@@ -16,7 +16,7 @@ pub(super) trait Session: Send + Sync {
 pub(super) struct Answer {
     /// The names of the columns.
     pub(super) columns: Vec<String>,
-    /// The rows as text.
+    /// The result rows, with each value as a string, or `None` for NULL.
     pub(super) rows: Vec<Vec<Option<String>>>,
     /// How many rows were changed.
     pub(super) changed: u64,

@@ -73,7 +73,7 @@ impl Sql {
         Ok(())
     }
 
-    /// Fails unless this node has all tables.
+    /// Fails unless the node at `address` has all of the run's tables.
     async fn find_tables(&self, address: SocketAddr) -> Result<(), Failure> {
         let session = &mut *self.open(address).await?;
         for table in self.shared.tables.definitions(self.dialect) {
@@ -97,7 +97,8 @@ impl Sql {
         Err(format!("no node accepts writes ({})", states.join("; ")))
     }
 
-    /// Queries each node's term, which is `None` for a replica.
+    /// Queries each node's term: the timeline ID for a PostgreSQL primary, 0 for other primaries, and `None`
+    /// for a replica.
     async fn terms(&self, nodes: &Nodes) -> Vec<(NodeId, Result<Option<u64>, Failure>)> {
         let terms = nodes.iter().map(async |(node, address)| {
             let status = within(QUERY_TIMEOUT, self.probe_of(*node, *address).version_and_term()).await;
@@ -179,8 +180,8 @@ impl Sql {
         })
     }
 
-    /// Drops the tables, unless the database is inside the run directory, where they can help to explain a
-    /// verdict.
+    /// Drops the run's tables. Keeps them if the database's files are inside the run directory, so that the
+    /// user can inspect them later.
     pub(super) async fn drop_tables(&self, nodes: &Nodes, run_folder: &Path) -> Result<(), String> {
         if self.is_foreign {
             return self.drop_tables_at_primary(nodes).await;

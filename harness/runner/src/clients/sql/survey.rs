@@ -67,7 +67,8 @@ async fn of_postgres(session: &mut dyn Session) -> Result<Survey, Failure> {
                 let names = answer.rows.into_iter().flatten().flatten();
                 survey.hazards.extend(names.map(|name| format!("the {what} `{name}` {effect}")));
             }
-            // An older version, or another database with this protocol, has no such objects.
+            // Skip this check if the catalog table is missing, as in older PostgreSQL versions and some
+            // compatible databases.
             Err(failure) if Dialect::Postgres.is_missing_table(&failure) => {}
             // Only warn if a feature or privilege is missing. Any other error, such as a timeout, fails the
             // check because it may hide a hazard.

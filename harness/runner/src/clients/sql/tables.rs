@@ -1,4 +1,4 @@
-//! The tables of one run.
+//! The names and schemas of the SQL tables that a run creates.
 //!
 //! Table names contain a random number, so a run never touches the user's tables or sees an earlier run's
 //! rows, and several runs can share a database. The prefix also keeps the names from being reserved words.

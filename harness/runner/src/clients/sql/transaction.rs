@@ -25,7 +25,7 @@ pub(super) struct Transaction<'a> {
     is_open: bool,
 }
 
-/// Why an op has no result.
+/// The reason that an op ended without a result.
 pub(super) enum Stop {
     Failure(Failure),
     /// The server returned a value that no client wrote.
@@ -65,8 +65,8 @@ impl<'a> Transaction<'a> {
         self.send("START TRANSACTION").await.map(drop)
     }
 
-    /// Runs a statement in the open transaction, or else in its own. Use `alone` for a write outside a
-    /// transaction.
+    /// Runs a statement in the open transaction. If none is open, wraps the statement in a transaction of its
+    /// own. Use `alone` for such a statement if it writes.
     pub(super) async fn run(&mut self, sql: &str) -> Result<Answer, Failure> {
         if self.is_open {
             return self.send(sql).await;
@@ -89,7 +89,8 @@ impl<'a> Transaction<'a> {
         self.may_have_committed = true;
         let answer = self.run(sql).await?;
         match answer.warning {
-            // If the wait for a synchronous replica is cancelled, PostgreSQL commits locally and only warns.
+            // Treat a warning as an unknown outcome. If the wait for a synchronous replica is cancelled,
+            // PostgreSQL commits locally and only warns.
             Some(warning) => Err(Failure::Lost(format!("committed with a warning: {warning}"))),
             None => Ok(answer),
         }

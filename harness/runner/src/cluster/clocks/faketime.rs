@@ -82,7 +82,7 @@ impl OffsetFile {
         Ok(OffsetFile { folder: folder.to_owned(), opened })
     }
 
-    /// Replaces the offset, in nanoseconds.
+    /// Sets the program's wall clock offset, in nanoseconds.
     pub(in crate::cluster) fn set(&self, offset: i64) -> io::Result<()> {
         set_offset(&self.folder, offset)
     }

@@ -51,7 +51,8 @@ pub(crate) fn obstacle(program: &Path) -> Option<String> {
 
 /// Whether this program is known to be written in Go, or linked statically.
 pub(crate) fn bypasses_libc(program: &Path) -> bool {
-    // Exclude the harness itself, because its binary contains the marker that the check searches for.
+    // Exclude the harness itself. It would be a false positive, because its binary contains the marker bytes
+    // that the check searches for.
     program != THIS_PROGRAM && wrong_clock::bypasses_libc(&find_program_of(program)).unwrap_or(false)
 }
 
@@ -146,7 +147,7 @@ struct OffsetUpdater {
     traced_host: Option<Ipv4Addr>,
     /// The patched clock's read count at the previous update.
     counted: u64,
-    /// The program's current offset. `at` is the time when it was last checked.
+    /// The program's current wall clock offset, in nanoseconds. `at` is the time of the previous update.
     offset: i64,
     at: u64,
     used: ClockUse,
@@ -196,7 +197,8 @@ impl OffsetUpdater {
         let mut count = self.library.as_ref().map_or(Ok(0), OffsetFile::new_readings)?;
         if let Some(clock) = &self.patched {
             let readings = clock.readings();
-            // Reads that still saw the old offset aren't evidence for the new one.
+            // Count the new reads only if the latest read saw the current offset. Reads of the old offset
+            // don't show that the fault took effect.
             if readings.last_offset == self.offset {
                 count += readings.count - self.counted;
             }

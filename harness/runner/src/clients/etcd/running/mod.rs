@@ -38,8 +38,8 @@ impl RunningEtcd {
         RunningEtcd(Arc::new(Namespace::new(login, prefix)))
     }
 
-    /// Reports two nodes with different cluster IDs. Two separate clusters would look like one that loses
-    /// writes.
+    /// Returns an error message if two nodes have different cluster IDs. Two separate clusters would look
+    /// like a single cluster that loses writes.
     async fn find_cluster_mismatch(&self, nodes: &BTreeMap<NodeId, SocketAddr>) -> Option<String> {
         let ids = nodes.values().map(async |address| {
             let status = self.0.call(&STATUS, &self.0.channel(*address), StatusRequest {}).await.ok()?;

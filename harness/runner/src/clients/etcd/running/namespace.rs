@@ -35,7 +35,7 @@ struct AuthenticateResponse {
     token: String,
 }
 
-/// The part of a store that belongs to one run, and the login for it.
+/// The key prefix, lease ID range and credentials that one run uses on an external etcd cluster.
 #[derive(Debug)]
 pub(in crate::clients::etcd) struct Namespace {
     pub(super) login: Login,

@@ -28,7 +28,8 @@ impl protocol::Probe for Probe {
         self.refusal().map(|refusal| refusal.is_none()).boxed()
     }
 
-    /// Tries a linearizable read, which needs a valid login, access to the prefix, a leader and a quorum.
+    /// Tries a linearizable read, and returns the error if it fails. The read needs a valid login, access to
+    /// the run's key prefix, a leader and a quorum.
     fn refusal(&self) -> BoxFuture<'_, Option<String>> {
         let request = RangeRequest { key: self.namespace.prefix.clone(), ..RangeRequest::default() };
         self.namespace.call(&RANGE, &self.node, request).map(Result::err).boxed()

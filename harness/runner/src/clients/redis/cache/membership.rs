@@ -1,7 +1,7 @@
-//! Replaces nodes of `cache-server`: one leaves the cluster, and a new one joins in its place.
+//! Replaces a `cache-server` node by removing it from the cluster and adding a new node.
 //!
 //! A leaving node first hands off all its shards, which takes a few seconds. The new node adds itself to the
-//! cluster, and reuses the slot's name and addresses. See [`node_slots`](crate::cluster::node_slots).
+//! cluster, and reuses the old node's name and addresses. See [`node_slots`](crate::cluster::node_slots).
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The minimum time between starts of a node that exits while joining.
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 
-/// Membership changes for `cache-server`.
+/// Removes and adds the nodes of a `cache-server` cluster.
 pub(crate) struct Members;
 
 impl Membership for Members {
@@ -71,7 +71,8 @@ impl Membership for Members {
         let began = Instant::now();
         let deadline = began + JOIN;
         if cluster.slots.doubtful.contains(&node) {
-            // A removal can't be cancelled, so wait for it to finish.
+            // An earlier request to remove this node may still be in progress. It can't be cancelled, so wait
+            // for it to finish.
             while Instant::now() < deadline {
                 let all = others(cluster, node);
                 let seen = all.into_iter().find_map(|address| cluster.wait_for(status(address)));
@@ -124,8 +125,8 @@ impl Membership for Members {
         Ok((None, starts))
     }
 
-    /// Triggers a disk write. Only cluster changes are persisted, so this makes a harmless one: it resumes
-    /// shard moves, which aren't paused.
+    /// Makes the nodes write to their disks. `cache-server` persists only cluster metadata, so this sends
+    /// `CACHE MOVES RESUME`, which is harmless because shard moves aren't paused.
     fn use_disks(&self, cluster: &Cluster) {
         let resume = async |address| {
             ask(address, ["CACHE", "MOVES", "RESUME"]).await.is_some_and(|reply| reply.is_ok())

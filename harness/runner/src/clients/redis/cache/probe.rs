@@ -1,4 +1,4 @@
-//! Probes nodes of `cache-server`.
+//! Probes a `cache-server` node for its status and readiness.
 
 use std::net::SocketAddr;
 

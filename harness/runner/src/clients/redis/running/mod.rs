@@ -96,11 +96,13 @@ pub(super) fn with_prefix(mut command: Command, prefix: &str) -> Command {
         }
         b"MGET" | b"WATCH" => 1..words.len(),
         b"GET" | b"SET" | b"INCR" | b"INCRBY" | b"SADD" | b"SMEMBERS" | b"HGETALL" => 1..2,
-        // Guessing which arguments are keys could overwrite other users' data.
+        // Panic on an unknown command, because guessing which arguments are keys could overwrite other users'
+        // data.
         other => panic!("the keys of {} are not known", other.escape_ascii()),
     };
     for key in &mut words[keys] {
-        // A hash tag keeps the key in its original Redis Cluster slot, which the workload relies on.
+        // Wrap the key in a `{…}` hash tag unless it starts with one, so that the prefix doesn't change its
+        // Redis Cluster slot.
         let has_tag = key.starts_with(b"{");
         let (open, close): (&[u8], &[u8]) = if has_tag { (b"", b"") } else { (b"{", b"}") };
         *key = [prefix.as_bytes(), open, key, close].concat().into();

@@ -1,4 +1,4 @@
-//! Sends commands that aren't part of the history to an external Redis.
+//! Sends probe and cleanup commands to an external Redis. They aren't recorded in the history.
 
 use std::net::SocketAddr;
 
