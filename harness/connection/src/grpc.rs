@@ -26,12 +26,12 @@ impl<Q: Message, R: Message + Default> Method<Q, R> {
         self.0
     }
 
-    /// Sends the request once.
+    /// Calls the method without authentication. A failed call is not retried.
     pub async fn call(&self, channel: &Channel, request: Q) -> Result<R, Status> {
         self.call_with(channel, None, request).await
     }
 
-    /// Sends the request once, with an optional etcd auth token.
+    /// Calls the method with an optional etcd auth token. A failed call is not retried.
     pub async fn call_with(
         &self,
         channel: &Channel,

@@ -27,7 +27,7 @@ pub(crate) struct Tls {
 
 impl Tls {
     pub(crate) fn load(settings: &TlsSettings) -> Result<Tls, Problem> {
-        // Decide which servers are trusted.
+        // Trust the configured CA file if there is one, and otherwise the system's root certificates.
         let mut trusted = match &settings.ca {
             Some(path) => certificates(path)?,
             None => rustls_native_certs::load_native_certs().certs,

@@ -18,9 +18,9 @@ use tokio::net::{TcpStream, UnixStream};
 use crate::error::Problem;
 use crate::tls::Tls;
 
-/// The probe timeout for a local node.
+/// How long a node that the harness started has to respond to a status probe.
 pub const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-/// The probe timeout for an external node. It includes the TLS handshake and the login.
+/// How long an external node has to respond to a status probe, including the TLS handshake and the login.
 const REMOTE_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection with or without TLS. Writes must be flushed.
@@ -104,8 +104,8 @@ impl Transport {
         direct.map_or_else(|| address.into(), |route| route.host)
     }
 
-    /// Returns the client-facing address of a node that another node referred to, or `None` if the user
-    /// didn't list it.
+    /// Translates `named`, a `host:port` that a node reported for a peer, to the address that clients use.
+    /// Returns `None` if it is malformed, or isn't among an external cluster's hosts.
     pub fn address_of(&self, named: &str) -> Option<SocketAddr> {
         let real = named.parse().ok();
         let Some(routes) = self.routes() else { return real };
@@ -144,7 +144,8 @@ impl Transport {
         }
     }
 
-    /// The options for the MySQL client, which has its own TLS.
+    /// Returns the TLS options for `mysql_async`, which performs its own handshake. Returns `None` if TLS is
+    /// off.
     #[cfg(feature = "mysql")]
     pub fn for_mysql(&self, address: SocketAddr) -> Option<mysql_async::SslOpts> {
         Some(self.tls()?.for_mysql(self.host(address).name))

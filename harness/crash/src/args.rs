@@ -133,8 +133,9 @@ impl Settings {
     }
 }
 
-/// Rejects a misspelled `{output}`, such as `{ouput}`, with which the check would see no output and could
-/// pass every state. Other braces are allowed, since they may be shell or program syntax.
+/// Rejects a misspelled `{output}`, such as `{ouput}`. The typo would hide the program's output from the
+/// check, which could then pass every state. Other braces are allowed, since they may be shell or program
+/// syntax.
 fn reject_misspelled_output(check: &str) -> Result<(), Refusal> {
     for (start, _) in check.match_indices('{') {
         let Some((name, _)) = check[start + 1..].split_once('}') else { continue };

@@ -21,10 +21,11 @@ use crate::title;
 /// timeout.
 const MAX_UNDECIDED: usize = 4;
 
-/// How many characters of a message are kept.
+/// The maximum length of a failed check's message, in characters.
 const MAX_MESSAGE: usize = 4096;
 
-/// A hash of everything the check can see. At worst, a collision skips a state.
+/// A hash of a crash state's files and of how much output the check can see. A collision can only cause a
+/// state to go unchecked.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Fingerprint(u64);
 
@@ -92,7 +93,8 @@ impl<'a> Checker<'a> {
         self.commands.is_interrupted()
     }
 
-    /// Sets a time budget. Once it expires, all states are skipped until a new budget is set.
+    /// Sets a time budget, or removes it if `budget` is `None`. Once it expires, `check` skips states that
+    /// aren't cached.
     pub(crate) fn set_budget(&self, budget: Option<Duration>) {
         *lock(&self.deadline) = budget.map(|budget| Instant::now() + budget);
     }
@@ -101,15 +103,16 @@ impl<'a> Checker<'a> {
         lock(&self.deadline).is_some_and(|deadline| Instant::now() >= deadline)
     }
 
-    /// Whether all further states are skipped.
+    /// True if checking should stop: the user interrupted it, the budget expired, or too many checks were
+    /// killed.
     pub(crate) fn is_stopped(&self) -> bool {
         self.is_interrupted()
             || self.is_out_of_time()
             || self.undecided.load(Ordering::Relaxed) >= MAX_UNDECIDED
     }
 
-    /// Hashes a state. If the check reads the output, the same files with more acknowledgements are a
-    /// different state.
+    /// Hashes a crash state. The output length `printed` is included only if the check reads the program's
+    /// output.
     pub(crate) fn fingerprint(&self, image: &Image, printed: usize) -> Fingerprint {
         let visible = if self.reads_output() { printed } else { 0 };
         Fingerprint(FixedState::default().hash_one((image, visible)))
@@ -129,7 +132,7 @@ impl<'a> Checker<'a> {
         Ok(answer)
     }
 
-    /// Runs the check even if its result is cached or too many checks were undecided.
+    /// Runs the check, ignoring the cache, the time budget and the limit on killed checks.
     pub(crate) fn check_again(&self, image: &Image, printed: usize) -> Result<CheckResult, Refusal> {
         self.run(printed, |data| image.save(data))
     }
@@ -194,7 +197,7 @@ impl<'a> Checker<'a> {
             }
         };
 
-        // Anything left over is deleted with the temporary directory.
+        // Ignore errors, because anything left over is deleted with the temporary directory.
         let _ = (fs::remove_dir_all(&data), fs::remove_file(&output), fs::remove_file(&log));
         Ok(answer)
     }

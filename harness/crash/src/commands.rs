@@ -1,5 +1,5 @@
-//! Runs the user's commands, so that none hangs the harness, fills the disk with its output, or outlives the
-//! harness.
+//! Runs the user's setup, program and check commands. Limits their running time and output size, and kills
+//! the processes that they leave behind.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
@@ -21,8 +21,8 @@ use crate::orphans::Orphans;
 
 /// The maximum size of a command's output, in bytes.
 pub(crate) const MAX_OUTPUT: u64 = 64 << 20;
-/// The number of bytes to read from the end of an output. It is large because all threads' stacks may follow
-/// a panic message.
+/// The number of bytes to read from the end of a command's output. The limit is large, because the stacks of
+/// all threads may follow a panic message.
 const END_BYTES: u64 = 256 << 10;
 /// The limits for an output excerpt in a message, in bytes and in lines.
 const TAIL_BYTES: usize = 4096;

@@ -17,8 +17,8 @@ use rand::seq::SliceRandom as _;
 use crate::recording::Recording;
 use crate::steps::Action;
 
-/// The number of files that a shape distinguishes. All further files share one number, so that each file
-/// count doesn't create a new group.
+/// The number of files that a `Shape` distinguishes. All further files share one number, so touching 10 files
+/// has the same shape as touching 11.
 const MAX_FILES: usize = 3;
 
 /// The distinct ops between two crash points. Each tuple holds whether the program printed just before the

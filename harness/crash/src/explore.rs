@@ -48,7 +48,7 @@ pub(crate) struct Explored {
     /// The number of crash points at which states were checked.
     pub(crate) checked_points: usize,
     pub(crate) moments: CrashPointCounts,
-    /// Whether every possible state was checked.
+    /// True if every possible crash state was checked, rather than a sample.
     pub(crate) is_complete: bool,
     /// The failures, grouped by kind and ordered by increasing data loss. Groups whose check was killed come
     /// last.
@@ -92,7 +92,7 @@ impl Example {
     }
 }
 
-/// The results so far.
+/// The running totals for the crash states checked so far, shared by all checking threads.
 #[derive(Default)]
 struct Tally {
     checked: usize,
@@ -141,7 +141,8 @@ impl Explorer<'_> {
         };
         let is_done = || self.checker.is_stopped() || is_found();
 
-        // One replay serves all threads, so only the states that are being checked are in memory.
+        // Build the states lazily from a single pass over the recording, so that only those being checked are
+        // in memory.
         let mut replay = recording.replay();
         let states = selection.states.iter().enumerate().take_while(|_| !is_done());
         let work = states.map(|(position, state)| (position, *state, replay.until(state.ops)));

@@ -87,7 +87,8 @@ pub fn crash(args: CrashArgs, _argv: &[String]) -> Result<Exit, Refusal> {
     let result = examined.and_then(|report| {
         let case = cases.push_mut(TestCase::from_record(&report.record, began.elapsed()));
         case.name = settings.program_line();
-        // CI reports must show what a valid run didn't test.
+        // If the test case has no failure reason, use the run's notes instead, so that CI reports show what a
+        // valid run didn't test.
         if case.reason.is_empty() {
             case.reason = report.notes.iter().join("; ");
         }
@@ -177,14 +178,15 @@ fn find_failures(
     } else {
         None
     };
-    // Don't save the work of a program that was stopped early as the baseline for `recheck`. A fixed program
-    // would have to do less work to finish.
+    // If the program was stopped early, don't save how much it wrote. `recheck` would demand a similar
+    // amount, but a fixed program may have to write less in order to finish.
     let work = recorded.cut.is_none().then_some(work);
     Ok(Findings { explored, kinds, combined, blindness, work, shortfall })
 }
 
-/// Runs a check that passed every state on deliberately damaged states, and returns the damage that it
-/// misses. Skipped if the check sees no output, because the report already warns about that.
+/// Tests whether the user's check can fail, by running it on deliberately damaged files. Returns the kind of
+/// damage that it misses, if any. The test is skipped if the check sees no program output, because the report
+/// already warns about that.
 fn find_blindness(
     recorded: &Recorded,
     explorer: &Explorer<'_>,

@@ -20,8 +20,8 @@ pub(crate) struct Orphans {
     /// The number of the most recently started command, counting from 1.
     last_command: u64,
     running: BTreeSet<u64>,
-    /// Maps each orphan to the latest command that could have started it. A PID can't be reused until we reap
-    /// it.
+    /// Maps each orphan's PID to the number of the latest command that could have started it. The PIDs stay
+    /// valid, because the kernel can't reuse them until we reap the processes.
     seen: BTreeMap<Pid, u64>,
 }
 
@@ -33,7 +33,7 @@ impl Orphans {
         Ok(Orphans { helpers: children(), last_command: 0, running: BTreeSet::new(), seen: BTreeMap::new() })
     }
 
-    /// Returns the number of a command that is about to start.
+    /// Registers a command that is about to start, and returns its sequence number for `end_command`.
     pub(crate) fn begin_command(&mut self) -> u64 {
         self.last_command += 1;
         self.running.insert(self.last_command);

@@ -30,7 +30,7 @@ const FILE_COST: usize = 4096;
 /// The capacity of the pipe for the program's standard output, in bytes.
 const PIPE_SIZE: i32 = 1 << 20;
 
-/// One run of the program.
+/// The file operations and output captured from one run of the program under test.
 pub(crate) struct Recorded {
     pub(crate) recording: Recording,
     /// Its standard output.
@@ -46,14 +46,15 @@ pub(crate) struct Recorded {
 }
 
 impl Recorded {
-    /// Whether there is anything to check.
+    /// True if there are crash states to check: the recording succeeded, and the program changed a file.
     pub(crate) fn has_states(&self) -> bool {
         let changes_files = |op: &Op| !op.is_sync() && !matches!(op, Op::StartWriteback(..));
         self.flaw.is_none() && self.recording.steps.iter().any(|step| changes_files(&step.op))
     }
 }
 
-/// Collects ops. The disk calls it before responding to the program, so no acknowledgement precedes its op.
+/// Collects the program's file operations and output. Each op is recorded before its system call returns, so
+/// it always precedes any output that acknowledges it.
 struct Recorder {
     ops: Vec<Reported>,
     bytes: usize,

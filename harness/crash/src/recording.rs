@@ -1,4 +1,4 @@
-//! The ops of one run of a program, and their replay.
+//! Stores the file operations of one run of a program, and replays them to rebuild the files at any point.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ pub(crate) struct Recording {
     /// The files before the first op.
     pub(crate) start: FileSystem,
     pub(crate) steps: Vec<Step>,
-    /// The length of the program's output at the end, in bytes.
+    /// The total number of bytes that the program printed.
     pub(crate) printed: usize,
     /// The files modified through `mmap`. Such stores are observed late and in no particular order.
     pub(crate) mapped_files: Vec<String>,
@@ -20,10 +20,10 @@ pub(crate) struct Recording {
 /// A crash point: a point between two ops at which the power can fail.
 #[derive(Clone)]
 pub(crate) struct CrashPoint {
-    /// The number of ops before it.
+    /// The number of ops that were executed before the power failure.
     pub(crate) ops: usize,
     pub(crate) files: Arc<FileSystem>,
-    /// The length of the program's output, in bytes.
+    /// The number of bytes that the program had printed by this point.
     pub(crate) printed: usize,
 }
 
@@ -54,7 +54,8 @@ impl Recording {
         self.steps.iter().rposition(|step| step.op == Op::LateSyncAll).map_or(0, |last| last + 1)
     }
 
-    /// The length of the output after this many ops, just before the next one.
+    /// Returns how many bytes the program had printed just before op number `ops + 1`, or in total if there
+    /// is no such op.
     pub(crate) fn printed_after(&self, ops: usize) -> usize {
         self.steps.get(ops).map_or(self.printed, |next| next.printed)
     }

@@ -1,4 +1,4 @@
-//! Adapters for release 0.1.5, which saved a command line instead of a case.
+//! Compatibility with release 0.1.5, whose findings stored a command line instead of a `CrashCase`.
 
 use frontend::exit::Refusal;
 use frontend::recheck::{SavedFinding, Variations};

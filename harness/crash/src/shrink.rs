@@ -13,7 +13,7 @@ use crate::check::{CheckFailure, CheckResult, Checker};
 use crate::explore::Example;
 use crate::recording::{CrashPoint, Recording, position};
 
-/// How many states are tried for one example.
+/// The maximum number of crash states to check while reducing one failure.
 const MAX_ATTEMPTS: u64 = 200;
 
 /// A crash point, and the picks that decide which data survives.
@@ -23,7 +23,7 @@ struct State {
     picks: Vec<usize>,
 }
 
-/// The failure that each smaller state must have.
+/// The goal of a reduction: each smaller crash state must fail the check in the same way as `check_failure`.
 struct Goal<'a> {
     checker: &'a Checker<'a>,
     check_failure: &'a CheckFailure,

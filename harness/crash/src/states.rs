@@ -23,7 +23,8 @@ use crate::recording::{CrashPoint, Recording};
 /// Exhaustive enumeration builds at most this many times `--max-states` combinations. Many combinations give
 /// the same state, so they may still fit the limit.
 const COMBINATIONS_PER_STATE: usize = 32;
-/// The number of candidates generated per state when sampling.
+/// When sampling, the number of candidate losses to generate per wanted state. Several losses may give the
+/// same state.
 const CANDIDATES_PER_STATE: usize = 8;
 /// The target minimum of states per sampled crash point. A sample skips some crash points of a group rather
 /// than spreading its states more thinly.
@@ -59,7 +60,7 @@ pub(crate) struct State {
 /// can be too long to store for every state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Loss {
-    /// The combination with this number. Number 0 loses nothing.
+    /// An index into all combinations of picks. Index 0 loses nothing.
     Combination(usize),
     /// The item at index `choice` survives in version `pick`, and nothing else is lost.
     Single { choice: usize, pick: usize },
@@ -108,7 +109,8 @@ pub(crate) fn select(
     Selection { states: sample(recording, checker, shares, &mut rng), is_complete: false, moments }
 }
 
-/// Deduplicates states. If several losses produce the same state, keeps the one that loses the fewest ops.
+/// Deduplicates states. If several losses at one crash point produce the same state, keeps the loss with the
+/// fewest lost ops.
 struct Distinct<'a> {
     checker: &'a Checker<'a>,
     /// Maps each state's fingerprint to its index in `states` and its number of lost ops.

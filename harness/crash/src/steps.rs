@@ -78,8 +78,8 @@ impl Action {
 }
 
 impl Step {
-    /// Returns a sync step that directly follows this step. The program would print nothing until the sync
-    /// returns.
+    /// Returns a step for inserting `sync` directly after this step. It keeps this step's output length,
+    /// because the program would print nothing until the sync returns.
     pub(crate) fn followed_by(&self, sync: Op) -> Step {
         Step { action: Action::Sync, subject: sync.synced_inode(), op: sync, ..self.clone() }
     }
@@ -166,7 +166,8 @@ fn classify(files: &FileSystem, op: &Op) -> (Action, Option<Inode>) {
     }
 }
 
-/// Numbers the processes that have the same name. Unlike their ids, these numbers are the same in each run.
+/// Labels processes that share a name as `git`, `git#2` and so on. Unlike PIDs, these labels don't vary
+/// between runs.
 #[derive(Default)]
 struct Callers(HashMap<String, HashMap<u32, usize>>);
 

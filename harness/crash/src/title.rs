@@ -23,7 +23,8 @@ const TRAILERS: [&str; 11] = [
     "# {main}",
 ];
 
-/// Returns the title for this output, which is empty if the check printed nothing.
+/// Returns the line of a check's output that best describes its failure, or an empty string if there is no
+/// output.
 pub(crate) fn from_output(output: &str) -> String {
     let mut lines: Vec<&str> = output.lines().collect();
     // Blank out the function lines of Go stack frames. They aren't indented, so they are recognized by the

@@ -1,5 +1,5 @@
-//! The variations of a failed run, for `harness recheck`. Each records the program again, and samples states
-//! with another seed.
+//! Reruns a failed `harness crash` run for `harness recheck`. Each rerun (*variation*) records the program
+//! again, and samples crash states with a different seed.
 
 use std::path::Path;
 

@@ -20,10 +20,11 @@ use crate::record::Recorded;
 use crate::recording::Recording;
 use crate::report::Blindness;
 
-/// A run did far less work if an amount fell by more than this factor.
+/// If the program's output or writes shrink by more than this factor, compared with the failed run, it counts
+/// as doing far less work.
 const MAX_DECREASE: u64 = 4;
 
-/// The work of one run of a program.
+/// How much a program wrote and acknowledged in one run.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Work {
     /// The number of output lines, or 0 if the check ignores the output.
@@ -33,7 +34,8 @@ pub(crate) struct Work {
     written_bytes: u64,
     /// The final size of the files that the program wrote to.
     stored_bytes: u64,
-    /// The final paths of those files, without digits, which often differ between runs.
+    /// The final paths of the files that the program wrote to. Digits are removed, because they often differ
+    /// between runs.
     files: BTreeSet<String>,
 }
 
@@ -94,8 +96,8 @@ impl Work {
             ));
         }
 
-        // Require two measures to fall, because a real fix can lower one: batching needs fewer operations,
-        // and a log writes fewer bytes.
+        // Fewer written bytes alone don't count, since a real fix may replace rewrites with a log. The number
+        // of operations or the final file size must have fallen too.
         let writes_less = self.written_bytes == 0 || has_fallen(self.written_bytes, before.written_bytes);
         let achieves_less =
             has_fallen(self.changes, before.changes) || has_fallen(self.stored_bytes, before.stored_bytes);

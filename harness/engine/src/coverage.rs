@@ -32,7 +32,7 @@ impl Fact {
     /// change from the old leader.
     pub const OP_AT_DEPOSED_LEADER: Fact =
         fact("op_at_deposed_leader", "op at a deposed leader", "ops at a deposed leader");
-    /// Most nodes of a role with several nodes were down at the same time.
+    /// A majority of the nodes of one multi-node role, such as `db`, were down at the same time.
     pub const MAJORITY_RESTART: Fact =
         fact("majority_restart", "restart of a majority", "restarts of a majority");
     /// A restarted node was killed or lost power before it was seen serving clients.
@@ -54,7 +54,7 @@ impl Fact {
     /// An op succeeded while a fault was active.
     pub const OP_DURING_FAULT: Fact =
         fact("op_during_fault", "successful op during a fault", "successful ops during faults");
-    /// A write that was invoked after the last heal succeeded.
+    /// A write was invoked after the last fault was healed, and succeeded.
     pub const WRITE_AFTER_FAULTS: Fact = fact(
         "write_after_faults",
         "successful write after the last fault",
@@ -104,8 +104,8 @@ const NODE_PROGRAM_FAULTS: &[Fact] = &[
     fact("duplicates", "duplicated message", "duplicated messages"),
 ];
 
-/// The only simulator situation that reports count individually. Unlike a failover, a leader change need not
-/// be followed by a successful write.
+/// A leader change in the simulator. Reports show this count by name, and only summarize the simulator's
+/// other events. Unlike a failover, a leader change need not be followed by a successful write.
 const LEADER_CHANGE: Fact = fact("leader change", "leader change", "leader changes");
 
 /// If a line would name more kinds of fault than this, it names only [`FIRST_KINDS`] of them and counts the
@@ -127,10 +127,11 @@ pub struct Coverage {
     /// The number of runs with each workload. Only a search counts them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     workloads: BTreeMap<String, u64>,
-    /// The number of runs with each one-way cut between roles. Only a search counts them.
+    /// The number of runs with each one-way partition between roles, such as `partition:api->db`. Only
+    /// `harness search` fills this in.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     link_cuts: BTreeMap<String, u64>,
-    /// How often each maintenance command that was started has succeeded.
+    /// The number of successes of each maintenance command. A command that was never started has no entry.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     maintenance: BTreeMap<String, u64>,
     /// The faults injected at each distinct request between roles. Only runs that target every request fill
@@ -150,24 +151,26 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    /// Counts faults of this kind that took effect. With 0, it notes that the system allows the kind.
+    /// Records that this kind of fault took effect `times` times. Pass 0 to record only that the fault was
+    /// possible.
     pub fn add_faults(&mut self, kind: &str, times: u64) {
         *self.faults.entry(kind.to_owned()).or_default() += times;
     }
 
-    /// Counts faults of this kind that took effect on a role. With 0, it notes that the role allows the kind.
+    /// Records that this kind of fault took effect on `role` `times` times. Pass 0 to record only that the
+    /// fault was possible.
     pub fn add_role_faults(&mut self, role: &str, kind: &str, times: u64) {
         let roles = self.faults_by_role.entry(kind.to_owned()).or_default();
         *roles.entry(role.to_owned()).or_default() += times;
     }
 
-    /// Counts runs with this workload. With 0, it notes that a search could have chosen the workload.
+    /// Adds to a workload's run count. Pass 0 to record only that a search could have chosen the workload.
     pub fn add_workload(&mut self, name: &str, runs: u64) {
         *self.workloads.entry(name.to_owned()).or_default() += runs;
     }
 
-    /// Counts runs with a one-way cut, such as `partition:api->db`. With 0, it notes that the cut was
-    /// possible.
+    /// Adds to the run count of a one-way partition, such as `partition:api->db`. Pass 0 to record only that
+    /// it was possible.
     pub fn add_link_cut(&mut self, name: &str, runs: u64) {
         *self.link_cuts.entry(name.to_owned()).or_default() += runs;
     }
@@ -182,17 +185,17 @@ impl Coverage {
         *self.maintenance.entry(command.to_owned()).or_default() += successes;
     }
 
-    /// Counts the faults at each request.
+    /// Adds the counts of faults that were injected at requests between roles.
     pub fn add_requests(&mut self, requests: &RequestTable) {
         self.requests.merge(requests.rows());
     }
 
-    /// Returns the faults at each request.
+    /// Returns the counts of faults that were injected at each distinct request between roles.
     pub fn requests(&self) -> &RequestTable {
         &self.requests
     }
 
-    /// Counts observations of a fact. With 0, it notes that the fact was possible.
+    /// Records that `fact` occurred `times` times. Pass 0 to record only that it was possible.
     pub fn add(&mut self, fact: Fact, times: u64) {
         self.add_named(fact.name, times);
     }
@@ -201,7 +204,7 @@ impl Coverage {
         *self.facts.entry(name.to_owned()).or_default() += times;
     }
 
-    /// Counts a situation inside the nodes. There are many, so a report only says how many of them occurred.
+    /// Counts occurrences of a *situation*: an event inside a simulated node, such as a torn log tail.
     pub fn add_situation(&mut self, name: &str, times: u64) {
         *self.situations.entry(name.to_owned()).or_default() += times;
     }
@@ -253,7 +256,7 @@ impl Coverage {
         self.faults.iter().map(|(kind, times)| (kind.as_str(), *times))
     }
 
-    /// Returns a copy for a report that lists the kinds of fault separately.
+    /// Returns a copy without the per-kind fault counts, for a report that shows those counts elsewhere.
     #[must_use]
     pub fn without_fault_counts(&self) -> Coverage {
         Coverage { faults: BTreeMap::new(), ..self.clone() }
@@ -264,7 +267,7 @@ impl Coverage {
         self.facts.iter().map(|(name, times)| (name.as_str(), *times))
     }
 
-    /// The name of each situation, with its count.
+    /// Returns the name and count of each *situation*, which is an event inside a simulated node.
     pub fn situations(&self) -> impl Iterator<Item = (&str, u64)> {
         self.situations.iter().map(|(name, times)| (name.as_str(), *times))
     }

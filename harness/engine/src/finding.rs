@@ -50,14 +50,15 @@ pub struct Finding {
     /// The faults that may have caused the problem, such as `kill n1`.
     #[serde(default)]
     pub faults: Vec<String>,
-    /// The IDs of those faults in the [record](crate::RunRecord::faults) of the run.
+    /// The indexes in [`RunRecord::faults`](crate::RunRecord::faults) of the faults that may have caused the
+    /// problem.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fault_ids: Vec<usize>,
     /// True if the only evidence is a missed deadline, which an overloaded machine could also cause.
     #[serde(default)]
     pub is_timeout: bool,
-    /// Damage that preceded the problem, and that many systems don't promise to survive, such as
-    /// `after a flipped bit`. The signature includes it.
+    /// Earlier damage that many systems don't promise to survive, such as `after a flipped bit`. If set, this
+    /// phrase is also part of `signature`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub precondition: Option<String>,
     /// A custom description for summaries. Without it, [`Finding::synopsis`] builds one from the other

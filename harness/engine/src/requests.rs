@@ -1,4 +1,5 @@
-//! The table of the requests between roles, and of the faults that were injected at each.
+//! Counts the requests that an application's roles send to each other, such as `COMMIT` from `api` to `db`,
+//! and the faults injected at each request.
 
 use history::printable;
 use itertools::Itertools as _;
@@ -17,11 +18,12 @@ const MAX_NAME: usize = 60;
 #[serde(transparent)]
 pub struct RequestTable(Vec<RequestCounts>);
 
-/// The figures in `93 of 104 faults at 26 distinct requests`.
+/// Totals for faults that target requests, as shown in a summary such as
+/// `93 of 104 faults at 26 distinct requests`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct RequestTotals {
-    /// The pairs of request and fault that were injected at least once.
+    /// The number of (request, kind of fault) pairs that were injected at least once.
     pub tested_faults: u64,
     /// The number of pairs of request and fault that the run aimed to inject.
     pub possible_faults: u64,
@@ -87,8 +89,8 @@ impl RequestTable {
         table
     }
 
-    /// Returns the number of tested faults and the words after it, such as
-    /// `of 104 faults at 26 distinct requests`.
+    /// Returns a summary phrase split after its first number, such as
+    /// `(93, "of 104 faults at 26 distinct requests")`. Returns `None` if no fault was injected.
     #[doc(hidden)]
     pub fn tested(&self) -> Option<(u64, String)> {
         let RequestTotals { tested_faults: tested, possible_faults: all, distinct_requests } = self.totals();

@@ -28,7 +28,7 @@ use crate::verdict::Verdict;
 /// The default value of [`Rule::enough_runs`].
 pub const ENOUGH_RUNS: u64 = 100;
 
-/// The parameters of the rule.
+/// The requirements that a series of runs must meet to be valid, beyond finding no violation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Rule {

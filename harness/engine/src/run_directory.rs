@@ -15,7 +15,8 @@ use serde::Serialize;
 pub struct Folder {
     /// The absolute path.
     path: PathBuf,
-    /// Tells `harness runs` and `harness clean` that the run is in progress, until the last clone is dropped.
+    /// A file lock that tells `harness runs` and `harness clean` that the run is in progress. It is released
+    /// when the last clone is dropped.
     lock: Option<Arc<File>>,
 }
 
@@ -28,7 +29,8 @@ pub struct FolderError {
     pub path: PathBuf,
     /// The cause.
     pub source: io::Error,
-    /// True if the directory could not be created at all. The user can then choose another one.
+    /// True if the directory or its `latest` link couldn't be created or opened. The user can fix that by
+    /// choosing another output directory.
     pub is_user_error: bool,
 }
 
@@ -79,7 +81,8 @@ impl Folder {
         Ok(folder)
     }
 
-    /// Marks an existing run as in use until the last clone is dropped, unless another process has done so.
+    /// Locks an existing run directory until the last clone is dropped, so that `harness clean` keeps it.
+    /// Takes no lock if another process holds it.
     #[must_use]
     pub fn in_use(mut self) -> Folder {
         self.lock = File::open(&self.path).ok().filter(|file| file.try_lock().is_ok()).map(Arc::new);

@@ -24,13 +24,14 @@ pub enum RunKind {
     Attached,
     /// A run in virtual time.
     Virtual,
-    /// A cluster without a run, such as a benchmark's.
+    /// A cluster that is started outside a test run, for example by a benchmark.
     Cluster,
     /// A run whose nodes are containers.
     Container,
 }
 
-/// Appends a line to the log, if there is one. `command` must not contain a password.
+/// Logs the start of a run to the file that `HARNESS_RUN_LOG` names, if that variable is set. `command` must
+/// not contain a password.
 pub fn record(kind: RunKind, time_limit: Duration, command: &[String]) -> io::Result<()> {
     let Some(path) = env::var_os(VARIABLE) else { return Ok(()) };
     let line = json!({ "kind": kind, "time_limit_s": time_limit.as_secs_f64(), "command": command });

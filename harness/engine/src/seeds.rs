@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn results_are_taken_in_the_order_of_the_seeds() {
-        // Seed 0 ends only after seed 2 has begun, and so after seed 1 has ended.
+        // Make seed 1 finish before seed 0. Seed 0 waits for seed 2, which can only start once seed 1 has
+        // freed the other thread.
         let overtaken = Barrier::new(2);
         let run = |seed| {
             if seed == 0 || seed == 2 {

@@ -1,7 +1,7 @@
-//! The sum of any number of outcomes.
+//! Aggregates the outcomes of many runs into counts and groups of findings.
 //!
-//! Sums can be added in any order and grouping, so they do not depend on how seeds were divided among threads
-//! and machines. Valid runs only add to counts. The fields are those of `part.json`.
+//! Totals can be added in any order and grouping, so they don't depend on how the seeds were divided among
+//! threads and machines. They are saved in `part.json`, where the field names are the JSON keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -19,13 +19,13 @@ use crate::finding::{Kind, Known};
 pub struct Totals {
     /// The number of runs.
     pub runs: u64,
-    /// The number of runs that reached a verdict: valid, invalid, or failed with known findings only.
+    /// The number of runs that were valid, invalid, or failed only with findings listed with `--known`.
     pub conclusive: u64,
     /// The number of client ops.
     pub ops: u64,
     /// The sum of the checksums of the runs.
     pub checksum: u32,
-    /// The faults that took effect, by kind. Requested kinds are listed even if they had none.
+    /// How often each requested kind of fault took effect. A kind that never did has a count of 0.
     pub faults: BTreeMap<String, Tally>,
     /// Counts of internal events, such as leader changes, by name. Possible events that never occurred have a
     /// count of 0.
@@ -41,13 +41,14 @@ pub struct Totals {
     /// The saved findings listed with `--known`, keyed by their directory.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub known: BTreeMap<String, Known>,
-    /// The number of runs that failed with known findings only.
+    /// The number of runs that failed only with findings that the user listed with `--known`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub known_runs: u64,
     /// The number of valid runs that requested no faults. Only counted if the rule sets `min_valid_runs`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) fault_free_runs: u64,
-    /// The runs that make their series unknown, by the signature of their finding.
+    /// The runs whose unknown verdict makes the whole series unknown, grouped by the signature of their
+    /// finding.
     pub unknown: BTreeMap<String, Group>,
     /// The inconclusive run with the lowest seed. `None` if there is none, or if the rule counts such runs as
     /// unknown.
@@ -55,7 +56,7 @@ pub struct Totals {
     pub first_inconclusive: Option<Inconclusive>,
 }
 
-/// An inconclusive run.
+/// A run that passed its checks, but tested too little to have revealed a bug.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Inconclusive {
@@ -63,7 +64,7 @@ pub struct Inconclusive {
     pub seed: u64,
     /// The reason why the run is inconclusive.
     pub sentence: String,
-    /// The command that repeats it. It is empty in files of earlier releases, and for some engines.
+    /// The command that repeats the run. Empty if the engine or an earlier release didn't record one.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub repeat: String,
     /// What the user should change, if the engine knows.
@@ -71,7 +72,7 @@ pub struct Inconclusive {
     pub hint: Option<String>,
 }
 
-/// How often something happened.
+/// How often a kind of fault or event occurred in a series of runs.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Tally {
@@ -85,11 +86,11 @@ pub struct Tally {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Note {
-    /// The number of runs.
+    /// The number of runs that reported this note.
     pub runs: u64,
-    /// The smallest of their seeds.
+    /// The lowest seed of a run that reported this note.
     pub seed: u64,
-    /// The note from the run with that seed.
+    /// The text of the note, as reported by the run with `seed`.
     pub sentence: String,
 }
 
@@ -97,22 +98,23 @@ pub struct Note {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Group {
-    /// Their seeds.
+    /// The seeds of the runs in this group.
     pub seeds: BTreeSet<u64>,
     /// The run with the fewest ops and faults.
     pub smallest: Example,
 }
 
-/// A representative run of a group.
+/// The run that reports show as the example of a finding.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Example {
     /// Its seed.
     pub seed: u64,
-    /// The kind of its finding. Files of earlier releases have none.
+    /// The kind of the run's finding. `None` in files from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<Kind>,
-    /// The [precondition](crate::Finding::precondition) of its finding.
+    /// Damage that preceded the finding, such as a flipped bit. See
+    /// [precondition](crate::Finding::precondition).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub precondition: Option<String>,
     /// A description of the failure.
@@ -130,7 +132,7 @@ pub struct Example {
     /// The directory with its files. After a search has reduced the run, this is the directory of the bug
     /// report.
     pub folder: Option<PathBuf>,
-    /// The directory of a run of the reduced case, if that is not `folder`.
+    /// The run directory from executing the reduced case, if it differs from `folder`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reduced_run: Option<PathBuf>,
     /// The short description used in summaries. Absent in files from earlier releases.
@@ -139,7 +141,7 @@ pub struct Example {
     /// A sentence that says what reducing has achieved, or why it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reduction: Option<String>,
-    /// The faults of the reduced case and, if they are few, its operations.
+    /// Descriptions of the reduced case's faults. Its operations are included too if there are only a few.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<String>,
 }
@@ -152,9 +154,9 @@ impl Tally {
 }
 
 impl Totals {
-    /// The name of the situation in which another node becomes the leader while a fault is active.
+    /// The key in `situations` that counts leader changes during a fault.
     pub const TAKEOVER: &str = "leader change during a fault";
-    /// The name of the situation in which a fault stops or isolates the leader of a cluster.
+    /// The key in `situations` that counts faults that stopped or isolated the leader.
     pub const LEADER_FAULT: &str = "fault at the leader";
 
     /// True if a fault hit the leader in some run, and yet no node ever took over during a fault.

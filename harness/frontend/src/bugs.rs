@@ -1,4 +1,4 @@
-//! The known bugs that can be enabled, by system.
+//! Looks up the deliberate bugs that `--bug` can enable in our own servers.
 //!
 //! `run` passes their names to the system's program. The simulator and the model checker enable them in the
 //! linked code, so they need the typed values that [`of_raft`] returns.
@@ -21,7 +21,7 @@ pub const CACHE_SUITE: &str = "bugs-cache";
 /// The name of the suite that searches for the key-value store's watch and lease bugs.
 pub const STORE_SUITE: &str = "bugs-kv";
 
-/// Returns the name and description of each suite that searches for these bugs.
+/// Returns the name and description of each suite that tests whether the harness detects the deliberate bugs.
 pub fn suites() -> Vec<(&'static str, &'static str)> {
     let store =
         "search for each known bug of watches and leases in the simulator; then test with no bug enabled";
@@ -59,7 +59,7 @@ pub fn of(system: &str) -> Vec<KnownBug> {
     }
 }
 
-/// The bugs of Raft itself.
+/// Returns the switchable bugs in our Raft implementation.
 fn of_protocol() -> Vec<KnownBug> {
     raft::Bug::ALL.map(|bug| *bug.known()).into()
 }
@@ -75,7 +75,7 @@ pub fn of_events() -> impl Iterator<Item = KnownBug> {
     event_store::Bug::ALL.into_iter().map(|bug| *bug.known()).chain(of_groups())
 }
 
-/// The bugs of the event store that only the workload `queue` shows.
+/// Returns the event store's consumer group bugs, which only the `queue` workload detects.
 pub fn of_groups() -> impl Iterator<Item = KnownBug> {
     event_store_added::Bug::ALL.iter().map(|bug| *bug.known())
 }

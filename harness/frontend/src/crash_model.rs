@@ -46,7 +46,7 @@ impl CrashModelArgs {
         CrashModelArgs { sector: Some(bytes), ..self }
     }
 
-    /// Returns these flags with `--crash-model posix`, or without `--crash-model`.
+    /// Returns a copy with `--crash-model posix` if `is_posix` is true, and with the default model otherwise.
     #[must_use]
     pub fn with_posix(self, is_posix: bool) -> CrashModelArgs {
         CrashModelArgs { crash_model: is_posix.then_some(Names::Posix), ..self }

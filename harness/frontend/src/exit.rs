@@ -19,15 +19,15 @@ use crate::render;
 /// The exit code if the harness or the machine failed.
 pub const BROKEN: u8 = 255;
 
-/// The exit codes by meaning.
+/// The outcome of a command, which determines the process's exit code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(clippy::exhaustive_enums, reason = "the enum was released as exhaustive")]
 pub enum Exit {
-    /// Valid, or done.
+    /// The verdict is valid, or a command without a verdict succeeded.
     Valid,
     /// A guarantee was violated.
     Invalid,
-    /// There is no verdict.
+    /// The verdict is unknown: the test was inconclusive.
     Unknown,
     /// Wrong arguments or input.
     Wrong,
@@ -72,7 +72,8 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// An error that ends the program, or the work on one file.
+/// An error message with an exit code. It ends the command, or only the current file if the command processes
+/// several.
 #[derive(Debug)]
 pub struct Refusal {
     exit: Exit,
@@ -80,12 +81,12 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// Wrong arguments or input.
+    /// Creates an error for invalid arguments or input (exit code 254).
     pub fn wrong(why: impl Display) -> Refusal {
         Refusal { exit: Exit::Wrong, why: why.to_string() }
     }
 
-    /// The harness or the machine failed.
+    /// Creates an error for a failure of the harness or the machine (exit code 255).
     pub fn broken(why: impl Display) -> Refusal {
         Refusal { exit: Exit::Broken, why: why.to_string() }
     }

@@ -1,4 +1,4 @@
-//! Renders the flags of a case as command-line arguments.
+//! Converts a *case*, the saved settings of a run, back into command-line arguments.
 //!
 //! A case serializes each flag under its long name, so this code needs no change for a new flag.
 
@@ -50,7 +50,7 @@ pub fn check_values<A: Args + Serialize>(args: &A) -> Result<(), Refusal> {
     }
 }
 
-/// Returns the arguments for a JSON object of flags.
+/// Converts a JSON object of flags into command-line arguments, such as `{"nodes": 3}` into `--nodes 3`.
 pub fn words(flags: &Value) -> Vec<String> {
     let mut words = Vec::new();
     for (flag, value) in uses(flags) {

@@ -61,7 +61,7 @@ pub fn in_seconds(text: &str) -> Result<f64, String> {
     })
 }
 
-/// Checks a duration in seconds: more than 0, at most `most`.
+/// Converts a flag's value in seconds to a `Duration`. Rejects a value that isn't positive or exceeds `most`.
 pub fn seconds(flag: &str, value: f64, most: Duration) -> Result<Duration, Refusal> {
     if value > most.as_secs_f64() {
         let most = most.as_secs();

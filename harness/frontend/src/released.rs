@@ -1,5 +1,5 @@
-//! Adapters that only programs written against an earlier release need
-//! (`docs/contributing/compatibility.md`).
+//! Methods that are kept only so that code written against earlier releases still compiles. See
+//! `docs/contributing/compatibility.md`.
 
 use engine::Verdict;
 

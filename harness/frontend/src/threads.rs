@@ -1,4 +1,4 @@
-//! The number of threads that share the work.
+//! Configures the global thread pool from `--threads`.
 
 use crate::exit::Refusal;
 
@@ -14,7 +14,7 @@ pub fn use_threads(threads: Option<usize>) -> Result<(), Refusal> {
     rayon::ThreadPoolBuilder::new().num_threads(threads).build_global().map_err(Refusal::broken)
 }
 
-/// The number of threads.
+/// Returns the size of the current thread pool.
 pub fn count() -> usize {
     rayon::current_num_threads()
 }

@@ -83,7 +83,7 @@ impl Cluster {
         Cluster::alone(&ours("HARNESS", "harness"), &["toxiproxy"])
     }
 
-    /// One `cache-server` that belongs to no cluster, and so has several databases.
+    /// Starts a standalone `cache-server`. Unlike a cluster node, it supports several databases.
     ///
     /// # Panics
     /// If it is not built, or does not accept connections.

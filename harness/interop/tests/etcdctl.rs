@@ -15,7 +15,7 @@ use regex::Regex;
 /// How long a cluster may take to be ready.
 const READY_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// One command.
+/// One `etcdctl` command from a transcript, with its standard input.
 struct Step {
     arguments: Vec<String>,
     input: String,
@@ -157,7 +157,8 @@ fn mask(text: &str) -> String {
     })
 }
 
-/// Runs each step against both servers, and shows all differences.
+/// Runs each step against etcd and `raft-node`, normalizes both outputs with `view`, and asserts that they
+/// match.
 fn compare(steps: &[Step], [etcd, ours]: [&str; 2], view: impl Fn(&str) -> String) {
     let mut differences = Vec::new();
     for step in steps {
@@ -179,7 +180,8 @@ fn etcdctl_sees_no_difference() {
     compare(&steps, [&etcd.endpoints(), &ours.endpoints()], str::to_owned);
 }
 
-/// Some commands behave differently if an endpoint is a URL.
+/// Repeats the transcript with `http://` endpoints, because some commands treat URLs differently from
+/// `host:port`.
 #[test]
 fn etcdctl_sees_no_difference_with_urls() {
     let Some([etcd, ours]) = both(1) else { return };

@@ -98,7 +98,7 @@ async fn rust_client_subscribes_to_all_events() {
         last = Some(event.get_original_event().position);
     }
     assert_eq!(seen, [0, 2, 4, 6, 8]);
-    // A subscription from that position continues without gaps or repetitions.
+    // A new subscription from the last event's position must continue without gaps or duplicates.
     let filter = SubscriptionFilter::on_event_type().regex("^Even$");
     let rest =
         SubscribeToAllOptions::default().position(StreamPosition::Position(last.unwrap())).filter(filter);

@@ -60,7 +60,8 @@ fn packages_carry_the_notices_of_linked_code() {
     output(Command::new("sh").args(["-c", unpack]).current_dir(directory));
     let read = |path: &str| fs::read_to_string(directory.join(path)).unwrap();
 
-    // Both packages have the same files, and the wheel declares them.
+    // The tarball and the wheel must have identical license files, and the wheel's metadata must declare
+    // them.
     let metadata = read("wheel/METADATA");
     for file in ["LICENSE-APACHE", "LICENSE-MIT", "THIRD-PARTY-NOTICES.txt", "THIRD-PARTY-NOTICES-RUST.html"]
     {
@@ -75,7 +76,8 @@ fn packages_carry_the_notices_of_linked_code() {
         assert!(expression.split(" AND ").any(|term| term == licence), "no {licence} in {expression}");
     }
 
-    // Linked code is listed with its license text. Macros, build tools and test libraries are not linked.
+    // The notices must include the license of all linked code, and must omit macros, build tools and test
+    // libraries.
     let notices = read("THIRD-PARTY-NOTICES.txt");
     for (component, text) in [
         ("The GNU C Library", "GNU LESSER GENERAL PUBLIC LICENSE"),

@@ -1,4 +1,5 @@
-//! The state of clients: a connection with at most one open request, and a process with at most one open op.
+//! The state of the simulated Maelstrom clients. Each client has at most one op in progress, and at most one
+//! request awaiting a reply.
 
 use history::Process;
 use serde_json::Value;
@@ -35,7 +36,7 @@ impl Connection {
     }
 }
 
-/// One of the `--concurrency` clients.
+/// A simulated client that invokes one op at a time. `--concurrency` sets the number of clients.
 pub(crate) struct Client {
     pub(crate) connection: Connection,
     pub(crate) process: Process,

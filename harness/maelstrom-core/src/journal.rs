@@ -114,16 +114,16 @@ pub enum Fate {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct LogLine {
-    /// When it was read.
+    /// The time at which the harness read the line.
     pub time: u64,
-    /// The node.
+    /// The node that wrote the line.
     pub node: NodeId,
     /// The line, truncated if it is long.
     pub text: String,
 }
 
 impl Entry {
-    /// When it was written.
+    /// Returns the time at which the message was sent, or the log line was read.
     pub fn time(&self) -> u64 {
         match self {
             Entry::Message(sent) => sent.time,

@@ -52,7 +52,7 @@ pub(crate) fn members(object: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// The value of one member.
+/// Returns the raw JSON value of the member `name` in a compact JSON object.
 pub(crate) fn member<'a>(object: &'a str, name: &str) -> Option<&'a str> {
     members(object).find(|(other, _)| *other == name).map(|(_, value)| value)
 }
@@ -86,7 +86,8 @@ pub(crate) fn canonical(json: &str) -> Cow<'_, str> {
     if !json.contains(['{', '\\']) {
         return json.into();
     }
-    // Parsing could round integers wider than 64 bits, which would make different values equal.
+    // Leave the JSON unchanged if it has a very large integer. Parsing could round it, and make different
+    // values equal.
     if json.split(|letter: char| !letter.is_ascii_digit()).any(is_beyond_64_bits) {
         return json.into();
     }

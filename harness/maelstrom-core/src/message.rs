@@ -50,7 +50,7 @@ impl Message {
     }
 }
 
-/// All addresses, with their names.
+/// A two-way map between addresses and their names in messages, such as `n1`, `c3` and `lin-kv`.
 pub(crate) struct Directory {
     names: BTreeMap<Address, Arc<str>>,
     addresses: BTreeMap<Arc<str>, Address>,
@@ -97,7 +97,7 @@ impl Directory {
         format!(r#"{{"id":{id},"src":"{src}","dest":"{dest}","body":{body}}}"#)
     }
 
-    /// Parses a line that the node at this position has written.
+    /// Parses a line of a node's standard output into a message. `node` is the sender's index.
     pub(crate) fn parse(&self, node: usize, line: &[u8]) -> Result<Message, Finding> {
         let from = Address::Node(node);
         let line = String::from_utf8_lossy(line);

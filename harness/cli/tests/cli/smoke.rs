@@ -8,7 +8,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-/// The kill waits for 30 invocations. There are only three clients, and no operation times out, so most of
+/// A schedule that kills all nodes after 30 invocations. With three clients and a long op timeout, most of
 /// those operations have completed by then, even on a slow machine.
 const SCHEDULE: &str = "
 [[step]]

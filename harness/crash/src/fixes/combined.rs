@@ -1,4 +1,5 @@
-//! Merges the syncs for each kind of failure into one list, and verifies that list as a whole.
+//! Merges the fsyncs that were suggested for each kind of failure into one list, and checks the crash states
+//! again with all of them added.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use crate::check::CheckFailure;
 use crate::explore::{Explorer, Purpose};
 use crate::recording::Recording;
 
-/// The syncs for all kinds of failure together.
+/// The merged list of fsyncs that were suggested for all kinds of failure.
 pub(crate) struct CombinedSyncs {
     /// The syncs to add, in program order. Never empty.
     pub(crate) syncs: Vec<AddedSync>,

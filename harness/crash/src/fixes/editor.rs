@@ -1,5 +1,5 @@
-//! Adds syncs to a recording as a change to the program's code would: after one op, and after all similar
-//! ops.
+//! Inserts syncs into a recording, to simulate adding an `fsync` call to the program. A sync is inserted
+//! after every op that appears to come from the same call site.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
@@ -60,7 +60,7 @@ pub(super) struct Candidate {
     pub(super) is_for_one_path: bool,
 }
 
-/// Adds the syncs of candidates to a recording.
+/// Builds copies of a recording with the syncs of candidate fixes inserted.
 pub(super) struct Editor<'a> {
     pub(super) recording: &'a Recording,
     /// The losable ops, indexed by position in the recording.
@@ -76,7 +76,7 @@ impl<'a> Editor<'a> {
         explored.is_complete && self.recording.mapped_files.is_empty()
     }
 
-    /// Drops each candidate whose syncs the others already add.
+    /// Returns the candidate fixes, except those whose syncs are all added by other candidates.
     pub(super) fn without_duplicates<'b>(
         &self,
         candidates: impl Iterator<Item = &'b Candidate>,

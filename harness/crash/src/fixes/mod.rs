@@ -23,9 +23,9 @@ use crate::recording::{Recording, position};
 use crate::shrink::shrink;
 use crate::steps::Action;
 
-/// How many candidates are tried for one kind of failure.
+/// The maximum number of candidate fixes to try for one kind of failure.
 const MAX_ROUNDS: usize = 5;
-/// How many states are checked to verify a candidate.
+/// The maximum number of crash states to check when verifying a candidate fix.
 const MAX_STATES: usize = 500;
 
 /// The fix for one kind of failure.

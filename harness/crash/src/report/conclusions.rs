@@ -177,7 +177,8 @@ fn untested_states(explored: &Explored, checker: &Checker<'_>) -> Vec<String> {
     untested
 }
 
-/// Lists what the program did that the recording lacks.
+/// Describes the parts of the program's behavior that the recording missed, such as the order of `mmap`
+/// stores.
 fn unrecorded(recorded: &Recorded) -> Vec<String> {
     let recording = &recorded.recording;
     let mut untested = Vec::new();

@@ -1,4 +1,5 @@
-//! One kind of failure as the reports present it: its example, and a sentence that explains the example.
+//! Describes each kind of check failure for the reports, with an example crash state and an explanation of
+//! what it lost.
 
 use std::path::{Path, PathBuf};
 
@@ -59,7 +60,7 @@ impl MissingSync {
     }
 }
 
-/// Returns one failure for each finding, with the duplicates marked.
+/// Builds a `Failure` for each finding. Sets `same_as` if an earlier failure has the same cause.
 pub(super) fn describe_all(
     findings: &[Finding],
     settings: &Settings,

@@ -30,7 +30,7 @@ use crate::states::CrashPointCounts;
 use crate::variations::SIGNATURE;
 use crate::work::Work;
 
-/// The results of the checks.
+/// The results of running the user's check on a recording's crash states.
 #[derive(Default)]
 pub(crate) struct Findings {
     pub(crate) explored: Explored,
@@ -54,7 +54,7 @@ pub(crate) enum Blindness {
     ToEverything,
 }
 
-/// One kind of failure.
+/// A group of crash states that fail the check in the same way, with an example and a suggested fix.
 pub(crate) struct Finding {
     pub(crate) example: Example,
     /// The number of states that fail in the same way.
@@ -127,7 +127,8 @@ impl Report {
         let mut record = RunRecord::new(SavedEngine::Crash, settings.seed, verdict);
         let problem = match verdict {
             Verdict::Invalid => Some((Kind::Invariant, SIGNATURE)),
-            // A check that hangs or is flaky may hide a failure.
+            // Report unconfirmed failures as undecided, because a check that hangs or is flaky may hide a
+            // real bug.
             Verdict::Unknown if states.failed > 0 => Some((Kind::Undecided, "the check did not decide")),
             Verdict::Unknown => Some((Kind::Inconclusive, "the run proves too little")),
             Verdict::Valid => None,
@@ -186,7 +187,8 @@ impl Report {
         self.record.clone().with_details(self)
     }
 
-    /// Writes the files of the run, and the state of each failure as it was before the check.
+    /// Writes the run directory. For each failure, this includes the crash state's files as they were before
+    /// the check ran.
     pub(crate) fn save(
         &self,
         folder: &Folder,
@@ -244,7 +246,7 @@ impl States {
         }
     }
 
-    /// Such as `all 12 states`.
+    /// Describes which states were checked, as in `all 12 states` or `a sample of 12 states`.
     fn describe(&self) -> String {
         let states = count(self.checked, "state");
         match (self.complete, self.checked) {

@@ -14,9 +14,9 @@ use super::failure::Failure;
 use super::trace::{Mark, Row};
 use super::{Report, count};
 
-/// How many rows of a trace are visible at first. With the gaps between them, they fit on the first screen.
+/// The number of trace rows shown before the reader expands the trace. They fit on the report's first screen.
 const MAX_ROWS: usize = 10;
-/// How many rows an expanded trace has.
+/// The maximum number of rows in an expanded trace, not counting gap rows.
 pub(super) const MAX_FULL_ROWS: usize = 100;
 /// The maximum number of lost changes to list for a failure.
 const MAX_LOST: usize = 20;

@@ -38,7 +38,7 @@ pub(super) enum Row {
     Printed(String),
     /// The file or directory that should be synced here.
     MissingSync(String),
-    /// The power failure, with the next op if the program had not finished.
+    /// The power failure, with a description of the op that would have come next, if any.
     PowerFailure(Option<String>),
 }
 
@@ -54,7 +54,7 @@ pub(super) enum Mark {
     Unfinished,
 }
 
-/// The rows that lead to a failure.
+/// The ops and output lines that lead up to a power failure, as rows for a report.
 pub(super) struct Trace {
     /// The rows, in decreasing order of importance.
     ranked: Vec<PlacedRow>,
@@ -82,7 +82,7 @@ enum Content<'a> {
     PowerFailure,
 }
 
-/// Returns the first rows of a program that has no failure.
+/// Returns the first `max_rows` rows of the program's trace, for a report that has no failure to show.
 pub(super) fn of_program(recorded: &Recorded, max_rows: usize) -> Vec<Row> {
     let steps = &recorded.recording.steps;
     let entries = entries(recorded, steps.len(), |_| Mark::None, &[]);

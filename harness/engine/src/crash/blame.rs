@@ -1,4 +1,4 @@
-//! Decides which trace or message in the output explains an exit.
+//! Decides which stack trace or error message in a process's output explains why it exited.
 //!
 //! A server may print a stack trace and keep running. A trace therefore counts only if it fits the exit
 //! status and little output follows it.
@@ -10,7 +10,7 @@ use super::{message, rust};
 
 /// The number of lines that other threads and wrapper scripts may print while a process dies.
 const MAX_LINES_AFTER_CRASH: usize = 10;
-/// The number of lines that may follow a survivable error, for that error to still explain the exit.
+/// A non-fatal error is blamed for an exit only if at most this many lines follow it.
 const MAX_LINES_AFTER_ERROR: usize = 3;
 
 /// Parts of messages that only announce the exit, such as `worker died, shutting down`.
@@ -45,11 +45,12 @@ fn explains_exit(trace: &Trace, lines: &[Line], outputs: &[Vec<Line>], exit: Exi
     let following = &lines[trace.end..];
     let is_expected_exit = match exit {
         Exit::Code(code) => trace.effect == Effect::Exits || trace.effect == Effect::ExitsWith(code),
-        // Runtimes abort after they report a panic or another signal.
+        // Any panic or signal report can explain SIGABRT, because runtimes abort after printing such a
+        // report.
         Exit::Signal(SIGABRT) => trace.is_signal_or_panic,
         Exit::Signal(signal) if trace.signal == Some(signal) => true,
-        // A trace that names no signal can still explain a fatal one: a handler may omit the name, and a
-        // failed assertion may trap. A survivable error can't.
+        // A trace that names no signal can still explain a fatal signal: a handler may omit the name, and a
+        // failed assertion may trap. The exception is a trace of an error that the process can survive.
         Exit::Signal(signal) if signal.is_fatal() && trace.signal.is_none() => {
             let is_survivable_error = trace.cause.is_some() && trace.effect != Effect::Exits;
             if is_survivable_error {

@@ -67,7 +67,7 @@ impl Signal {
         })
     }
 
-    /// True if a bug in the process raises this signal.
+    /// True if this signal indicates a bug in the process itself, as SIGSEGV does and SIGTERM doesn't.
     pub(super) fn is_fatal(self) -> bool {
         self.description.is_some()
     }

@@ -1,4 +1,5 @@
-//! Go panics, fatal errors and signals. Only the first goroutine in a dump has crashed.
+//! Parses the output of Go panics, fatal errors and signals. A dump may list many goroutines, and normally
+//! starts with the one that crashed.
 
 use super::exit::Signal;
 use super::lines::Line;
@@ -12,7 +13,8 @@ const PANIC_EXIT_CODE: i32 = 2;
 /// application.
 const STANDARD_PACKAGES: &str = "bufio bytes container context encoding fmt internal io log maps math net os reflect runtime slices sort strconv \
     strings sync syscall time";
-/// Logging libraries panic on behalf of their callers.
+/// Logging packages whose frames are skipped when naming a crash, because they panic on behalf of their
+/// callers.
 const LOGGERS: [&str; 4] =
     ["go.uber.org/zap", "github.com/sirupsen/logrus", "github.com/rs/zerolog", "k8s.io/klog"];
 

@@ -50,7 +50,8 @@ pub(super) fn parse_exception(lines: &[Line], start: usize) -> Option<Trace> {
     // Append the enclosing exception's frames, because the JVM omits shared frames from a `Caused by` trace.
     frames.extend(enclosing);
 
-    // Node.js prints the properties of the error and its own version before it exits.
+    // Look for the version line that Node.js prints after an uncaught error and its properties. It shows that
+    // the process exited.
     let version = find_line(lines, end, 2 * MAX_MESSAGE_LINES, |line| line.text().starts_with("Node.js v"));
     let is_main_thread = version.is_some() || thread.is_some_and(|(name, _)| name == "main");
     Some(Trace {

@@ -32,7 +32,7 @@ impl Level {
     }
 }
 
-/// A line that isn't blank.
+/// A non-blank line of a process's output, split into a log prefix, indentation and text.
 pub(super) struct Line {
     /// The line's index in the output, counting blank lines.
     pub(super) position: usize,
@@ -184,8 +184,8 @@ fn is_timestamp(word: &str) -> bool {
     word.starts_with(|c: char| c.is_ascii_digit()) && has_separator && word.chars().all(is_allowed)
 }
 
-/// True for `[n1]` and the `store.cc:12]` of glog. Go's `[signal SIGSEGV ...]` and the like are part of a
-/// trace.
+/// True for a bracketed log tag, such as `[n1]` or glog's `store.cc:12]`. False for bracketed parts of a
+/// stack trace, such as Go's `[signal SIGSEGV ...]`.
 fn is_tag(word: &str) -> bool {
     let is_frame = word.contains("[0x") || word.starts_with("[signal ") || word.starts_with("[Previous ");
     word.ends_with(']') && !is_frame && (word.starts_with('[') || !word.contains('['))

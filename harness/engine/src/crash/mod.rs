@@ -3,7 +3,7 @@
 //!
 //! Two crashes count as the same bug if they have the same *signature*, which consists of the signal or
 //! exception, the top stack frames in application code, and the source line. The error message in a stack
-//! trace is ignored, because it often contains keys and addresses.
+//! trace is normally ignored, because it often contains keys and addresses.
 //!
 //! Each language runtime has its own parser, which turns a printed stack trace into a [`Trace`]. [`blame`]
 //! then decides which trace, if any, explains the exit. Without a trace, the signature is the signal or exit

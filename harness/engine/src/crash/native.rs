@@ -1,8 +1,8 @@
 //! Crash reports of C and C++ programs: failed assertions, uncaught exceptions, signal handlers and
 //! sanitizers.
 //!
-//! These have no common format. A report has one or more lines that name the error, or a stack, or both in
-//! that order.
+//! These have no common format. A report consists of an error message, a stack trace, or a message followed
+//! by a stack trace.
 
 use super::exit::Signal;
 use super::lines::{Line, is_number};

@@ -89,7 +89,8 @@ impl RawFrame<'_> {
         }
     }
 
-    /// Returns the file name of the module. Redis and PostgreSQL append their address or state to it.
+    /// Returns the file name of the frame's executable or library, without the address or state that Redis
+    /// and PostgreSQL append to their process names.
     fn module_name(&self) -> &str {
         file_name(self.module.split([' ', ':']).next().unwrap_or_default())
     }

@@ -42,7 +42,7 @@ fn chain(first: Trace, mut next: Trace, is_wrapper: bool) -> Trace {
         let Trace { headline, effect, evidence, end, .. } = next;
         return Trace { headline, effect, evidence, end, ..first };
     }
-    // Either exception can be the bug, so the name has both locations.
+    // Put both locations in the crash's name, because either exception could be the bug.
     let site = |trace: &Trace| trace.application_frames().first().and_then(|frame| frame.location.clone());
     if let (Some(first_site), Some(next_site)) = (site(&first), site(&next)) {
         next.location = Some(format!("{next_site}, after {first_site}"));
@@ -63,7 +63,8 @@ fn parse_exception(lines: &[Line], start: usize) -> Option<Trace> {
     let mut index = start;
     let mut frame_indent = 0;
     let (cause, message) = loop {
-        // Source code is indented more than its frame, and the exception less.
+        // Use indentation to tell the exception from quoted source code: source code is indented more than
+        // its `File` line, and the exception less.
         let is_relevant = |line: &Line| {
             let is_exception = line.indent() < frame_indent && parse_error(line).is_some();
             is_exception || is_header(line) || parse_frame(line).is_some()

@@ -1,4 +1,4 @@
-//! A stack trace in a form that is independent of the language, and the name that it gives to a crash.
+//! A language-independent representation of a stack trace, and the rules for naming a crash after it.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -56,12 +56,14 @@ pub(super) enum Effect {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Trace {
-    /// The exception type or another name for the error. The signal is used if this is missing.
+    /// The exception type or another name for the error. If this is `None`, the crash is named after its
+    /// signal.
     pub(super) cause: Option<String>,
     pub(super) signal: Option<Signal>,
     /// The error message. It is used in the crash's name only if there are no frames and no location.
     pub(super) message: String,
-    /// The first line of the error for a reader, such as `OSError: torn page`. It is never part of a name.
+    /// The error's first line, for display, such as `OSError: torn page`. It doesn't affect the crash's
+    /// signature.
     pub(super) headline: Option<String>,
     /// The stack, innermost frame first.
     pub(super) frames: Vec<Frame>,
@@ -73,9 +75,10 @@ pub(super) struct Trace {
     pub(super) is_signal_or_panic: bool,
     /// True if an earlier crash probably caused this one, as with a poisoned lock.
     pub(super) is_consequence: bool,
-    /// The lines that show the error and its stack.
+    /// The indexes of the output lines that show the error and its stack.
     pub(super) evidence: Range<usize>,
-    /// The index of the first line after the report, which may continue with registers and other threads.
+    /// The index of the first line after the whole crash report, including any register dump and other
+    /// threads' stacks.
     pub(super) end: usize,
 }
 

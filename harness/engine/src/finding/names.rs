@@ -22,7 +22,7 @@ const TIMING_DEPENDENT: [(&str, &str); 4] = [
     (CRASH, FAILED_RESTART),
 ];
 
-/// The rules by which a saved finding was named.
+/// The version of the naming rules that produced a saved finding's signature.
 ///
 /// A name can change its meaning. For example, `history: set` included aborted reads in 0.1.5, but no longer
 /// does.
@@ -57,7 +57,8 @@ impl Finding {
         has_message && exit_cause(&self.signature) == exit_cause(name)
     }
 
-    /// Removes this finding's precondition from a name. Returns `None` if the name lacks it.
+    /// Removes this finding's precondition suffix, such as ` (after a flipped bit)`, from `name`. Returns
+    /// `None` if the finding has a precondition that `name` lacks.
     fn strip_precondition<'a>(&self, name: &'a str) -> Option<&'a str> {
         match &self.precondition {
             Some(precondition) => name.strip_suffix(format!(" ({precondition})").as_str()),
@@ -70,8 +71,8 @@ impl Finding {
         self.strip_precondition(&self.signature).unwrap_or(&self.signature)
     }
 
-    /// True if this finding had already lost its `former` name in release 0.1.5, the first release to save
-    /// findings. A saved finding with that name must then be a different bug.
+    /// True if `former` had already stopped being this finding's name by release 0.1.5. No earlier release
+    /// saved findings, so a saved finding named `former` must be a different bug.
     fn was_renamed_before_0_1_5(&self, former: &str) -> bool {
         let is_miss = |name: &str| name.strip_prefix(HISTORY).is_some_and(|name| MISSES.contains(&name));
         match self.kind {

@@ -1,4 +1,4 @@
-//! A fault as it really happened, in a form that all engines share.
+//! The record of an injected fault: its kind, targets, timing and effect. All test engines use this format.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,8 @@ pub struct RecordedFault {
     pub heal_requested: Time,
     /// The time at which healing was complete, and all nodes had been restarted.
     pub heal_effective: Time,
-    /// True if there is evidence of an effect. `None` if the engine counts effects only by kind.
+    /// True if there is evidence that this fault had an effect. `None` if the engine doesn't track that for
+    /// individual faults.
     pub took_effect: Option<bool>,
     /// A one-line description for people.
     pub text: String,
@@ -56,7 +57,8 @@ impl RecordedFault {
         }
     }
 
-    /// Returns the built-in fault that the kind and the details describe, if there is one.
+    /// Parses `kind` and `details` as a built-in fault. Returns `None` if they describe another fault, such
+    /// as a custom one.
     pub fn built_in(&self) -> Option<Fault> {
         let mut fault = json!(self.details);
         fault["fault"] = json!(self.kind);

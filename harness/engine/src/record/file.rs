@@ -29,7 +29,8 @@ pub enum RecordError {
 }
 
 impl RunRecord {
-    /// Reads the record of any engine and release. The directory may have been moved since the run.
+    /// Reads `results.json` from a run directory, converting older formats. The directory may have been moved
+    /// since the run.
     pub fn read(directory: &Path) -> Result<RunRecord, RecordError> {
         let path = directory.join(Folder::RESULTS);
         let object = match read_json(&path) {
@@ -46,7 +47,7 @@ impl RunRecord {
         Ok(RunRecord { folder: Some(directory.to_owned()), ..record })
     }
 
-    /// Parses the details of a record that was [read](RunRecord::read).
+    /// Deserializes the engine-specific `details`, which [`RunRecord::read`] leaves as raw JSON.
     pub fn parse_details<Details: DeserializeOwned>(&self) -> Result<Details, RecordError> {
         Details::deserialize(&self.details).map_err(|error| {
             let directory = self.folder.clone().unwrap_or_default();

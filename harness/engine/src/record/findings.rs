@@ -1,4 +1,5 @@
-//! The JSON form of a record's findings. Its released keys differ from the field names of [`Finding`].
+//! Serializes the findings in `results.json`. For compatibility with earlier releases, some JSON keys differ
+//! from the field names of [`Finding`].
 
 use std::time::Duration;
 

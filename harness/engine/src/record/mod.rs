@@ -82,7 +82,8 @@ pub enum SavedEngine {
     Crash,
 }
 
-/// A node of a run. Its name can change when a role gains a node, but its role and index don't.
+/// A node that took part in a run. Adding a node to the system can change other nodes' names, so `role` and
+/// `index` are the stable identity across runs.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RecordedNode {
@@ -92,7 +93,8 @@ pub struct RecordedNode {
     pub role: String,
     /// The node's position in its role, starting at 1.
     pub index: usize,
-    /// The name that the user gave a node program. The history and the findings then use this name.
+    /// The user's custom name for a Maelstrom node. If set, the history and the findings use it instead of
+    /// `name`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
 }
@@ -145,7 +147,7 @@ impl<Details> RunRecord<Details> {
         }
     }
 
-    /// Returns the rules by which the findings were named.
+    /// Returns which release's naming rules produced the findings' signatures.
     pub fn naming(&self) -> Naming {
         if self.is_converted { Naming::Former } else { Naming::Current }
     }

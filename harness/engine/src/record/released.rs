@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::{RecordedFault, RunRecord, SavedEngine, Targets};
 use crate::Verdict;
 
-/// Converts a JSON object that has a verdict.
+/// Converts the contents of a `results.json` without a `format` key into a run record.
 pub(super) fn convert(mut object: Value) -> serde_json::Result<RunRecord> {
     let engine = engine_of(&object);
     object["engine"] = json!(engine);
@@ -51,7 +51,8 @@ pub(super) fn convert(mut object: Value) -> serde_json::Result<RunRecord> {
     Ok(record)
 }
 
-/// Recognizes the engine by a key that only it writes. A series has no engine.
+/// Infers which engine wrote these results from an engine-specific JSON key. Returns `None` for the summary
+/// of many runs.
 fn engine_of(object: &Value) -> Option<SavedEngine> {
     let markers = [
         ("search", None),

@@ -65,7 +65,7 @@ impl Display for Lines {
     }
 }
 
-/// Prints text, with control characters escaped. A closed pipe (`| head`) is not an error.
+/// Prints text, escaping all control characters except newlines. A closed pipe (`| head`) is not an error.
 pub fn text(text: &str) -> Result<(), Refusal> {
     verbatim(&printable_lines(text))
 }

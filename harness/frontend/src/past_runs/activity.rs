@@ -15,8 +15,8 @@ pub(super) fn is_locked(directory: &Path) -> bool {
     is_held(directory) || (lock_file.is_file() && is_held(&lock_file))
 }
 
-/// The files that processes on this machine have open for writing. They reveal active runs that hold no lock,
-/// because they come from an earlier release or their filesystem has no locks.
+/// A cached list of the files that processes on this machine have open for writing. It is used to detect a
+/// run in progress that holds no lock, as with an earlier release or a filesystem without locks.
 #[derive(Debug, Default)]
 pub(super) struct Activity(OnceCell<Vec<PathBuf>>);
 

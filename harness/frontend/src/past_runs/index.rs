@@ -66,7 +66,8 @@ fn headline(runs: &[PastRun]) -> String {
     format!("{}: {counts}", count(runs.len() as u64, "run"))
 }
 
-/// Encodes every special character, so that a name such as `javascript:…` stays a relative path.
+/// Converts a path to a relative URL. Each component is percent-encoded, so that a name such as
+/// `javascript:…` can't act as a URL scheme.
 fn url(path: &Path) -> String {
     path.iter().map(|part| percent_encode(part.as_bytes(), NON_ALPHANUMERIC).to_string()).join("/")
 }

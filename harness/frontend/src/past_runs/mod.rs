@@ -1,8 +1,8 @@
 //! The runs, searches and series that an output directory contains.
 //!
-//! There is no database. Each directory is recognized by its place and by its small files, so runs of earlier
-//! releases and interrupted runs are found too, and a user can move or delete directories freely. Histories
-//! are never read, and symbolic links are never followed.
+//! There is no database. Each directory is recognized by its path and by files such as `results.json`, so
+//! runs of earlier releases and interrupted runs are found too, and a user can move or delete directories
+//! freely. Histories are never read, and symbolic links are never followed.
 
 mod activity;
 mod index;
@@ -23,7 +23,7 @@ pub use self::ownership::Protection;
 
 /// The length of a time in a directory's name, such as `20261122T235803`.
 const STAMP_LENGTH: usize = 15;
-/// A directory that has one of these files was at least started as a run.
+/// Files that identify a run directory, even if the run never finished.
 const RUN_FILES: [&str; 4] = ["run.json", "case.json", "replay.json", "life.json"];
 
 /// The command that has created a directory.
@@ -52,7 +52,7 @@ impl RunKind {
     }
 }
 
-/// One directory below the output directory.
+/// A run, search, series or part that was found in the output directory.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct PastRun {
@@ -62,7 +62,7 @@ pub struct PastRun {
     pub kind: RunKind,
     /// The start in UTC, such as `2026-11-22T23:58:03Z`.
     pub started: String,
-    /// `None` if there is no result.
+    /// The verdict, or `None` if the results are missing or unreadable.
     pub verdict: Option<Verdict>,
     /// True if a process is still writing to the directory.
     pub is_running: bool,
@@ -152,7 +152,8 @@ fn read(out: &Path, directory: &Path, kind: RunKind, activity: &Activity) -> Opt
     let record = RunRecord::read(&results_directory(directory));
     let has_results = !matches!(record, Err(RecordError::Missing(_) | RecordError::Foreign(_)));
     let has_run_file = RUN_FILES.iter().any(|name| directory.join(name).is_file());
-    // A run that was killed during its startup has only the output of its nodes.
+    // Also recognize a directory by the timestamp in its name, because a run that was killed during startup
+    // has nothing but `nodes/`.
     let was_started = time.is_some() && (kind != RunKind::Run || directory.join("nodes").is_dir());
     if !has_results && !has_run_file && !was_started && kind != RunKind::Part {
         return None;

@@ -1,8 +1,8 @@
-//! Decides whether a directory contains only files that the harness has created, and no longer needs.
+//! Decides whether `harness clean` can delete a run directory without losing a user's files.
 //!
-//! The harness knows the names of its own files. But nodes and user programs write files with any names, into
-//! directories that are reserved for them. There, a file counts as part of the run if it hasn't changed since
-//! the run ended. In case of doubt, the whole directory is kept.
+//! The harness's own files are recognized by name. Nodes and user programs can write files with any name, but
+//! only in reserved subdirectories. A file there counts as part of the run if it hasn't changed since the run
+//! ended. If any file is in doubt, the whole directory is kept.
 
 use std::fs::{self, Metadata};
 use std::io;
@@ -23,8 +23,8 @@ const FILES: &str = "case.json certificate.json finding.json history.edn history
 /// The directories whose contents are written by nodes or user programs.
 const FOREIGN_CONTENT: &str =
     "agree data heal node-files node-logs nodes one-shot setup systems tries version";
-/// In an interrupted run, node output still counts as part of the run if it is at most this much newer than
-/// the harness's last file.
+/// An interrupted run has no recorded end time, so it is assumed to have ended this long after the harness
+/// last wrote a file.
 const INTERRUPTION_SLACK: Duration = Duration::from_mins(1);
 
 /// The reason why a directory must not be deleted.
@@ -34,10 +34,11 @@ pub enum Protection {
     /// A process is writing to it.
     #[error("it is still running")]
     Running,
-    /// A killed run has left faults or data behind, and this directory has the record of them.
+    /// A killed run left active faults or test data behind, and `harness heal` needs this directory to remove
+    /// them.
     #[error("it has pending cleanup; run `harness heal {}` first", crate::flags::quote(&.0.to_string_lossy()))]
     PendingCleanup(PathBuf),
-    /// A part can be resumed or merged.
+    /// The directory holds the progress of a `--part` command, which may still be resumed or merged.
     #[error("it is a part, which can be resumed or merged")]
     Part,
     /// The user has renamed the directory.
@@ -91,7 +92,8 @@ pub(super) fn protection(run: &PastRun, directory: &Path) -> Option<Protection> 
     Some(Protection::ForeignFile(foreign.path.strip_prefix(directory).unwrap_or(&foreign.path).to_owned()))
 }
 
-/// The time at which a run or a bug report was completed, if this is the directory of one.
+/// Returns when the run or bug report in `directory` was completed. Returns `None` if it is unfinished, or
+/// for any other directory.
 fn end_of_run(directory: &Path) -> Option<Duration> {
     let last_file = if is_bug_report(file_name(directory)) {
         fs::symlink_metadata(directory.join(SavedFinding::FILE)).ok()

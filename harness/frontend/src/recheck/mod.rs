@@ -82,7 +82,7 @@ pub trait Variations: Sync {
         None
     }
 
-    /// Returns sentences about what the runs so far have tested, for the report of a fix.
+    /// Returns notes on what the runs so far have tested. They are shown if the bug turns out to be fixed.
     fn notes(&self) -> Vec<String> {
         Vec::new()
     }
@@ -339,9 +339,9 @@ impl Recheck {
             }
         }
 
-        // Give up if the runs with long faults keep testing nothing, except in the simulator. A reduced
-        // simulation may inject its faults before the first write, where they can't affect a fixed system.
-        // Its normal variations already include faults of many lengths.
+        // Give up if the runs with long faults repeatedly can't expose the bug. For the simulator, drop the
+        // long-fault requirement instead. Its reduced cases may inject faults before the first write, where
+        // they can't affect a fixed system, and its normal variations already have faults of many lengths.
         let long_runs_test_nothing =
             self.uncounted_long_runs >= MAX_UNCOUNTED_LONG_RUNS && self.awaits_long_run;
         if long_runs_test_nothing && self.saved.engine != SavedEngine::Sim {

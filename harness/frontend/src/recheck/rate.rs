@@ -8,7 +8,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The chance that an unfixed system passes all runs must be below this.
+/// The highest acceptable probability that an unfixed system passes every run, and is wrongly reported as
+/// fixed.
 const MAX_RISK: f64 = 0.005;
 /// The chance that the true failure rate is below its lower bound.
 const BOUND_RISK: f64 = 0.05;
@@ -22,7 +23,7 @@ pub(super) const MAX_RUNS: u64 = 100_000;
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct FailureRate {
-    /// The number of runs that had the finding.
+    /// The number of runs that reproduced the bug.
     pub failed: u64,
     /// The number of runs that could have exposed the bug, including those that failed.
     pub runs: u64,
@@ -34,12 +35,13 @@ impl FailureRate {
         self.failed += u64::from(has_failed);
     }
 
-    /// Returns the lowest failure probability at which this many failures are still plausible.
+    /// Returns the one-sided 95% Clopper-Pearson lower bound on the failure probability.
     pub(super) fn lower_bound(self) -> f64 {
         if self.failed == 0 {
             return 0.0;
         }
-        // The chance of so many failures grows with the probability, so bisection finds the bound.
+        // Bisect for the failure probability at which the chance of at least `failed` failures is
+        // `BOUND_RISK`. That chance increases monotonically.
         let mut low = 0.0;
         let mut high = 1.0;
         for _ in 0..50 {

@@ -17,7 +17,8 @@ use crate::formats::TestCase;
 #[derive(Debug)]
 pub struct Recheck {
     pub(super) saved: SavedFinding,
-    /// The number of variations that must pass. None if no variation has ever failed.
+    /// The number of runs that must pass to confirm a fix. `None` if the measured failure rate is 0, so that
+    /// no number is enough.
     required: Option<u64>,
     pub(super) ending: Ending,
     /// The number of finished runs.
@@ -28,7 +29,8 @@ pub struct Recheck {
     /// The number of runs since the last pass that could not have exposed the bug.
     pub(super) uncounted_streak: u64,
     pub(super) uncounted_long_runs: u64,
-    /// The length of the longest fault in a run with long faults, if the finding has such runs.
+    /// The duration of the longest fault in the extra run with lengthened faults. `None` if no such run is
+    /// required.
     pub(super) long_fault: Option<Duration>,
     /// True while the recheck still needs a result from a run with lengthened faults.
     pub(super) awaits_long_run: bool,
@@ -73,8 +75,8 @@ impl Recheck {
         }
     }
 
-    /// Returns the number of passing variations after which the recheck ends. If no number can prove a fix,
-    /// this uses the assumed rate, because the runs may still reproduce the bug.
+    /// Returns the number of passing runs after which the recheck ends. If `required` is `None`, the number
+    /// is derived from `ASSUMED_RATE`: those runs can't confirm a fix, but may still reproduce the bug.
     pub(super) fn planned_passes(&self) -> u64 {
         self.required.or(required_passes(ASSUMED_RATE)).expect("the assumed rate is positive")
     }

@@ -21,7 +21,7 @@ const FORMAT: u64 = 1;
 #[non_exhaustive]
 pub struct SavedFinding {
     format: u64,
-    /// The engine that runs its case.
+    /// The engine that reruns the failing case.
     pub engine: SavedEngine,
     /// The finding's signature. It is empty for a bug report from an earlier release, and then matches any
     /// bug.
@@ -35,7 +35,7 @@ pub struct SavedFinding {
     /// recorded.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub targets: BTreeMap<String, BTreeSet<String>>,
-    /// The requests that got a fault in its failed run.
+    /// The requests between roles at which the failed run injected a fault.
     #[serde(default, skip_serializing_if = "RequestTable::is_empty")]
     pub requests: RequestTable,
     /// The operations that clients retried in its failed run.
@@ -44,12 +44,12 @@ pub struct SavedFinding {
     /// True if every failed run had a failover.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_failover: bool,
-    /// How often its variations failed, if that was measured.
+    /// How often reruns of the failing case reproduced the bug, if that was measured.
     pub rate: Option<FailureRate>,
-    /// The thread count of the command that saved the finding. With more threads, a server that uses a fixed
-    /// port would fail to start.
+    /// The thread count of the command that saved the finding. It is kept because a server with a fixed port
+    /// can't be rerun with more parallelism.
     pub threads: usize,
-    /// The user's command, if the engine has no case file that replaces it.
+    /// The original command line, for engines that rerun a finding from its flags instead of a case file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<SavedCommand>,
     /// Engine-specific data for rerunning the case.
@@ -74,7 +74,7 @@ impl SavedCommand {
         if let Some(program) = words.first_mut() {
             *program = Path::new(program).file_name().unwrap_or_default().to_string_lossy().into_owned();
         }
-        // JSON can't hold a path that is not UTF-8.
+        // Store an empty path if the working directory isn't valid UTF-8, which JSON can't represent.
         let directory = std::env::current_dir().ok().filter(|directory| directory.to_str().is_some());
         SavedCommand { words, directory: directory.unwrap_or_default() }
     }
@@ -84,7 +84,8 @@ impl SavedFinding {
     /// The name of the file.
     pub const FILE: &str = "finding.json";
 
-    /// Describes a finding with this signature, in a run with this coverage. It has no rate yet.
+    /// Creates a saved finding with the signature `name`. Its required faults come from the failed run's
+    /// `coverage`. The failure rate is measured later.
     pub fn new(engine: SavedEngine, name: &str, coverage: &Coverage) -> SavedFinding {
         let effective = coverage.faults().filter(|(_, times)| *times > 0);
         SavedFinding {
@@ -104,7 +105,7 @@ impl SavedFinding {
         }
     }
 
-    /// Reads the file in a directory. Returns None if there is none.
+    /// Reads `finding.json` from a directory. Returns `None` if the file doesn't exist.
     pub fn read(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
         let path = directory.join(SavedFinding::FILE);
         if !path.exists() {
@@ -130,18 +131,18 @@ impl SavedFinding {
         Ok(Some(saved))
     }
 
-    /// Writes the file into a directory.
+    /// Writes this finding to `finding.json` in the given directory.
     pub fn write(&self, folder: &Folder) -> Result<(), Refusal> {
         Ok(folder.write_json(SavedFinding::FILE, self)?)
     }
 
-    /// Stores the engine's own data.
+    /// Stores the engine-specific data that is needed to rerun the case.
     pub fn set_setup(&mut self, setup: &impl Serialize) -> Result<(), Refusal> {
         self.setup = serde_json::to_value(setup).map_err(Refusal::broken)?;
         Ok(())
     }
 
-    /// Returns the engine's own data, if there is any.
+    /// Deserializes the engine-specific data that `set_setup` stored, if there is any.
     pub fn setup<T: DeserializeOwned>(&self) -> Result<Option<T>, Refusal> {
         Option::deserialize(&self.setup)
             .map_err(|error| Refusal::wrong(format_args!("{}: `setup`: {error}", SavedFinding::FILE)))
@@ -166,7 +167,8 @@ impl SavedFinding {
         run.recurrence_of(&self.name, self.naming)
     }
 
-    /// Describes something that the bug needs, and that didn't happen in this run.
+    /// Explains why `run` could not have exposed the bug: a required fault had no effect, or a required
+    /// failover didn't happen. Returns `None` if all conditions were met.
     pub(super) fn unmet_condition(&self, run: &Outcome) -> Option<String> {
         if let Some(kind) = self.faults.iter().find(|kind| run.coverage.effective(kind) == 0) {
             return Some(format!("the fault {kind} had no effect"));

@@ -1,4 +1,4 @@
-//! Rechecks and measurements of scripted runs.
+//! Tests rechecks and failure rate measurements, using fake runs with scripted outcomes.
 
 use engine::{Coverage, Fact, Finding, Folder};
 use serde_json::Value;

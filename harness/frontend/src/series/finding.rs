@@ -1,4 +1,4 @@
-//! A finding of a series: the runs that have its signature, and the files of the run that represents them.
+//! Presents a finding that one or more runs of a series share, and locates the files of its example run.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -8,9 +8,9 @@ use itertools::Itertools as _;
 
 use crate::flags::count;
 
-/// How many seeds of a group are shown to people.
+/// The maximum number of seeds to list for one finding.
 const MAX_SEEDS_SHOWN: usize = 10;
-/// The file that `harness search` writes for the maintainers of a system.
+/// The file name of the bug report that `harness search` writes for a finding.
 const BUG_REPORT: &str = "README.md";
 
 pub(super) struct GroupedFinding<'a> {
@@ -63,7 +63,7 @@ pub(super) fn runs_of(seeds: &BTreeSet<u64>) -> String {
     }
 }
 
-/// The file of this name in the directory of an example, if it exists.
+/// Returns the path of the file `name` in the example run's directory, if the file exists.
 pub(super) fn file_of(example: &Example, name: &str) -> Option<PathBuf> {
     Some(example.folder.as_ref()?.join(name)).filter(|path| path.is_file())
 }

@@ -15,7 +15,7 @@ const COUNT: &str = "HARNESS_PARTS";
 const SLURM: &str = "SLURM_ARRAY_TASK_ID";
 const KUBERNETES: &str = "JOB_COMPLETION_INDEX";
 
-/// One of the parts of a search, written `3/64`. The first is 1.
+/// One share of a series' seeds. `3/64` means the third of 64 parts, counting from 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Part {
@@ -86,7 +86,7 @@ pub struct PartArgs {
 }
 
 impl PartArgs {
-    /// Whether the flag names a part.
+    /// True if `--part` was given with a value other than `none`.
     pub fn is_given(&self) -> bool {
         self.part.as_deref().is_some_and(|text| text != "none")
     }

@@ -26,8 +26,8 @@ impl PartDirectory {
         let path = fs::create_dir_all(&path).and_then(|()| path.canonicalize()).map_err(failed)?;
         let lock = File::create(path.join("lock")).map_err(failed)?;
 
-        // Some shared file systems don't support locks. On those, we rely on the scheduler not to run a part
-        // twice concurrently.
+        // Fail only if another process holds the lock. Some shared file systems don't support locks, and
+        // there we rely on the scheduler not to run a part twice concurrently.
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             let path = path.display();
             return Err(Refusal::broken(format_args!(

@@ -1,8 +1,8 @@
 //! The runs that the HTML report of a series lists.
 //!
-//! A series can have a million simulated runs, so its record lists only the first ones, and every run that
-//! has kept a directory. The totals have the seeds of all failures. Earlier releases saved no list, so it is
-//! reconstructed from their totals.
+//! A series can have a million simulated runs, so only the first `MAX_LISTED` are recorded, plus every run
+//! that kept a directory. Later failures are recovered from the totals, which have the seeds of all failed
+//! runs. Earlier releases saved no list, so their runs are also reconstructed from the totals.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -28,14 +28,15 @@ pub(super) struct ListedRun {
     /// The headlines of its findings, or the reason why it is inconclusive.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(super) findings: String,
-    /// The number of faults that took effect, by kind. None if the run wasn't recorded.
+    /// The number of faults that took effect, by kind. `None` if this entry was reconstructed from the
+    /// series' totals.
     #[serde(default)]
     pub(super) faults: Option<BTreeMap<String, u64>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) folder: Option<PathBuf>,
 }
 
-/// How a run counts in its series.
+/// The result of one run, as the series' HTML report lists it. Worse results sort first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Status {
@@ -133,8 +134,8 @@ pub(super) fn of_record(record: &Record) -> Vec<ListedRun> {
         add(first.seed, Status::Inconclusive, &first.sentence);
     }
 
-    // A part runs its seeds in order, so its first `runs` seeds have finished. Any of them that aren't listed
-    // yet were valid or inconclusive.
+    // A part runs its seeds in order, so its first `runs` seeds have finished. Treat those that aren't listed
+    // yet as valid or inconclusive.
     let status = if record.totals.inconclusive_runs() > 1 { Status::Passed } else { Status::Valid };
     let first = record.seeds().start;
     (first..first + runs).take(MAX_LISTED).for_each(|seed| add(seed, status, ""));

@@ -62,7 +62,8 @@ impl Summary {
         self.add(record);
     }
 
-    /// Adds a series without parts. It may end at its first failure.
+    /// Adds the results of a series that ran without `--part`. Unfinished seeds make the verdict unknown,
+    /// unless a run has failed.
     pub(super) fn add_undivided(&mut self, record: Record) {
         let left = record.unfinished();
         self.ended_at_failure = !left.is_empty() && !record.totals.failures.is_empty();
@@ -236,7 +237,7 @@ impl Summary {
         self.origin.as_ref().map_or("merge", |(definition, _)| definition.subcommand())
     }
 
-    /// The command of the series.
+    /// Returns the series' command line, including its seeds, as a title for reports.
     pub fn title(&self) -> String {
         match &self.origin {
             Some((definition, _)) => format!("harness {} {}", definition.command, definition.seeds_flag()),
@@ -286,7 +287,8 @@ impl Summary {
         filled.map(|(heading, tallies)| table(heading, tallies, *runs)).collect()
     }
 
-    /// The summary as JSON. Parts and `merge` print it; other commands have it under the key `series`.
+    /// Returns the summary as JSON. With `--part` or `merge`, this is the whole `--json` output. Other
+    /// commands nest it under the key `series`.
     pub fn object(&self) -> Value {
         let (definition, version) = self.origin.clone().unzip();
         let mut object = json!(self.totals);

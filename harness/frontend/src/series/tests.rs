@@ -1,4 +1,4 @@
-//! Series of recorded outcomes, alone and in parts.
+//! Tests series with a fake engine, both unsplit and split into parts.
 
 use engine::{Finding, Kind, Rule, Verdict};
 use tempfile::tempdir;

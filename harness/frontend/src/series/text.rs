@@ -171,7 +171,7 @@ fn point_to_files(out: &mut TerminalSummary, finding: &GroupedFinding<'_>) -> bo
         point_to(out, "report", &report);
         return true;
     } else if let Some(folder) = finding.example().folder.as_ref().filter(|folder| folder.is_dir()) {
-        // A run whose cluster didn't start has no report.
+        // Show the run directory if there is no report, as when the cluster didn't start.
         out.path("files", folder);
     }
     false

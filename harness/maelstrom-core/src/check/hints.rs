@@ -55,7 +55,8 @@ pub(super) fn endless_messages(settings: &Settings, journal: &Journal) -> Option
     })
 }
 
-/// Returns a hint if a node replied to a closed client. That is harmless here, but not in Maelstrom.
+/// Returns a hint if a node replied to a client that had timed out and was closed. We drop such a reply, but
+/// Maelstrom would stop reading that node's output.
 pub(super) fn closed_client(journal: &Journal) -> Option<String> {
     let (node, client, time) = journal.to_closed_client.as_ref()?;
     Some(format!(

@@ -1,4 +1,4 @@
-//! Checks a run against two sets of rules.
+//! Computes the verdict of a Maelstrom run, under Maelstrom's own rules and under our stricter rules.
 //!
 //! By default, Maelstrom's rules decide the verdict: the workload's checker must pass, each kind of op must
 //! succeed at least once, and the requested availability must be met. Some incorrect programs pass these
@@ -152,7 +152,8 @@ impl Results {
         first.into_iter().chain(&self.other_findings)
     }
 
-    /// Makes this finding the reason for the verdict, and keeps the findings of the other rules.
+    /// Sets the verdict to invalid with `finding` as its reason. Earlier findings for other rules become
+    /// additional findings.
     pub fn put_first(&mut self, finding: Finding) {
         let earlier: Vec<Finding> = self.findings().cloned().collect();
         self.verdict = Verdict::Invalid(finding);
@@ -166,8 +167,9 @@ impl Results {
     fn add(&mut self, verdict: Verdict) {
         match (&self.verdict, verdict) {
             (Verdict::Invalid(_), Verdict::Invalid(finding)) => {
-                // Don't report `no-success` as an additional finding. Faults alone can cause it, and a search
-                // only rules that out for the first finding.
+                // Don't add a `no-success` finding (some kind of op never succeeded) to a run that is already
+                // invalid. Heavy faults can cause it in a correct program, and a search only tests for that
+                // if it is the run's first finding.
                 let is_confirmed = finding.rule != "no-success";
                 if is_confirmed && self.findings().all(|known| known.rule != finding.rule) {
                     self.other_findings.push(finding);
@@ -278,7 +280,7 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
         _ => {}
     }
 
-    // A wrong result matters most. After that, lead with the symptom that affected the most ops.
+    // Order the remaining findings: wrong results first, and then by the number of ops that each affected.
     let mut symptoms: Vec<(usize, Finding)> = Vec::new();
     if settings.strict {
         symptoms.extend(results.stricter.iter().map(|finding| (usize::MAX, finding.clone())));
@@ -361,8 +363,8 @@ fn availability(settings: &Settings, record: &Record, results: &Results) -> Verd
     Verdict::Invalid(Finding::new("availability", sentence))
 }
 
-/// Describes the most common failure among these ops. The first or last one may fail for an incidental
-/// reason, for example because the nodes are starting.
+/// Describes the most common failure among these ops. That is more representative than the first failure,
+/// which may only mean that the nodes were still starting.
 fn most_common_failure<'a>(record: &Record, ops: impl IntoIterator<Item = &'a PlainAttempt>) -> String {
     let mut by_reason: BTreeMap<_, Vec<&PlainAttempt>> = BTreeMap::new();
     for attempt in ops {

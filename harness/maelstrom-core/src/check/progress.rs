@@ -26,8 +26,8 @@ pub(crate) const RECOVERY_TIME: u64 = 60 * SECOND;
 /// The minimum number of unserved ops, and the minimum fault-free time that they span, for a cluster to count
 /// as stuck. The time is below [`RECOVERY_TIME`], because ops of one kind may be rare.
 const MIN_STUCK: (usize, u64) = (3, 30 * SECOND);
-/// A stall is reported if it lasts this long without a fault. Under faults, it must also last for half of the
-/// time limit.
+/// The minimum length of a stall that is worth reporting. If less than this much of the stall was free of
+/// faults, the stall must also last for half of the run's time limit.
 const MIN_NOTABLE_STALL: u64 = 3 * SECOND;
 /// The thresholds for a stall: a number of unserved ops, and the time that they span. Reaching either is
 /// enough.
@@ -90,7 +90,7 @@ struct Unserved<'a> {
     ops: Vec<&'a PlainAttempt>,
 }
 
-/// The worst stall of a run.
+/// Returns the most serious stall, if some kind of op was no longer being served at the end of the run.
 pub(super) fn stall(settings: &Settings, record: &Record) -> Option<Stall> {
     let mut by_kind: BTreeMap<String, Vec<&PlainAttempt>> = BTreeMap::new();
     for op in record.history.attempts.iter().filter(|op| op.completed.is_some()) {

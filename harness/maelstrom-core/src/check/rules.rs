@@ -72,7 +72,8 @@ pub(super) fn apply(
     conclude(lenient, strict, results)
 }
 
-/// Adds the `lenient` check to `results`, and returns the verdict under the stricter rules.
+/// Adds `lenient`, the check under Maelstrom's rules, to `results`. Returns the verdict under our stricter
+/// rules.
 fn conclude(lenient: Checked, strict: Option<Checked>, results: &mut Results) -> Verdict {
     results.is_suspicious |= lenient.is_suspicious() || strict.as_ref().is_some_and(Checked::is_suspicious);
     for Checked { assessment, .. } in [&lenient].into_iter().chain(&strict) {

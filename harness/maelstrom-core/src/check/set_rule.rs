@@ -1,4 +1,5 @@
-//! Maelstrom's rule for sets, which is Jepsen's `set-full`, and the latencies that the challenges grade.
+//! Checks set and broadcast histories as Maelstrom does (Jepsen's `set-full`), and measures how long elements
+//! take to become visible.
 //!
 //! An element becomes *known* as soon as its add succeeds or a read returns it. Among the reads that complete
 //! after the add was invoked, consider the read that was invoked last. The element is *stable* if that read
@@ -24,11 +25,13 @@ use crate::record::PlainHistory;
 pub struct SetFigures {
     /// How many adds were invoked.
     pub attempted: u64,
-    /// The elements that the last read lacks.
+    /// The elements that the last read lacks, although they had been acknowledged or read before it began.
     pub lost: Vec<u64>,
-    /// The elements that are neither stable nor lost.
+    /// The elements whose fate is unclear: the last read didn't return them, but doesn't prove that they were
+    /// lost.
     pub never_read: Vec<u64>,
-    /// The stable latency of each stable element in milliseconds, in ascending order.
+    /// The *stable latency* of each surviving element: the milliseconds from when it was first acknowledged
+    /// or read until the last read that lacked it. Sorted in ascending order.
     #[serde(skip)]
     pub latencies: Vec<u64>,
 }
@@ -44,7 +47,7 @@ impl SetFigures {
 struct Element<'a> {
     value: u64,
     add: &'a PlainAttempt,
-    /// The time at which the element became known, and the op that made it known.
+    /// When the element was first acknowledged or read, and by which op.
     known: Option<(Moment, &'a PlainAttempt)>,
     last_present: Option<&'a PlainAttempt>,
     last_absent: Option<&'a PlainAttempt>,
@@ -101,7 +104,8 @@ fn follow(history: &PlainHistory) -> Vec<Element<'_>> {
         elements.push(Element { value, add, known, last_present: None, last_absent: None });
     }
 
-    // Attempts are in the order of their invocations, so a later read replaces an earlier one.
+    // Reads are visited in invocation order, so `last_present` and `last_absent` end up holding the latest
+    // reads.
     for read in history.attempts.iter().filter(|attempt| attempt.op.0.f == "read") {
         let Some((shown, end)) =
             read.ret().and_then(|answered| answered.value.as_array()).zip(read.completed)

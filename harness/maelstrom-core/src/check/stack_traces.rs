@@ -68,14 +68,15 @@ pub(super) fn remarks(record: &Record) -> BTreeMap<String, String> {
             remarks.entry(signature.clone()).or_insert_with(remark);
         }
 
-        // A trace in an unknown format still deserves a remark, unless the finding shows it.
+        // If the trace couldn't be parsed, still add a remark, unless the run's finding already shows a stack
+        // trace.
         if crashes.is_empty() && !finding.is_some_and(Finding::has_stack_trace) {
             let remark = format!("{start}: {}", error_line(lines[first..].iter().copied()));
             remarks.entry("unknown format".to_owned()).or_insert(remark);
         }
     }
 
-    // The trace of a crash is already part of its finding.
+    // Drop the remark for the crash that ended the run, because its finding already shows that trace.
     if let Some(crash) = finding.and_then(|finding| finding.crash.as_ref()) {
         remarks.remove(&crash.signature());
     }

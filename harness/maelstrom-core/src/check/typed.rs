@@ -21,7 +21,7 @@ pub(super) fn whole(attempt: &PlainAttempt) -> Option<Cow<'_, PlainAttempt>> {
     Some(Cow::Borrowed(attempt))
 }
 
-/// One check of a history.
+/// The inputs for running one checker on a history.
 #[derive(Clone, Copy)]
 pub(super) struct Job<'a> {
     /// The rule name under which a violation is reported.
@@ -47,7 +47,8 @@ impl Checked {
 }
 
 impl Job<'_> {
-    /// Checks as `harness check --model NAME` does, with some flags of that workload.
+    /// Checks the history with the checker of the workload `name`, as `harness check --model NAME` would.
+    /// `flags` names the workload flags to enable.
     pub(super) fn by_workload(self, name: &str, flags: &[&str]) -> Checked {
         let entry = registry::find(name).expect("the registry has this workload");
         let flags = entry.flags().iter().filter(|flag| flags.contains(&flag.name())).copied();

@@ -1,4 +1,4 @@
-//! Systems that do not speak etcd's protocol.
+//! Tests of runs against Redis, and of the errors for a system that can't start.
 
 use std::fs;
 

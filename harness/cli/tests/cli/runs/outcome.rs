@@ -6,11 +6,11 @@ use std::{fmt, fs, panic};
 
 use serde_json::{Value, json};
 
-/// Nightly CI retries a test only if its panic message starts with this. Use it for a run that showed nothing
-/// wrong.
+/// The prefix of a panic message that makes nightly CI retry the test. Use it when a run missed its bug or
+/// tested too little, never for a wrong result.
 pub(super) const BAD_LUCK: &str = "bad luck: ";
 
-/// A run that has ended.
+/// The exit code and output of a finished `harness` command.
 pub(super) struct Run {
     pub(super) code: Option<i32>,
     /// The standard output, parsed as JSON.
@@ -108,7 +108,8 @@ impl Run {
         self.report["faults"].as_array().unwrap()
     }
 
-    /// Returns the named faults that didn't take effect. A name that is listed twice must take effect twice.
+    /// Returns the faults in `names` that didn't take effect. A fault that is listed twice must take effect
+    /// twice.
     pub(super) fn ineffective_faults<'a>(&self, names: &[&'a str]) -> Vec<&'a str> {
         let mut lacking = names.to_vec();
         for fault in self.faults().iter().filter(|fault| fault["took_effect"] == true) {

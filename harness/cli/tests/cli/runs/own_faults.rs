@@ -1,4 +1,4 @@
-//! Faults that a system file defines.
+//! Tests of custom faults, which a system file defines as commands.
 
 use std::fs;
 use std::process::{Child, Command, Stdio};
@@ -69,7 +69,8 @@ fn end(harness: Child, signal: Signal) -> (Option<i32>, String) {
 fn fault_counts_only_with_evidence() {
     let Some(dir) = system(&[], "") else { return };
     let flags = "--system system.toml --nemesis mark,pretend --interval 0.5,0.5 --time-limit 4.5";
-    // Without `--strict`, one kind of fault is enough for a verdict.
+    // `pretend` has no effect, but the run is still valid: without `--strict`, only one kind of fault has to
+    // take effect.
     let run = decide(&mut command(dir.path(), flags));
     run.assert_verdict("valid");
     let texts: Vec<&str> = run.faults().iter().map(|fault| fault["text"].as_str().unwrap()).collect();

@@ -10,7 +10,8 @@ use super::{
     test_dir, test_dir_with_step,
 };
 
-/// The manual's example server syncs its file and renames it, but doesn't sync the directory.
+/// Flags that test the manual's example server. That server syncs its file and renames it, but doesn't sync
+/// the directory.
 const OWN_SYSTEM: &str = "--system examples/own-system/system.toml --schedule schedule.toml --rate 100";
 const POWER_FAILS: &str = "after = 50\nlasting = '200ms'\nfault = 'power'\nnodes = 'all'";
 
@@ -171,7 +172,8 @@ fn file_that_is_hidden_from_its_node_is_unknown() {
     assert!(run.reason().contains("`settings` in the data directory of n1 was changed"), "{run}");
 }
 
-/// Sets up this fault for a node whose stale lock keeps it from restarting.
+/// Creates a test directory whose schedule injects `fault`. The node then fails to restart, because it finds
+/// its own stale lock.
 fn with_stale_lock(fault: &str) -> TempDir {
     let once = r#"if ! mkdir "$HARNESS_DATA/lock"; then echo the lock is stale >&2; exit 7; fi"#;
     wrapped(once, &POWER_FAILS.replace("after = 50", "at = '0s'").replace("power", fault))
@@ -189,7 +191,8 @@ fn node_that_does_not_start_after_power_is_invalid() {
     assert_eq!(run.reason(), finding);
 }
 
-/// A node isn't required to start again after a kill.
+/// The verdict is unknown rather than invalid, because the harness doesn't require a killed node to start
+/// again.
 #[test]
 #[ignore = "night: real run"]
 fn node_that_does_not_start_after_a_kill_is_unknown() {

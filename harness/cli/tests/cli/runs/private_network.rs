@@ -1,4 +1,5 @@
-//! Runs in a private network, where the machine allows one.
+//! Tests of runs whose nodes are in private network namespaces. They are skipped if the machine forbids
+//! namespaces.
 
 use std::fs;
 use std::process::{Command, Stdio};

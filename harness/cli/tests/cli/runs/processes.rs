@@ -1,4 +1,4 @@
-//! Observes the processes of a run from outside.
+//! Test helpers that inspect the processes of a running harness through `/proc` and `ss`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -38,7 +38,7 @@ pub(super) fn children(parent: u32) -> Vec<u32> {
     pids.filter(|pid| process_state(*pid).is_some_and(|(_, found)| found == parent)).collect()
 }
 
-/// A process and its descendants.
+/// Returns the PIDs of `ancestor` and all its descendants.
 pub(super) fn process_tree(ancestor: u32) -> BTreeSet<u32> {
     let mut all = BTreeSet::new();
     let mut next = vec![ancestor];

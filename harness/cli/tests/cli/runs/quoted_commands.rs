@@ -1,4 +1,5 @@
-//! An error that quotes a command of the system file, or its output, contains no secret.
+//! Tests that secrets are redacted when an error message quotes a system file's command or that command's
+//! output.
 //!
 //! These runs use virtual time, so their timeouts cost nothing and don't depend on the machine's load.
 

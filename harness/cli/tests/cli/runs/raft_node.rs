@@ -1,4 +1,4 @@
-//! Runs with `raft-node` and no bug.
+//! Tests that runs against real `raft-node` clusters are valid under faults.
 
 use std::fs;
 
@@ -7,15 +7,15 @@ use tempfile::TempDir;
 
 use super::{check_again, decided, evidence, record, survives, test_dir, test_dir_with_step};
 
-/// Once clients have made progress, the leader is isolated for two seconds.
+/// A schedule step that isolates the leader for two seconds, after 200 client ops.
 pub(super) const ISOLATE_LEADER: &str =
     "after = 200\nlasting = '2s'\nfault = 'partition'\nshape = 'isolate-leader'";
-/// All nodes are killed, again and again.
+/// A schedule step that kills all nodes every 1.5 s.
 pub(super) const KILL_ALL: &str =
     "after = 100\nevery = '1500ms'\nlasting = '200ms'\nfault = 'kill'\nnodes = 'all'";
 
-/// Asserts that the workload is valid under this fault, both in the run and when its directory is checked
-/// again.
+/// Runs `workload` under the schedule step `step`. Asserts that the run is valid, and that `harness check`
+/// agrees.
 pub(super) fn assert_no_false_alarm(workload: &str, step: &str, flags: &str) {
     let dir = test_dir_with_step(step);
     let plan = "--schedule schedule.toml --rate 300 --time-limit 4";
@@ -30,7 +30,7 @@ fn assert_checked_as(dir: &TempDir, workload: &str) {
     assert!(printed.contains(&format!("checked as {workload}\n")), "{printed}");
 }
 
-/// A clock fault, followed by each process fault.
+/// A schedule with clock drift, a pause, a restart and a kill, in that order.
 const FAULTS_OF_PROCESSES: &str = "
 [[step]]
 at = '0.5s'
@@ -146,7 +146,8 @@ fn synced_writes_survive_kills_on_a_lossy_disk() {
     assert_no_false_alarm("register", KILL_ALL, "--nodes 1 --disk lossy");
 }
 
-/// A killed process's unsynced writes survive in the kernel's page cache.
+/// The run is valid despite the `skip-sync` bug, because a killed process's unsynced writes survive in the
+/// kernel's page cache.
 #[test]
 #[ignore = "night: real run"]
 fn missing_sync_does_not_show_on_a_real_disk() {

@@ -1,4 +1,4 @@
-//! From a finding to a verified fix: a bug report, `recheck`, and `search --known`.
+//! Tests that `recheck` and `search --known` work with a saved bug report.
 //!
 //! The runs use virtual time, and the server loses all its data in every kill, so no result depends on luck.
 
@@ -28,14 +28,16 @@ const RUN: &str =
     "run --system system.toml --virtual-time --schedule schedule.toml --time-limit 1.5 --seed 1";
 const FIX: &str = "--set appendonly=yes";
 
-/// Returns a project whose server loses writes in a kill, and whose `known/lost` is the bug report for that.
+/// Creates a project whose server loses writes when it is killed, and saves the bug report in `known/lost`.
+/// Returns `None` if this machine can't run the test.
 fn project() -> Option<TempDir> {
     if is_skipped() || !is_installed("redis-server") {
         return None;
     }
     let project = test_dir(&[("system.toml", SYSTEM), ("server.conf", CONFIG), ("schedule.toml", SCHEDULE)]);
     Run::of(&mut harness(project.path(), RUN)).assert_verdict("invalid");
-    // The reducer's time is too short for any run, so the saved case doesn't depend on the machine's speed.
+    // Give the reducer too little time to try any smaller case, so that the saved case doesn't depend on the
+    // machine's speed.
     Run::of(&mut harness(project.path(), "reduce histories/runs/latest --for 1ms --threads 1"))
         .assert_verdict("invalid");
     // `recheck` must use the project's `system.toml`. The run directory has a copy, but that copy can't start
@@ -61,7 +63,8 @@ fn assert_recheck(project: &TempDir, flags: &str, code: i32, status: &str) {
     assert_eq!(recheck.code, Some(code), "{recheck}");
 }
 
-/// The two checks share a bug report, because it takes about ten runs to create one.
+/// This test combines two scenarios so that they can share a bug report, which takes about ten runs to
+/// create.
 #[test]
 fn bug_report_accepts_only_a_real_fix_and_works_without_its_secret() {
     let Some(project) = project() else { return };

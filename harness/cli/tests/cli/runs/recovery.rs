@@ -1,5 +1,5 @@
-//! Servers that recover slowly, partly, or only with help. The crate `runner` tests the rules with recorded
-//! outcomes.
+//! End-to-end tests with servers that recover from a fault slowly, partly, or only after a restart. The
+//! `runner` crate tests the same recovery rules on recorded outcomes.
 
 use std::fs;
 

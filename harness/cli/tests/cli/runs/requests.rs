@@ -62,7 +62,8 @@ fn application(fault: &str, pattern: &str) -> TempDir {
     dir
 }
 
-/// Injects the fault at one response, and returns the run with the events of its nodes.
+/// Injects `fault` at the store's third response. Returns the run, and the event log that the API and the
+/// store wrote.
 fn inject(fault: &str) -> (Run, String) {
     let dir = application(fault, "POST /charges/?");
     let run = decided(&dir, FLAGS);

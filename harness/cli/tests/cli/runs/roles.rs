@@ -1,4 +1,4 @@
-//! Applications whose roles depend on each other.
+//! Tests of faults in an application with several roles (kinds of node): an API, a store and a worker.
 
 use tempfile::TempDir;
 

@@ -31,7 +31,8 @@ new other
 new server -CA ca.pem -CAkey ca.key -addext subjectAltName=DNS:localhost -addext basicConstraints=CA:FALSE
 ";
 
-/// A server and its directory. Scripts get `$PORT`, `$SECOND_PORT` and `$PASSWORD`.
+/// A database server that the test starts, and its temporary directory. Its shell scripts can use `$PORT`,
+/// `$SECOND_PORT` and `$PASSWORD`.
 struct Server {
     process: Process,
     ports: [Port; 2],
@@ -307,7 +308,8 @@ fn redis_keeps_its_other_keys() {
     server.assert_rejects("rediss://tester:s3cr-wrong@HOST?ca=other.pem", "WRONGPASS");
     server.assert_rejects("rediss://tester:@HOST?ca=ca.pem", "self-signed certificate");
 
-    // The harness must write no keys if the user couldn't delete them, or if the cache is full.
+    // The harness must reject the server if the Redis user couldn't delete the test keys afterwards, or if
+    // writing them could evict other keys.
     let with_password = format!("rediss://tester:{IN_URL}@HOST/2?ca=other.pem");
     for (change, undo, why) in [
         ("acl setuser tester -scan", "acl setuser tester +scan", "would not be able to remove"),
@@ -322,7 +324,7 @@ fn redis_keeps_its_other_keys() {
         server.shell(&format!("{REDIS_CLI} {undo}"));
     }
 
-    // The harness must write no keys if subscribers would get keyspace notifications for them.
+    // The harness must reject the server if subscribers would get keyspace notifications for the test keys.
     server.shell(&format!("{REDIS_CLI} config set notify-keyspace-events EA"));
     let mut listener = TcpStream::connect(server.ports[1].address()).unwrap();
     listener.write_all(b"SUBSCRIBE __keyevent@2__:set\r\n").unwrap();

@@ -1,5 +1,6 @@
-//! Searches that need luck, or a third-party database to misbehave. Only `.ci/nightly` runs them, one at a
-//! time, and it retries a search that has missed its bug.
+//! Tests that expect to find a timing-dependent bug, either planted in our servers or present in a
+//! third-party database. Only `.ci/nightly` runs them, one at a time, and it retries a search that has missed
+//! its bug.
 //!
 //! To rule out false alarms, a run that detects a planted bug must also be valid without that bug.
 
@@ -52,8 +53,9 @@ fn lost_add_is_detected_in_a_set() {
     assert_detected("set", "ack-before-quorum", ISOLATE_LEADER, MANY_CLIENTS);
 }
 
-/// An op without a response could explain the extra increment, so one client and one node limit such ops to
-/// one per kill. Snapshots are frequent, so that the node restarts from a new snapshot each time.
+/// The checker could attribute an extra increment to any op that got no response. With one client and one
+/// node, there is at most one such op per kill. Snapshots are frequent, so that the node restarts from a new
+/// snapshot each time.
 #[test]
 #[ignore = "night: needs luck"]
 fn repeated_execution_is_detected_in_a_counter() {
@@ -100,7 +102,7 @@ fn stale_balances_are_detected_in_a_bank() {
     assert_detected("bank", "skip-read-quorum", ISOLATE_LEADER, SOME_CLIENTS);
 }
 
-/// An isolated primary keeps acknowledging writes, which are all lost.
+/// With the `ignore-window` bug, an isolated primary keeps acknowledging writes, which are all lost.
 #[test]
 #[ignore = "night: needs luck"]
 fn too_old_losses_are_detected_in_an_async_set() {
@@ -118,7 +120,8 @@ fn outdated_values_are_detected_in_cached_reads() {
     assert_detected("cached-reads", "ignore-doubt", step, flags);
 }
 
-/// A transfer must be in transit when its primary is killed. Slow links make that likely.
+/// The bug only shows if the primary is killed while it is replicating a transaction. `--link-delay` makes
+/// that likely.
 #[test]
 #[ignore = "night: needs luck"]
 fn split_transaction_is_detected() {

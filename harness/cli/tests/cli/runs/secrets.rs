@@ -1,4 +1,5 @@
-//! Supplies passwords that start with `hush`, has every program print them, and looks for them in all output.
+//! Tests that the harness redacts passwords. The test programs print passwords that start with `hush`, and
+//! the tests search the harness's output and files for that word.
 //!
 //! The secrets that a system file declares are tested in `applications`.
 
@@ -63,7 +64,8 @@ for line in sys.stdin:
     print(json.dumps(outcome), flush=True)
 "#;
 
-/// A Redis server with the same bug as [`CLIENT`]. A client's first operation fails and quotes the password.
+/// A fake Redis server whose reads return an element that nobody added. A client's first operation fails with
+/// an error that quotes the password.
 const REDIS: &str = r#"
 import socketserver, sys
 replies = {
@@ -141,7 +143,7 @@ fn project() -> TempDir {
     ])
 }
 
-/// Starts [`REDIS`], and returns the flags that select it.
+/// Starts the fake server [`REDIS`]. Returns its process, and the harness flags for testing it.
 fn start_redis(project: &TempDir, port: &Port) -> (Process, String) {
     let launch = Launch {
         program: "python3".into(),

@@ -2,7 +2,8 @@
 
 use super::{decided, has_namespaces, has_postgres, is_installed, survives, test_dir};
 
-/// Asserts that runs without faults are valid with each of these flags.
+/// Runs `system` without faults, once for each string of flags in `variants`, and asserts that every run is
+/// valid.
 fn assert_valid(system: &str, variants: &[&str]) {
     for flags in variants {
         let run = decided(&test_dir(&[]), &format!("--system {system} --time-limit 2 --rate 200 {flags}"));

@@ -1,5 +1,5 @@
-//! SQL databases as they are deployed: with other tables, settings and users, with replicas, and behind a
-//! pooler.
+//! Tests against realistic SQL deployments: databases with existing tables, unusual settings, restricted
+//! users, replicas or a connection pooler.
 
 use std::fs;
 use std::process::Command;
@@ -150,7 +150,8 @@ fn database_of_the_user_stays_as_it_was() {
         r#"start = ["sh", "-c", 'exec sh mariadb.sh "$PWD/db" --autocommit=0 --completion-type=CHAIN']"#;
     let Some(dir) = deployment("mysql", start, own_table) else { return };
     let run = run(&dir, &format!("{RUN_WITH_LONG_TIMEOUTS} --isolation read-committed"));
-    // A busy machine may execute too few operations for a verdict, but the run has still created its tables.
+    // Require a valid verdict only in nightly CI, since a busy machine may execute too few operations. Even
+    // an inconclusive run creates its tables, so the cleanup is still tested.
     run.assert_harmless();
     if is_nightly() {
         run.assert_verdict("valid");

@@ -36,7 +36,8 @@ client = ["python3", "client.py"]
 defaults = { rate = 50, concurrency = 2 }
 "#;
 
-/// The node that holds a file lock leads. A successor waits for `takeover` seconds first.
+/// System file keys for a toy leader election: the node that holds a file lock is the leader. Each later
+/// leader waits for `takeover` seconds before it announces itself.
 const ELECTION: &str = r#"
 start = ["flock", "lock", "sh", "-c", '''
     [ ! -e leader ] || sleep {takeover}
@@ -77,7 +78,8 @@ fn fault_lasts_until_another_node_takes_writes() {
     assert!(history.contains(&format!("\"node\":{}", change["leader"])), "clients follow the leader");
 }
 
-/// The second start hangs, so only a kill during that recovery brings the node back.
+/// System file keys for a node that never becomes ready on its second start. It recovers only if it is killed
+/// and started a third time.
 const HANGS_ONCE: &str = r#"
 nodes = 1
 start = ["sh", "-c", 'echo $$ >>starts; echo replaying; exec sleep 1000']

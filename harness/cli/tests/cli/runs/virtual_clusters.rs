@@ -1,4 +1,5 @@
-//! `run --virtual-time`: whole clusters under the tracer.
+//! Tests of `harness run --virtual-time`, which runs a whole cluster deterministically by intercepting its
+//! system calls.
 
 use std::process::{Command, Stdio};
 
@@ -266,7 +267,8 @@ fn kill_and_restart_also_end_the_daemon_of_a_node() {
     if is_skipped() || !is_installed("redis-server") {
         return;
     }
-    // This server saves nothing, so it loses its data when it ends.
+    // This Redis daemon saves nothing, so an invalid verdict (lost data) shows that the fault really stopped
+    // it.
     let dir = one_node(&format!("(setsid sh -c '{REDIS} --save \"\"' &); exec sleep 100000"));
     let flags = "--virtual-time --system system.toml --workload set --interval 1,1 --time-limit 5 --seed 1";
     for fault in ["kill", "restart"] {

@@ -41,7 +41,8 @@ ctypes.CDLL(None).clock_nanosleep(0, 1, struct.pack("qq", int(wall) + 3600, 0), 
 print("hours", round((time.time() - wall) / 3600), round((time.monotonic() - steady) / 3600))
 "#;
 
-/// Two processes write to a file, and notice if the other one wrote while a call was stalled.
+/// A script in which two processes write their PIDs to one file. Each prints `overtaken` if the other process
+/// wrote while it was stalled in a system call.
 const RACER: &str = r#"
 import os, random, time
 file = os.memfd_create("owner")
@@ -57,7 +58,8 @@ for _ in range(3000):
         print("overtaken")
 "#;
 
-/// Runs a script next to a server under a schedule, and returns the script's lines that start with `prefix`.
+/// Runs a Python script on a Redis node under this fault schedule. Returns the output lines that start with
+/// `prefix`, without the prefix.
 fn lines_of(script: &str, schedule: &str, prefix: &str) -> Vec<String> {
     let dir = one_node(&format!("python3 -u script.py {{data}} & {REDIS} --logfile /dev/null --save \"\""));
     let system = fs::read_to_string(dir.path().join("system.toml")).unwrap();

@@ -13,7 +13,7 @@ use super::processes::{becomes_true, children, runs};
 use super::{Run, test_dir};
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
-/// Short runs of our Raft core.
+/// The `maelstrom test` flags for a short run of the example Raft node.
 const RAFT: &str = "--node-count 3 --concurrency 2n --rate 20 --time-limit 5 --nemesis isolate,loss,pause";
 
 /// A Maelstrom node in Bash that handles `init` and `echo`. Tests replace `COMMAND` with a command to run
@@ -302,7 +302,7 @@ fn series_whose_fault_never_took_effect_is_unknown() {
     if is_skipped() {
         return;
     }
-    // The node sends no message that could be lost.
+    // The `loss` fault can't take effect, because the single echo node sends no messages to other nodes.
     let (dir, mut harness) = echo(":", "--nemesis loss --seeds 0..2 --junit junit.xml --summary summary.md");
     let alone = Run::of(&mut harness);
     alone.assert_verdict("unknown");
@@ -316,7 +316,7 @@ fn series_whose_fault_never_took_effect_is_unknown() {
     }
     Run::of(harness.args(["--part", "1/1"])).assert_verdict("unknown");
 
-    // A single run gets the verdict that Maelstrom would give.
+    // Unlike a series, a single run is valid even if its fault had no effect, as in Maelstrom.
     let (_folder, mut single) = echo(":", "--nemesis loss --seed 0");
     Run::of(&mut single).assert_verdict("valid");
 }

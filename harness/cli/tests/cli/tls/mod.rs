@@ -1,5 +1,5 @@
-//! TLS at every port of the three servers. The tests are in Python, so that the other side of each handshake
-//! is OpenSSL or a stock client, and not the library that the servers use.
+//! Tests TLS on the ports of `raft-node`, `cache-server` and `event-store`. The tests are written in Python,
+//! so that the servers' TLS library is tested against OpenSSL and stock clients instead of itself.
 
 use std::os::unix::fs::symlink;
 use std::process::Command;

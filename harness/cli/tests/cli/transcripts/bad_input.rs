@@ -1,4 +1,5 @@
-//! Files that can't be used: the error says where the problem is, and has the exit code 254.
+//! Tests that the error for an invalid input file says where the problem is, and that the harness exits
+//! with 254.
 
 use std::fs;
 

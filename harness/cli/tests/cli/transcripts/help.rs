@@ -1,4 +1,4 @@
-//! The help of the main commands, and the wording of all help.
+//! Tests the help output of the main commands, and checks all help for discouraged terms.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -76,8 +76,8 @@ fn help_uses_standard_terms() {
     assert!(messages.is_empty(), "{}", messages.join("\n"));
 }
 
-/// Most commands in the manual show no output and are never run. This at least catches a flag that doesn't
-/// exist.
+/// Checks that the flags in the manual's `harness` commands appear in `--help`. No test runs most of those
+/// commands, so a wrong flag would otherwise go unnoticed.
 #[test]
 fn flags_in_the_manual_exist() {
     let help: BTreeMap<String, String> = all_help("harness", &[]).into_iter().collect();

@@ -6,7 +6,7 @@
 
 use super::Transcript;
 
-/// A reduced run in which a leader that is cut off serves a read.
+/// A simulator replay file in which a partitioned leader serves a stale read.
 #[cfg(feature = "bugs")]
 const STALE_READ: &str = include_str!("../../../../sim/tests/replay.json");
 /// The `part.json` of a search that found and reduced one bug.
@@ -28,7 +28,7 @@ fn sim_says_what_it_has_tested_and_what_to_change() {
 #[test]
 fn sim_explains_a_failure_and_a_replay() {
     let mut transcript = Transcript::new();
-    // This bug shows at the first write, so little has to be reduced.
+    // Use a bug that shows at the first write, so that reducing the failure is quick.
     transcript.run("sim --bug ack-before-quorum --time-limit 1 --seeds 0..4");
     transcript.write("stale-read.json", STALE_READ);
     transcript.run("sim --replay stale-read.json");

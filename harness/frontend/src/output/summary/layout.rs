@@ -1,4 +1,5 @@
-//! Fits a section of a summary into its rows, and colors it.
+//! Shortens, wraps and colors each section of the terminal summary, so that it fits in a limited number of
+//! rows.
 //!
 //! Text is always shortened as if the screen had 100 columns, so a log and every terminal get the same words.
 //! The real width only decides where lines are wrapped.
@@ -33,7 +34,8 @@ const DIM: Style = Style::new().dimmed();
 #[derive(Clone, Copy)]
 pub(super) struct Screen {
     pub(super) is_terminal: bool,
-    /// The width of the terminal. Without one, lines are not wrapped, so that `grep` finds whole sentences.
+    /// The terminal's width in columns. If `None`, as for a pipe, lines aren't wrapped, so that `grep` finds
+    /// whole sentences.
     pub(super) columns: Option<usize>,
     /// True to print everything without shortening, as `--verbose` does.
     pub(super) is_complete: bool,
@@ -90,7 +92,8 @@ impl Section {
         out + &pointers
     }
 
-    /// Returns the number of rows for each block that can be shortened.
+    /// Divides the section's rows among its blocks, and returns each block's share. Paths and commands get 0,
+    /// because they are always printed in full.
     fn allot_rows(&self) -> Vec<usize> {
         let limit = if self.verdict == Verdict::Valid { MAX_ROWS_IF_VALID } else { MAX_ROWS };
         let pointers: usize = self.blocks.iter().map(Block::fixed_rows).sum();
@@ -169,7 +172,7 @@ fn render_text(label: Option<&str>, text: &str, max_rows: usize, screen: Screen)
     }
 }
 
-/// Returns the longest start of the text that fits into this many rows, and marks the cut.
+/// Truncates `text` to fit in `max_rows` wrapped rows, and appends `…` if anything was removed.
 fn shortened(text: &str, max_rows: usize) -> String {
     let fits = |text: &str| wrap(text, COLUMNS).len() <= max_rows;
     if fits(text) {

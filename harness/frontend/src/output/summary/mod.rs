@@ -30,8 +30,9 @@ use crate::render::{self, abridged};
 
 /// The result of a command, formatted for a terminal.
 ///
-/// A summary consists of sections, each with a verdict and a headline. A section takes at most 16 rows of 100
-/// columns, or 10 rows if its verdict is valid. Methods that add text append it to the last section.
+/// A summary consists of sections, each with a verdict and a headline. A section normally takes at most 16
+/// rows of 100 columns, or 10 rows if its verdict is valid. Methods that add text append it to the last
+/// section.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct TerminalSummary {
     verdict: Verdict,
