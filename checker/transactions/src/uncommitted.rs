@@ -22,7 +22,7 @@ type Write = (Node, usize);
 /// All writes, by their key, their value, and whether they are appends.
 type Writes<'a> = FxHashMap<(&'a Key, i64, bool), Vec<Write>>;
 
-/// The anomaly of a read, and the value or element that shows it.
+/// The kind of anomaly in a read, and the offending value or list element, if there is one.
 type WrongRead = (Kind, Option<i64>);
 
 fn writes<'a>(transactions: &[&'a Transaction]) -> Writes<'a> {

@@ -14,7 +14,7 @@ use crate::{Check, Kind};
 /// The number of lines before the first check.
 const FIRST: usize = 200;
 /// The search steps per history line that an intermediate check may use, so that a hard search can't stall
-/// the input.
+/// the reading of new lines.
 const STEPS_PER_LINE: u64 = 1_000;
 
 /// Consumes lines until a check finds an anomaly or the input ends.

@@ -27,7 +27,8 @@ const LEVELS: [Isolation; 4] = [
     Isolation::StrictSerializable,
 ];
 
-/// Maps our read anomalies to their names in `adya`. `CYCLES` does so for cycles, worst first.
+/// Maps our read anomalies to their names in `adya`. `CYCLES` below maps the cycle anomalies, most severe
+/// first.
 const READS: [(&[Kind], &str); 3] = [
     (&[Kind::AbortedRead], "G1a"),
     (&[Kind::IntermediateRead], "G1b"),
@@ -106,8 +107,8 @@ fn findings_match_those_of_adya() {
         if !found.contains(&Kind::Internal) && !found.contains(&Kind::IntermediateRead) {
             assert_eq!(found.contains(&Kind::LostUpdate), is_named("lost-update"), "{}", describe());
         }
-        // Skip the comparison of cycles, because the two checkers derive different edges from such invalid
-        // reads.
+        // Don't compare cycles if there is a lost own write or an aborted read, because the two checkers
+        // derive different edges from those reads.
         if found.contains(&Kind::LostOwnWrite) || found.contains(&Kind::AbortedRead) {
             continue;
         }
@@ -117,6 +118,7 @@ fn findings_match_those_of_adya() {
             assert!(found.contains(kind), "{}", describe());
         }
     }
-    // The generated histories must distinguish the levels.
+    // Check that the generator produces both valid and invalid histories, and that stricter levels reject at
+    // least as many.
     assert!(refuted.is_sorted() && refuted[0] > 50 && refuted[3] < 450, "{refuted:?}");
 }

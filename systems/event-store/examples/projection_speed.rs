@@ -227,7 +227,8 @@ struct Store {
 }
 
 impl Store {
-    /// Appends events with these numbers, and returns the position of the last one.
+    /// Appends one generated `paid` event for each number in `numbers`. Returns the position of the last
+    /// event, or `None` if the append fails.
     async fn append(&mut self, stream: &str, numbers: std::ops::Range<u64>) -> Option<u64> {
         let options = append_req::Options {
             stream_identifier: Some(StreamIdentifier { stream_name: stream.to_owned().into() }),

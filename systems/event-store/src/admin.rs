@@ -58,7 +58,7 @@ where
     Ok(encode(&handler(decode(call)?).await?))
 }
 
-/// Serves a call on the client port.
+/// Adds a route for the admin RPC `C` to the client port's router.
 pub(crate) fn route<S, C, F>(router: Router, state: &Arc<S>, handler: fn(Arc<S>, Caller, C) -> F) -> Router
 where
     S: Send + Sync + 'static,

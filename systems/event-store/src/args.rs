@@ -1,4 +1,4 @@
-//! The command line.
+//! The flags and subcommands of `event-store`, and their validation.
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -138,7 +138,7 @@ pub(crate) fn suggest_replay_commands(error: &mut clap::Error) {
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
 }
 
-/// Parses a number of bytes within these limits.
+/// Returns a flag parser for a byte size such as `16mb`. It rejects sizes outside `limits`.
 fn size(limits: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u64, String> + Clone + Send + Sync + 'static {
     move |text| match node::size(text)? {
         bytes if limits.contains(&bytes) => Ok(bytes),

@@ -95,7 +95,7 @@ async fn answer(caller: &Caller, writer: &Writer, redirect: &Redirect, (batch, p
 /// An append with its response slot and its memory reservation.
 type Ready = (Batch, mpsc::OwnedPermit<Answer>, Option<tokio::sync::OwnedSemaphorePermit>);
 
-/// The receiving side of a call.
+/// The state for reading the request stream of one `BatchAppend` call.
 struct Call {
     messages: Streaming<BatchAppendReq>,
     collected: Collected,
@@ -107,7 +107,8 @@ impl Call {
     /// Returns the next append that is ready to execute, or `None` at the end of the call.
     ///
     /// # Errors
-    /// The rest of the call cannot be interpreted, or there is no memory for it.
+    /// Fails if a message can't be received or decoded, or if incomplete appends use too much
+    /// memory.
     async fn next(
         &mut self,
         writer: &Writer,
@@ -141,8 +142,8 @@ impl Call {
     }
 }
 
-/// If the batch writes stream metadata (to a `$$` stream), first enables the cluster's deletion features that
-/// the metadata needs.
+/// If the batch writes stream metadata (to a `$$` stream), enables the cluster-wide deletion features that
+/// this metadata relies on. Call this before appending the batch.
 async fn prepare_metadata(writer: &Writer, batch: &Batch) -> Result<(), Error> {
     let Some(options) = &batch.options else { return Ok(()) };
     let stream = options.stream_identifier.as_ref();

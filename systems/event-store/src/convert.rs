@@ -116,8 +116,9 @@ fn recorded_event(event: Event, ids_in_halves: bool) -> RecordedEvent {
     }
 }
 
-/// Converts an expected state from the API, which repeats the same four states in several types. A missing
-/// state is rejected, because the client may have sent one that this server doesn't know.
+/// Converts a request's expected stream state to `events::Expected`. This is a macro because each request
+/// type has its own enum for the same four states. A missing state is rejected, because protobuf also decodes
+/// unknown states as missing.
 #[macro_export]
 macro_rules! expected {
     ($given:expr, $kind:path, $exactly:ident) => {{

@@ -97,7 +97,7 @@ impl DeletionFeatures {
     }
 }
 
-/// A member doesn't support a feature. The explanation names the member.
+/// The error when a cluster member is too old to support a feature. The message names that member.
 struct OutdatedMemberError(String);
 
 /// A feature that one log entry enables permanently.
@@ -131,7 +131,8 @@ impl Switch {
 
     /// True if this node knows that the feature is enabled.
     async fn is_on(&self, handle: &Handle<AuthStore>) -> Result<bool, Error> {
-        // The feature may have been enabled by another node, or before a restart.
+        // If the cached flag is unset, check the store. The feature may have been enabled through another
+        // node, or before a restart.
         if !self.is_enabled.load(Ordering::Relaxed)
             && let Reply::View(view) = answered(handle.stale(()).await)?
             && (self.is_enabled_in)(&view)
@@ -158,8 +159,8 @@ impl Switch {
         Ok(Ok(()))
     }
 
-    /// True during the grace period of the member that `reason` names. Logs a warning once the period has
-    /// ended.
+    /// True if the request should keep waiting for the outdated member that `reason` names. After
+    /// `GRACE_PERIOD`, logs one warning and returns false.
     fn should_wait(&self, reason: &str) -> bool {
         let mut blocker = self.blocker.lock().unwrap_or_else(PoisonError::into_inner);
         blocker.take_if(|known| known.reason != reason);

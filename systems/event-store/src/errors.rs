@@ -1,5 +1,7 @@
-//! Errors in the forms that clients expect. Clients recognize some errors by a name in the trailers, and some
-//! by the text. The errors of a batch append are a part of its response.
+//! Converts the store's errors to the gRPC errors that `KurrentDB` clients expect.
+//!
+//! Clients recognize some errors by the `exception` trailer, and others by the message. `BatchAppend` reports
+//! a failed append inside a response message instead of as a gRPC status.
 
 use std::fmt::Display;
 
@@ -70,7 +72,7 @@ pub(crate) fn missing_part(what: &str) -> Status {
     Status::invalid_argument(format!("the request has no {what}"))
 }
 
-/// The reply of the cluster, or an error if there is none.
+/// Extracts the store's reply from the outcome of a Raft read or write. Any other outcome becomes an error.
 pub(crate) fn answered(outcome: Outcome<Result<events::Reply, AccessError>>) -> Result<events::Reply, Error> {
     match outcome {
         Outcome::Done(reply) => Ok(reply?),
@@ -131,7 +133,7 @@ pub(crate) fn exception<const N: usize>(
 pub(crate) fn not_leader(leader: &EndPoint) -> Status {
     let more =
         [("leader-endpoint-host", leader.address.clone()), ("leader-endpoint-port", leader.port.to_string())];
-    // Clients compare this text.
+    // Don't change this message, because clients match on it.
     exception(Code::NotFound, "not-leader", "Leader info available".to_owned(), more)
 }
 
@@ -165,7 +167,7 @@ impl From<Error> for Status {
             Error::Refused(Refusal::Unexpected { stream, last, .. }, expected) => {
                 let stream = String::from_utf8_lossy(&stream).into_owned();
                 let (expected, actual) = (number(expected), last_number(last));
-                // Clients parse this text.
+                // Don't change the format of this message, because clients parse it.
                 let message = format!(
                     "Refused: WrongExpectedVersion. Stream: {stream}, Expected version: {expected}, Actual version: {actual}"
                 );

@@ -1,5 +1,5 @@
-//! The event store's part of the peer port and the metrics port: calls from other nodes, and the metrics of
-//! groups.
+//! Extends the generic Raft node for the event store: handles admin RPCs on the peer port, and adds consumer
+//! group metrics to the metrics port.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(crate) struct Extension {
 }
 
 impl Extension {
-    /// Serves the extension on the node's ports until the result is dropped.
+    /// Registers this extension with the node. It stays active until the returned `Arc` is dropped.
     pub(crate) fn install(self) -> Arc<Extension> {
         let extension = Arc::new(self);
         let shared: Arc<dyn node::Extension> = extension.clone();

@@ -1,7 +1,8 @@
 //! Reads event files, while the node writes new ones.
 //!
 //! The node never changes a file once it has its final name, so readers open files on their own. Events in
-//! memory are read directly. Reads that need a file run on other threads, at most [`READERS`] at a time.
+//! memory are read directly. Reads that need a file run on other threads, at most [`READERS`] at a time. Long
+//! operations and index operations have separate limits.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::File;
@@ -26,8 +27,8 @@ const READERS: usize = 16;
 /// reads.
 const MAX_LONG_OPERATIONS: usize = 4;
 
-/// The maximum number of concurrent operations on the category and type index. They may have to build it
-/// first.
+/// The maximum number of concurrent operations on the category and type index. They can be slow, because they
+/// may have to build the index first.
 const MAX_INDEX_OPERATIONS: usize = 4;
 /// The index's subdirectory in the data directory.
 const INDEX: &str = "index";
@@ -170,7 +171,8 @@ impl Shelf {
         self.run_with(&self.long, move |archive| operation(archive, &cancelled)).await
     }
 
-    /// Runs an operation that may read files or the index on another thread.
+    /// Runs `operation` on a blocking thread. If `uses_index` is true, it counts toward the concurrency limit
+    /// for index operations instead of the limit for ordinary reads.
     pub(crate) async fn on_thread<T: Send + 'static>(
         &self,
         uses_index: bool,

@@ -1,4 +1,4 @@
-//! The members of the cluster, and which of them is the leader.
+//! The `Gossip` gRPC service, through which clients discover the cluster's members and its leader.
 
 use std::time::Duration;
 
@@ -16,11 +16,12 @@ use wire::event_store::client::gossip::{ClusterInfo, EndPoint, MemberInfo};
 
 use crate::convert;
 
-/// How long a request waits for a leader to be elected. Some clients give up for good after a few errors.
+/// How long a gossip request waits for a leader election. It waits instead of failing immediately, because
+/// some clients stop retrying after a few errors.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The service `Gossip` of one node.
+/// Implements the `Gossip` gRPC service, which lists the cluster's members for clients.
 pub(crate) struct Members(pub(crate) Handle<AuthStore>);
 
 /// Returns a member's stable instance ID.

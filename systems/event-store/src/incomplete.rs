@@ -47,7 +47,7 @@ impl Incomplete {
     }
 }
 
-/// One call's share of the memory.
+/// Tracks how much memory one gRPC call uses for incomplete appends. Dropping it releases that amount.
 pub(crate) struct Share {
     of: Incomplete,
     /// The call's key in `Calls::all`, if it holds any memory.

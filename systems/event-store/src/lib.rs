@@ -77,8 +77,8 @@ pub fn main_with(codes: Codes, arguments: Vec<OsString>) -> ExitCode {
         Ok(flags) => flags,
         Err(mut error) => {
             args::suggest_replay_commands(&mut error);
-            // Help goes to standard output, errors to standard error. The exit code is the same if neither
-            // can be written.
+            // clap prints help to stdout and errors to stderr. Ignore a failure to print, so that it doesn't
+            // change the exit code.
             let _ = error.print();
             return ExitCode::from(if error.use_stderr() { WRONG } else { 0 });
         }

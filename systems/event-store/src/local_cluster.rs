@@ -1,4 +1,4 @@
-//! The event store's part of the `cluster` subcommand.
+//! Tells the shared `cluster` subcommand how to run a local cluster of event store nodes.
 
 use std::env;
 

@@ -29,7 +29,7 @@ pub(crate) struct Notifier {
     filtered: Arc<Mutex<Filtered>>,
 }
 
-/// The subscriptions to events that a filter selects.
+/// The subscriptions that have an event filter.
 #[derive(Debug, Default)]
 struct Filtered {
     /// The subscriptions, grouped by filter string because many clients use the same filter.
@@ -91,7 +91,7 @@ impl Notifier {
         Notifier { all: watch::Sender::new(()), streams: Arc::default(), filtered: Arc::default() }
     }
 
-    /// A receiver that changes when there may be new events in this source.
+    /// Returns a watch receiver that is notified when `source` may have new events.
     pub(crate) fn of(&self, source: &Source) -> watch::Receiver<()> {
         match source {
             Source::All => self.all.subscribe(),

@@ -297,7 +297,7 @@ impl Reader {
         let ReadOptions { mut request, ids_in_halves, interval, wants_last } = ReadOptions::new(request)?;
         let view = self.view(is_fresh).await?;
         let source = request.source.clone();
-        // This check comes first, because the other errors reveal the state of the stream.
+        // Authorize first, because the errors below would reveal whether the stream exists or is deleted.
         view.authorize_read(&caller, &source).map_err(Error::from)?;
         request.caller = caller.clone();
         // Fail early if the stream is unsupported or permanently deleted.
@@ -305,7 +305,8 @@ impl Reader {
         if let Some(end) = tombstone(&view, &source).filter(|_| !links::is_computed(&view, &source)) {
             return Err(end.into());
         }
-        // After a restore from backup, a subscriber may try to resume from an event that was lost.
+        // If the store was restored with a gap in positions, the subscriber may be resuming from a lost
+        // event. Keep its starting point, to validate it below.
         let checkpoint = match (request.begin, request.most) {
             (Begin::At(checkpoint), None) if view.has_gaps() => Some(checkpoint),
             _ => None,

@@ -55,7 +55,7 @@ impl Progress {
     }
 }
 
-/// The receiving side of a call.
+/// Buffers the request body of one gRPC call until each message is complete.
 struct Call {
     parts: Fuse<BodyDataStream>,
     progress: Progress,
@@ -117,7 +117,8 @@ mod tests {
 
     #[tokio::test]
     async fn messages_are_passed_on_when_they_are_complete() {
-        // An empty message, two with two bytes, and one that is too long.
+        // Four gRPC messages, each with a five-byte header: an empty message, two messages of two bytes, and
+        // the start of a message that exceeds the size limit.
         let sent = [0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 7, 8, 0, 0, 0, 0, 2, 9, 9, 0, 0, 0, 1, 0, 1, 1, 1];
         for size in 1..=sent.len() {
             let parts: Vec<_> = sent.chunks(size).map(|part| Ok::<_, axum::Error>(part.to_vec())).collect();

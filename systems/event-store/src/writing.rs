@@ -73,8 +73,8 @@ impl Job for FindEarlierAttempt {
     }
 }
 
-/// The result of an append: the stream's last revision (`None` if it has no events), and the last position in
-/// `$all`.
+/// The result of an append: the stream's last revision (`None` if it has no events), and the append's
+/// position in `$all`.
 pub(crate) type Place = (Option<u64>, u64);
 
 impl Writer {
@@ -134,7 +134,8 @@ impl Writer {
         Ok(limits.map_or_else(|| command.encode(), |limits| command.encode_with(limits)))
     }
 
-    /// The limits for event files, if the next command has to change them.
+    /// Returns the event file size limits to attach to the next command, or `None` if the store already uses
+    /// the configured limits.
     async fn new_limits(&self) -> Result<Option<Limits>, Error> {
         let latest = async {
             match answered(Box::pin(self.handle.read(())).await)? {
@@ -366,7 +367,8 @@ impl Writer {
         Err(Error::Refused(refusal, expected))
     }
 
-    /// Logs the first write of an ACL while authentication is off.
+    /// Warns, once per process, if a client writes an ACL while authentication is off and ACLs aren't
+    /// enforced.
     fn warn_of_ignored_acl(&self, stream: &Bytes, events: &[NewEvent]) {
         static WARNING: Once = Once::new();
         let has_acl = |event: &NewEvent| event.data.windows(6).any(|text| text == b"\"$acl\"");

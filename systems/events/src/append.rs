@@ -1,4 +1,4 @@
-//! Requests to append events, and the checks that do not need the store.
+//! Append requests, and the validation that doesn't depend on the store's state.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ pub const LONGEST_NAME: usize = 4096;
 pub struct Append {
     /// One write for each stream.
     pub writes: Vec<Write>,
-    /// The expected states of other streams.
+    /// Preconditions on streams that aren't written: each stream's name and its expected state.
     pub checks: Vec<(Bytes, Expected)>,
 }
 
@@ -62,7 +62,8 @@ pub enum Invalid {
     },
 }
 
-/// Checks a name. It must be UTF-8, since clients read it as such.
+/// Checks that a stream name or event type is 1 to `LONGEST_NAME` bytes of UTF-8. `what` labels the name in
+/// the error.
 fn check_text(what: &'static str, name: &Bytes) -> Result<(), Invalid> {
     let is_good = (1..=LONGEST_NAME).contains(&name.len()) && str::from_utf8(name).is_ok();
     if is_good { Ok(()) } else { Err(Invalid::Name(what)) }

@@ -118,7 +118,8 @@ pub(crate) struct Local {
 
 #[cfg(feature = "bugs")]
 impl Local {
-    /// Whether `AGE` has passed. If so, the next interval begins.
+    /// True if `AGE` has elapsed since the current interval began. In that case, starts a new interval at
+    /// `now`.
     pub(crate) fn is_old(&mut self, now: Wall) -> bool {
         let since = *self.since.get_or_insert(now);
         let is_old = now.0.saturating_sub(since.0) >= AGE;

@@ -138,7 +138,7 @@ fn skip_events(from: &mut Bytes) -> Result<Vec<NewEvent>, Malformed> {
     for _ in 0..from.try_get_u32_le()? {
         get_id(from)?;
         get_flag(from)?;
-        // The type, the metadata and the data each start with their length.
+        // Skip the event's type, metadata and data, whose length prefixes have 2, 4 and 4 bytes.
         for length_bytes in [2, 4, 4] {
             match usize::try_from(from.try_get_uint_le(length_bytes)?) {
                 Ok(length) if length <= from.len() => from.advance(length),
@@ -225,7 +225,8 @@ impl Command {
     /// Returns the feature level that an encoded command requires. Fails if it has a version, a kind or a
     /// field that this build does not know.
     pub(crate) fn level_of(command: &Bytes) -> Result<u32, Malformed> {
-        // This runs twice before a command is applied, and needs none of its events.
+        // Skip the events instead of decoding them. The level doesn't depend on them, and this function runs
+        // twice per command.
         match Command::read_with(command.clone(), skip_events) {
             Ok(logged) => Ok(logged.level()),
             Err(Malformed::Short) if command.first() == Some(&WITH_CALLER) => Ok(access::LEVEL),

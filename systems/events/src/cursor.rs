@@ -44,7 +44,7 @@ pub enum Source {
 pub enum Begin {
     /// At the first event. There is nothing to read backwards from here.
     Start,
-    /// At the last event when reading backwards, and after it when reading forwards.
+    /// At the end. A backward read starts with the last event, and a forward read starts after it.
     End,
     /// At this position or revision; a cursor that [follows](Cursor::follow) begins after it.
     At(u64),
@@ -139,7 +139,7 @@ fn visible_range(view: &View, stream: &[u8], last_at_open: Option<u64>) -> Optio
     };
     let last = last_at_open.map_or(last, |at_open| at_open.min(last));
     let first = view.first_visible(stream, last);
-    // The tombstone is visible even if the stream had been deleted before.
+    // A subscription must see the tombstone, even if an earlier soft delete hides all other events.
     let first = if is_over { first.min(last) } else { first };
     // Only the last event of a metadata stream is visible.
     Some((if described(stream).is_some() { first.max(last) } else { first }, last))
@@ -149,7 +149,8 @@ impl Cursor {
     /// Opens a cursor to [read](Cursor::read) or [follow](Cursor::follow) a source. Unlike those
     /// constructors, this supports links.
     ///
-    /// # Errors Fails if the source is a computed stream such as `$ce-order`, and an event file that is
+    /// # Errors
+    /// Fails if the source is a computed stream such as `$ce-order`, and an event file that is
     /// needed to index it can't be read.
     pub fn open(
         view: &View,
@@ -317,7 +318,8 @@ impl Cursor {
         Ok(Page { events: items.into_iter().map(|item| item.event).collect(), is_last })
     }
 
-    /// Like [`page`](Cursor::page), with the targets of links. Also returns whether the page is the last one.
+    /// Reads the next page like [`page`](Cursor::page), but includes the targets of resolved links. The
+    /// returned flag is true for the last page.
     ///
     /// # Errors
     /// The next event cannot be read.

@@ -30,7 +30,7 @@ pub fn enable_command() -> Bytes {
     out.into()
 }
 
-/// True if the guard is on.
+/// True if the delete guard is enabled, so that metadata writes can't undo a soft delete.
 pub fn is_enabled(view: &View) -> bool {
     view.level >= LEVEL
 }

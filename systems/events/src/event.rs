@@ -1,4 +1,4 @@
-//! Events, and the records in which they are stored.
+//! The event types, and the binary record format in which events are stored.
 
 use std::fmt;
 use std::str::FromStr;
@@ -46,9 +46,9 @@ impl FromStr for EventId {
 /// An event as a client sends it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct NewEvent {
-    /// The id.
+    /// The event's ID, which the client chooses. The store uses it to detect retried appends.
     pub id: EventId,
-    /// The type.
+    /// The event type, such as `order-placed`.
     pub kind: Bytes,
     /// Whether the data is JSON.
     pub is_json: bool,

@@ -31,7 +31,8 @@ pub enum State {
 }
 
 impl State {
-    /// The revision of the last event, even if that is hidden. None if the stream was deleted permanently.
+    /// Returns the revision of the stream's last event, even if that event is hidden. Returns `None` if the
+    /// stream is missing or permanently deleted.
     pub fn last(self) -> Option<u64> {
         match self {
             State::Missing | State::Tombstoned => None,

@@ -1,4 +1,4 @@
-//! Filters for reads of all events.
+//! Filters that restrict a read of `$all` by stream name or event type.
 
 use bytes::Bytes;
 use regex::bytes::{Regex, RegexBuilder};
@@ -62,12 +62,12 @@ fn end_of_group(text: &str) -> Option<usize> {
 }
 
 impl Filter {
-    /// Selects fields that begin with one of these prefixes.
+    /// Creates a filter that selects events whose `field` starts with one of `prefixes`.
     pub fn prefixes(field: Field, prefixes: Vec<Bytes>) -> Filter {
         Filter { field, rule: Rule::Prefixes(prefixes) }
     }
 
-    /// Selects fields in which a regular expression matches.
+    /// Creates a filter that selects events whose `field` matches a regular expression.
     ///
     /// Look-ahead is only supported in one form: `^(?!X)` at the beginning selects fields that do not begin
     /// with X. Clients use it to exclude a store's own events.

@@ -4,8 +4,9 @@
 //! events got positions 11 to 15, the subscriber would skip them, and no server could tell its checkpoint
 //! from a new one. With a gap, every new event comes after every old checkpoint.
 //!
-//! A gap always lies between two tails, so positions within a tail or an event file remain consecutive. It is
-//! always followed by a `$restored` event, so the store's position is that of an existing event.
+//! A gap never falls inside an event file or a tail (the in-memory events for one file), so their positions
+//! remain consecutive. A gap is always followed by a `$restored` event, so the store's position is that of an
+//! existing event.
 
 use std::ops::RangeInclusive;
 

@@ -1,4 +1,5 @@
-//! Saturation: infers the edges that follow without any assumption, within a window of the order.
+//! Saturation: adds the ordering edges that every valid transaction order must have, without guessing. It
+//! works on a window (a contiguous range) of the search's candidate order.
 //!
 //! The main search orders two writes only when a read forces it to, and by then the choice depends on earlier
 //! guesses. One stale read can make it backtrack through many write orders that other reads already rule out.
@@ -84,8 +85,9 @@ impl Search<'_> {
         let rows: Rows = self.order.points()[window.clone()].iter().copied().zip(0..).collect();
         let mut groups = self.questions_in(window.clone(), &rows, meter)?;
 
-        // Process the groups with the nearest writers first, because their edges imply most of the others.
-        // Whenever a group adds an edge, recompute the closure and start over.
+        // The questions are grouped by the distance between their two writes. Process the closest group
+        // first, because its edges imply most other edges. Whenever a group adds an edge, recompute the
+        // closure and start over.
         'rounds: loop {
             // `rows` is still valid, because new edges only reorder points within the window.
             let mut closure = Closure::of(&self.order, window.clone(), &rows);

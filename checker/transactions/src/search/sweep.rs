@@ -15,7 +15,8 @@ use crate::level::Visibility;
 #[derive(Clone, Copy)]
 struct Applied {
     by: Node,
-    /// The resulting version. `None` if the list is no longer a prefix of the key's longest read.
+    /// The key's version after this write. `None` if the key is a list that is no longer a prefix of the
+    /// longest list that any transaction read from it.
     version: Option<Version>,
 }
 
@@ -25,18 +26,18 @@ pub(super) type Violation = (Question, Vec<FactId>);
 
 pub(super) struct Sweep<'a> {
     problem: &'a Problem<'a>,
-    /// The position in the order of the next point to execute.
+    /// The index, in the candidate order, of the next point (a transaction's start or commit) to replay.
     pub(super) place: usize,
     /// The writes to each key so far.
     applied: Vec<Vec<Applied>>,
     /// The undo log: the position and key of each applied write.
     log: Vec<(usize, u32)>,
-    /// For each ambiguous read, the fact that chose its source.
+    /// For each read with several possible writers, the search decision (fact) that chose its writer.
     sources: FxHashMap<Read, FactId>,
     /// The indeterminate transactions that are treated as committed, each with the facts that chose it as the
     /// writer of a read.
     included: FxHashMap<Node, Vec<FactId>>,
-    /// The number of steps since the caller last reset this counter.
+    /// The work done since the caller last reset this counter. It is charged to the search's step budget.
     pub(super) steps: usize,
 }
 
@@ -94,7 +95,8 @@ impl<'a> Sweep<'a> {
         self.rewind(earliest);
     }
 
-    /// Executes the next point, or returns the violation that prevents it.
+    /// Replays `point`, a transaction's start or commit: checks its reads at the start, and applies its
+    /// writes at the commit. Fails if a read or write contradicts the order.
     pub(super) fn advance(&mut self, point: Point, order: &Order, facts: &Facts) -> Result<(), Violation> {
         let problem = self.problem;
         let node = problem.node(point);
@@ -176,8 +178,8 @@ impl<'a> Sweep<'a> {
                 return (Question::Overwrite { read, source, other }, premises);
             }
 
-            // The read can only be wrong because its source appended to the wrong version of a list. Diagnose
-            // that append next.
+            // No intervening write explains the mismatch, so the read's source must have appended to the
+            // wrong version of the list. Diagnose that append next.
             read = self.problem.extended_by(source, read);
             before.end = after_source - 1;
         }

@@ -35,7 +35,7 @@ pub(super) fn run(txn: &Txn, state: &State, initial: &Seen) -> Vec<Seen> {
     txn.0.iter().filter_map(|op| apply(op, &mut own, initial, 0)).collect()
 }
 
-/// The key that a step writes.
+/// Returns the key that `op` writes, or `None` for a read.
 fn written(op: &MicroOp) -> Option<&Key> {
     match op {
         MicroOp::Append(key, _) | MicroOp::Write(key, _) => Some(key),
@@ -95,7 +95,7 @@ impl AllOrders<'_> {
         }
     }
 
-    /// Whether a transaction can commit next.
+    /// True if the isolation level allows transaction `own` to commit next, given the values that it read.
     fn is_possible(&self, own: usize) -> bool {
         let transaction = self.transactions[own];
         let ops = &transaction.op.0;
@@ -209,7 +209,8 @@ fn assert_agreement(data: Data, repeats_values: bool) {
             }
         }
     }
-    // The generated histories must distinguish every level from the others.
+    // Each isolation level must reject a different number of histories, which shows that the generator
+    // exercises the differences between the levels.
     let mut counts: Vec<u32> = refuted.values().copied().collect();
     counts.sort_unstable();
     assert!(counts[0] > 0 && counts.is_sorted_by(|one, next| one < next), "{refuted:?}");

@@ -126,7 +126,7 @@ fn history_with_some_repeated_values_has_a_witness() {
     assert!(findings.verdict.word() == "valid" && findings.ambiguous > 50, "{findings:?}");
 }
 
-/// Makes one read stale in a history of blind writes. Those allow so many orders that the search needs
+/// Makes one read stale in a history of blind writes. Blind writes allow so many orders that the search needs
 /// saturation, not just backtracking, to reach a verdict.
 #[test]
 fn one_stale_read_of_a_writer_is_decided() {

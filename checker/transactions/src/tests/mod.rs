@@ -78,8 +78,9 @@ fn edge_cases_get_expected_verdicts() {
             "future read: T1 (index 1) read 1 in x before it wrote that itself",
         ),
         (&[("ok", "[]")], "valid"),
-        // The first two transactions both write y, so the read of c orders them. The conflict between the
-        // last two is a contradiction only given that order.
+        // A proof in two steps. The first two transactions both write y, so they can't overlap, and the empty
+        // read of c rules out one of their orders. The last two both write x, which rules out the other
+        // order.
         (
             &[
                 ("ok", r#"[["append","b",1],["append","y",1],["r","c",[]]]"#),

@@ -1,4 +1,4 @@
-//! The names that the diagnosis gives to anomalies of lists.
+//! Tests the names that `Diagnosis` gives to anomalies in list-append histories.
 
 use checker::{Budget, Checker as _, Diagnosis};
 use history::{History, NemesisOp, Txn, TxnRead};

@@ -53,7 +53,8 @@ fn packed_history_has_the_same_ops_and_verdict() {
     assert!(proven.iter().all(|count| *count > 50), "{proven:?}");
 }
 
-/// Returns the transactions in each key's witness, sorted by line index.
+/// Returns, for each key of a *valid* verdict, the sorted line indexes of the transactions in its
+/// linearization.
 fn lines_by_key(verdict: &Verdict) -> Vec<(Option<history::Key>, Vec<u64>)> {
     let Verdict::Valid { linearization: Some(witness) } = verdict else { panic!("{verdict:?}") };
     let mut keys: Vec<_> = witness.keys.iter().map(|one| (one.key.clone(), one.order.clone())).collect();

@@ -24,7 +24,7 @@ pub(super) struct Shape {
     pub(super) repeats_values: bool,
     /// Whether keys have content before the first write.
     pub(super) has_initial: bool,
-    /// Whether the transactions belong to two independent databases.
+    /// True to split the transactions between two independent databases, with the history keys `a` and `b`.
     pub(super) has_keys: bool,
 }
 

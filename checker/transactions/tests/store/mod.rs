@@ -73,7 +73,7 @@ pub(crate) struct Store<'a> {
     lines: u64,
 }
 
-/// A random history.
+/// Runs the simulated store to completion, and returns its history in invocation order.
 pub(crate) fn history(load: &Load<'_>) -> History<Txn, TxnRead> {
     let mut attempts = Vec::with_capacity(load.transactions);
     attempts.extend(Store::new(load));

@@ -41,7 +41,8 @@ impl Auth {
     /// Attaches the caller to a request, or returns the response that rejects the request.
     pub(crate) async fn admit(self: &Arc<Self>, mut request: Request) -> Result<Request, Response> {
         let Some(rule) = rule(request.uri().path()) else {
-            // The listener turns this into its usual error for an unknown method or page.
+            // A path without an access rule is not served. The listener converts this status to its error for
+            // an unknown gRPC method or HTTP path.
             return Err(Status::unimplemented("").into_http());
         };
         let headers = request.headers();
@@ -81,7 +82,8 @@ impl Auth {
         result.map_err(|why| Error::Access(why).into())
     }
 
-    /// Applies a rule to a request that has this `authorization` header, and returns the caller.
+    /// Checks a request's `authorization` header against the access rule, and returns the caller's identity.
+    /// Logs a failed login.
     pub(super) async fn identify(
         &self,
         rule: Rule,

@@ -33,7 +33,8 @@ pub(crate) struct Login {
 }
 
 impl Login {
-    /// Parses the value of the header. Returns `None` if it is malformed or has another scheme.
+    /// Parses an `authorization` header value. Returns `None` if it is malformed or its scheme is not
+    /// `Basic`.
     pub(crate) fn from_header(value: &[u8]) -> Option<Login> {
         let (scheme, encoded) = value.split_at_checked("Basic ".len())?;
         if !scheme.eq_ignore_ascii_case(b"Basic ") {

@@ -44,7 +44,7 @@ const MAX_PASSWORD_REQUEST_SIZE: usize = 16 << 10;
 pub(crate) struct LocalAccess(watch::Sender<Arc<AccessControl>>);
 
 impl LocalAccess {
-    /// Copies the state from the store. Returns true if it has changed.
+    /// Copies the users and default ACLs from the store. Returns true if they have changed.
     pub(crate) fn update(&self, store: &Store) -> bool {
         if Arc::ptr_eq(&self.0.borrow(), store.access()) {
             return false;
@@ -115,7 +115,7 @@ impl Auth {
         AuthServer::from_arc(Arc::clone(self)).max_decoding_message_size(MAX_PASSWORD_REQUEST_SIZE)
     }
 
-    /// Returns the users, including every change that was acknowledged before the call.
+    /// Returns the users and default ACLs, using a linearizable read.
     async fn latest(&self) -> Result<Arc<AccessControl>, Status> {
         match self.streams.reader.view(true).await {
             Ok(view) => Ok(Arc::clone(view.access())),
@@ -123,7 +123,7 @@ impl Auth {
         }
     }
 
-    /// Commits a change. `user` is the login name that errors refer to.
+    /// Commits an access control change through Raft. `user` is the login name to put in error messages.
     async fn commit(&self, caller: &Caller, change: &Change, user: &str) -> Result<(), Status> {
         let command = change.encode().map_err(Error::from)?;
         match self.streams.writer.propose(caller, command).await {
@@ -149,7 +149,7 @@ fn user_not_found(user: &str) -> Status {
     exception(Code::NotFound, "user-not-found", message, [("login-name", user.to_owned())])
 }
 
-/// Converts an error of the password hasher.
+/// Converts a password hashing or verification error to a gRPC status.
 fn credentials_status(error: CredentialsError) -> Status {
     match error {
         CredentialsError::WrongPassword => Status::unauthenticated(error.to_string()),

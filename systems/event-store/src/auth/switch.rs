@@ -144,8 +144,9 @@ impl Auth {
         self.commit(&Caller::System, &change, "").await
     }
 
-    /// Watches for authentication being turned on or off, and snapshots each change. Returns only if
-    /// authentication is on while this node's peer port is unprotected, in which case the node must stop.
+    /// Watches for authentication being turned on or off, and takes a Raft snapshot after each change.
+    /// Returns only if authentication is on while this node's peer port is unprotected, in which case the
+    /// node must stop.
     pub(crate) async fn supervise(&self, was_enabled: bool) -> OpenPeerPortError {
         let mut changes = self.local.0.subscribe();
         let mut was_enabled = was_enabled;

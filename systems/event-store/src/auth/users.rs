@@ -23,7 +23,7 @@ use crate::streams::Answers;
 type Done = Result<Response<Empty>, Status>;
 
 impl Auth {
-    /// Commits a change, and logs who made it.
+    /// Commits a change to the account `user`, and logs the message `event` with the caller's name.
     async fn change_user(&self, caller: &Caller, change: Change, user: &str, event: &str) -> Done {
         self.commit(caller, &change, user).await?;
         let by = if let Caller::User { name, .. } = caller { Some(name.as_str()) } else { None };

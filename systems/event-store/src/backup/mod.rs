@@ -38,7 +38,7 @@ fn event_at(store: &Store, directory: &Path, position: u64) -> Result<Option<Eve
     event.map_err(|why| Failure::of_fault(directory, &Fault::unread(position, &why)))
 }
 
-/// Turns an error into a failure that names its path.
+/// Returns a `map_err` callback that converts an error to a `Failure`, prefixed with `path`.
 fn at<E: std::fmt::Display>(path: &Path) -> impl Fn(E) -> Failure {
     move |why| Failure::from(format!("{}: {why}", path.display()))
 }

@@ -79,8 +79,9 @@ impl Backup {
         file.finish().map_err(at(&draft))?;
         let store = state::read(&draft)?;
 
-        // An existing backup must stay usable until the new one is complete. Check that the store extends it,
-        // so that none of its event files is overwritten with different content.
+        // An existing backup must stay usable until the new one is complete. Check that the node's events are
+        // a continuation of that backup, so that no backed-up event file is overwritten with different
+        // content.
         if let Some(older) = &older {
             let have_same_files = older.attachments().iter().zip(&*store.attachments()).all(|(a, b)| a == b);
             self.require_same_store(have_same_files && older.position() <= store.position())?;

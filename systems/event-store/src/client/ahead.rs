@@ -1,4 +1,4 @@
-//! Warns when a node's wrong clock has made temporal queries unreliable.
+//! Warns that an `--as-of TIME` query may omit events, if a node's wrong clock gave them future timestamps.
 
 use std::io::Write as _;
 use std::time::{SystemTime, UNIX_EPOCH};

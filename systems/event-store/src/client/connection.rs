@@ -122,8 +122,8 @@ pub(crate) async fn connect(node: &Node) -> Result<Channel, String> {
         };
         match timeout(PROBE_TIMEOUT, probe).await {
             Ok(Ok((channel, Ok(_)))) => return Ok(channel),
-            // A status without a source was sent by the node, so the node is reachable but knows no leader.
-            // Keep it as a fallback.
+            // Only transport errors have a `source()`, so this status came from the node: the node is
+            // reachable but knows no leader. Keep it as a fallback.
             Ok(Ok((channel, Err(status)))) if std::error::Error::source(&status).is_none() => {
                 leaderless.get_or_insert(channel);
             }

@@ -396,7 +396,7 @@ fn is_deletion_link(link: &RecordedEvent) -> bool {
         .is_ok_and(|metadata| metadata.get("$deleted").is_some())
 }
 
-/// A field of an event's metadata.
+/// Returns the value of the event's metadata field `name`, or an empty string if it is missing.
 fn find(event: &RecordedEvent, name: &str) -> String {
     let pair = event.metadata.iter().find(|pair| pair.key == name);
     pair.map_or_else(String::new, |pair| String::from_utf8_lossy(&pair.value).into_owned())
@@ -407,7 +407,7 @@ pub(super) fn created(event: &RecordedEvent) -> u64 {
     find(event, "created").parse::<u64>().unwrap_or(0) * 100
 }
 
-/// An event as JSON.
+/// Converts an event to the JSON object that `event-store read` prints.
 fn line(event: RecordedEvent) -> Value {
     let id = match event.id.as_ref().and_then(|id| id.value.as_ref()) {
         Some(uuid::Value::String(id)) => id.clone(),

@@ -108,7 +108,7 @@ impl List {
 }
 
 impl One {
-    /// Finds the only group that matches the arguments.
+    /// Finds the consumer group that the command line names. Fails unless exactly one group matches.
     async fn find(&self, channel: &Channel) -> Result<GroupReport, Failure> {
         let call = ListGroups { stream: self.stream.clone(), group: Some(self.group.clone()), after: None };
         let mut groups = fetch(channel, call).await?;

@@ -1,4 +1,5 @@
-//! `event-store query`: records of a projection, now or in the past.
+//! `event-store query`: prints a projection's records, either from its current state or as of an earlier time
+//! or position.
 
 use std::io::Write as _;
 

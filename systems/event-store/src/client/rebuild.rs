@@ -43,7 +43,7 @@ pub(super) async fn run(name: &str, node: &Node) -> Result<String, String> {
 }
 
 fn show_progress(line: &str) {
-    // The rebuild continues even if its progress cannot be shown.
+    // Ignore a write error, because the rebuild continues even if its progress can't be printed.
     let _ = writeln!(std::io::stderr(), "{}", printable(line));
 }
 
@@ -59,7 +59,7 @@ fn progress(nodes: &[(String, NodeProgress)]) -> Option<String> {
     Some(format!("replayed {position} of {last} events ({percent}%){place}"))
 }
 
-/// Describes the result on each node. It is an error if the rebuild failed on any of them.
+/// Formats the result of the rebuild on each node. Returns an error if the rebuild failed on any node.
 fn result(name: &str, nodes: &[(String, NodeProgress)]) -> Result<String, String> {
     let mut lines = Vec::new();
     let mut failures = Vec::new();

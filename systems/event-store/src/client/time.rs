@@ -3,7 +3,7 @@
 use toml::value::{Datetime, Offset};
 use wire::read_models::moment::At;
 
-/// Parses a position, or a time with its offset from UTC.
+/// Parses the value of `--as-of`: an event position, or a timestamp with a UTC offset.
 pub(super) fn moment(text: &str) -> Result<At, String> {
     if let Ok(position) = text.parse() {
         return Ok(At::Position(position));

@@ -62,7 +62,7 @@ impl TypedValueParser for UrlParser {
         let Some((before, after)) = url.rsplit_once('@') else { return parse.parse_ref(command, arg, value) };
         if let Ok(nodes) = parse(&url) {
             if nodes.has_ignored_login {
-                // The command works even if the warning can't be printed.
+                // Ignore a write error, so that an unprintable warning doesn't fail the command.
                 let _ = writeln!(
                     std::io::stderr(),
                     "warning: the login in --url is ignored; to log in, use --user and --password-file, or a \
@@ -99,7 +99,7 @@ fn parse(url: &str) -> Result<NodeList, UrlError> {
 /// quoted in errors.
 fn without_logins(url: &str) -> Result<String, UrlError> {
     let mut parts = Vec::new();
-    // Split at the schemes, because a password can contain a comma.
+    // Split at `://` instead of at the commas between addresses, because a password can contain a comma.
     for part in url.split("://") {
         let (login, rest) = part.rsplit_once('@').unwrap_or(("", part));
         // Reject an `@` that follows `/`, `?` or `#`. It is part of a path, query or fragment, so the text
@@ -135,7 +135,7 @@ fn parse_connection_string(rest: &str) -> Result<NodeList, UrlError> {
 
     let scheme = if uses_tls { "https" } else { "http" };
     let address = |host: &str| {
-        // The colons of an IPv6 address are inside its brackets.
+        // A colon means that there is a port, unless the host is a bare IPv6 address such as `[::1]`.
         let has_port = host.contains(':') && !host.ends_with(']');
         if has_port { uri(scheme, host) } else { uri(scheme, &format!("{host}:{DEFAULT_PORT}")) }
     };

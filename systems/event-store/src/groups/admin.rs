@@ -1,4 +1,5 @@
-//! The calls of `event-store group`. Any node accepts them, and a follower forwards them to the leader.
+//! The admin RPCs behind `event-store group`. Any node accepts them, and a follower forwards them to the
+//! leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +18,8 @@ use super::report::scan_deadline;
 use super::{GroupReport, Groups, ParkedAction, http};
 use crate::admin::{self, Call};
 
-/// The soft limit on a page of groups, in bytes of JSON. The last group may exceed it, so it is well below
-/// the 4 MiB limit on messages between nodes.
+/// The soft limit on a page of groups, in bytes of JSON. The last group may overshoot, so leave plenty of
+/// room below the 4 MiB limit on messages between nodes.
 const PAGE_SIZE: usize = 1 << 20;
 /// The time that a follower waits for the leader's response.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(8);
@@ -26,7 +27,7 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(8);
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 const ELECTION_POLL: Duration = Duration::from_millis(20);
 
-/// Requests a page of the groups that match.
+/// An admin RPC that lists one page of consumer groups, optionally filtered by stream and group name.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ListGroups {
     pub(crate) stream: Option<String>,
@@ -125,8 +126,8 @@ impl Groups {
         router.merge(http::routes(Arc::clone(self)))
     }
 
-    /// Executes a call that a follower has forwarded. It is not forwarded again. None if the topic is
-    /// unknown.
+    /// Executes an admin RPC that a follower has forwarded, without forwarding it again. `topic` is the RPC's
+    /// name. Returns `None` if it is not a consumer group RPC.
     pub(crate) async fn answer_peer(&self, topic: &str, call: &Bytes) -> Option<Result<Bytes, Status>> {
         match topic {
             ListGroups::NAME => Some(admin::execute(call, |call| self.list_here(call)).await),
@@ -223,7 +224,8 @@ impl Groups {
     }
 }
 
-/// Replaces the error that redirects a `KurrentDB` client, because its message means nothing to a person.
+/// Replaces a `not-leader` redirect, which is meant for client libraries, with an error that a CLI user can
+/// understand.
 fn without_redirect(status: Status) -> Status {
     if status.metadata().get("exception").is_some_and(|name| name == "not-leader") {
         return Status::unavailable("the leader has changed; try again");

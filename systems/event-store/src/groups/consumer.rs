@@ -17,7 +17,8 @@ use super::task::{Connection, Message};
 use crate::convert;
 use crate::errors::exception;
 
-/// Connects a consumer to the task of its group, and returns the responses for it.
+/// Registers a consumer with its group's background task. Returns the consumer's gRPC response stream: a
+/// confirmation, followed by events.
 pub(super) async fn connect(
     (inbox, wake): (mpsc::Sender<Message>, Arc<Notify>),
     (id, options, client): (GroupId, read_req::Options, Client),

@@ -12,7 +12,8 @@ use super::report::{ConsumerReport, GroupReport};
 use crate::auth::{Login, caller};
 use crate::convert::signed;
 
-/// The names that clients know for quantiles, and each quantile in thousandths.
+/// The response time quantiles to report: each quantile's label in the API, and its rank in thousandths (500
+/// is the median).
 const QUANTILES: [(&str, usize); 13] = [
     ("Fastest", 0),
     ("Quintile 1", 200),

@@ -1,7 +1,7 @@
-//! The Prometheus metrics of each group. Those that `KurrentDB` has keep its names and labels, so its
-//! dashboards work.
+//! The Prometheus metrics of each consumer group. Metrics that also exist in `KurrentDB` use the same names
+//! and labels, so that its dashboards work.
 //!
-//! Only the leader exports them. A sum over all nodes therefore counts each group once.
+//! Only the leader exports these metrics, so a sum over all nodes counts each group once.
 
 use std::time::Duration;
 
@@ -13,11 +13,11 @@ use tonic::Status;
 use super::report::scan_deadline;
 use super::{GroupReport, Groups};
 
-/// The time after which a scrape goes on without the groups, so that a slow disk doesn't hide the node's
-/// other metrics.
+/// The timeout for collecting group metrics. After it, `/metrics` omits them, so that a slow disk doesn't
+/// hide the node's other metrics.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The name of a metric, its description, and its value for a group that has one.
+/// A metric's name, its help text, and a function that returns its value for a group (`None` if unavailable).
 type Metric = (&'static str, &'static str, fn(&GroupReport) -> Option<u64>);
 
 const METRICS: [Metric; 13] = [

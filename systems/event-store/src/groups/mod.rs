@@ -81,7 +81,7 @@ impl Node {
     }
 }
 
-/// The groups of one node.
+/// Serves consumer groups on one node, and tracks each group's background task.
 pub(crate) struct Groups {
     node: Node,
     running: Mutex<BTreeMap<GroupId, Arc<Running>>>,

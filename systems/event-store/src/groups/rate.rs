@@ -1,4 +1,4 @@
-//! The rate of events over the last few seconds.
+//! Measures events per second over a sliding window of a few seconds.
 
 use std::collections::VecDeque;
 use std::time::Duration;

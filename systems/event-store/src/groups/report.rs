@@ -27,7 +27,7 @@ pub(crate) struct GroupReport {
     pub(crate) stream: String,
     pub(crate) group: String,
     pub(crate) status: GroupStatus,
-    /// The number of events that consumers still have to finish. None if events cannot be read.
+    /// The number of events that consumers still have to process. `None` if the group's events can't be read.
     pub(crate) lag: Option<u64>,
     /// False if the lag is only an upper bound.
     pub(crate) lag_is_exact: bool,
@@ -53,7 +53,7 @@ pub(crate) struct GroupReport {
     pub(crate) access_denied: Option<Denial>,
 }
 
-/// The missing permission for which a consumer was disconnected.
+/// Records that a consumer was disconnected because its user may not read a stream.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Denial {
     pub(crate) user: String,
@@ -131,7 +131,8 @@ pub(super) fn scan_deadline() -> Instant {
 }
 
 impl Groups {
-    /// Describes a group. This node must lead in `term`.
+    /// Builds the status report of a group. This node must be the leader in `term`. Scanning events to
+    /// compute the lag stops at `deadline`.
     pub(super) async fn report(
         &self,
         view: &View,

@@ -55,8 +55,8 @@ pub(super) fn definition(request: DefineReq) -> Result<Definition, Status> {
     let stream = stream.and_then(|stream| stream.stream_identifier).or(stream_identifier);
     let id = group_id(all.is_some(), stream.as_ref(), group_name)?;
 
-    // Enforce this `KurrentDB` rule although we don't need it, so that an application that works here also
-    // works there.
+    // Require the read batch to be smaller than the history buffer. We don't need this rule, but `KurrentDB`
+    // enforces it, and an application that works here should work there too.
     if given.read_batch_size >= given.history_buffer_size && given.history_buffer_size > 0 {
         return Err(failed(&id, &"the read batch size must be less than the history buffer size"));
     }

@@ -1,4 +1,4 @@
-//! The calls of the service `PersistentSubscriptions`.
+//! The gRPC handlers of the `PersistentSubscriptions` (consumer groups) service.
 
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
-//! The task that runs the dispatcher of a group.
+//! The background task of a consumer group. It runs the group's dispatcher, which assigns events to
+//! consumers.
 //!
-//! Each consumer has a channel that holds one page. The task reads a consumer's next events only when that
-//! channel is empty, so a consumer that does not read costs two pages at most.
+//! Each consumer has a channel that holds one page of events. The task reads a consumer's next page only when
+//! that channel is empty, so at most two pages are buffered for a stalled consumer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,7 +57,7 @@ pub(super) struct Connection {
     pub(super) error: oneshot::Receiver<Status>,
 }
 
-/// The part of a group's state that only its task knows.
+/// A group's live statistics, which its background task keeps in memory and doesn't replicate.
 #[derive(Default)]
 pub(super) struct Activity {
     pub(super) statistics: Statistics,
@@ -67,7 +68,7 @@ pub(super) struct Activity {
     pub(super) denial: Option<Denial>,
 }
 
-/// A handle to a task. Dropping it aborts the task.
+/// A handle to a consumer group's background task. Dropping it aborts the task.
 pub(super) struct Running {
     version: u64,
     term: Term,
@@ -278,7 +279,8 @@ impl Task {
     }
 
     fn record_denial(&mut self, denial: Denial) {
-        // A worker that reconnects in a loop must not flood the log.
+        // Log the same denial at most once per `LOG_INTERVAL`, so that a consumer that reconnects in a loop
+        // doesn't flood the log.
         let is_repeated = matches!(&self.logged_denial, Some((logged, at)) if *logged == denial && at.elapsed() < LOG_INTERVAL);
         if !is_repeated {
             tracing::warn!(

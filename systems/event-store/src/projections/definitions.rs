@@ -10,7 +10,7 @@ use projections::{Registry, Version};
 use crate::errors::Error;
 use crate::files::Job;
 
-/// The output streams of all projections. Clones share them.
+/// The names of the streams into which projections emit events. Clones share the set.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outputs(Arc<Mutex<BTreeSet<String>>>);
 

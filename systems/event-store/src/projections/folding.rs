@@ -35,7 +35,7 @@ const ELECTION_POLL: Duration = Duration::from_millis(20);
 const BATCH_DELAY: Duration = Duration::from_millis(2);
 /// The capacity of the queue for appending emitted events.
 const APPENDS: usize = 16;
-/// The number of snapshot requests that can wait.
+/// The capacity of the queue of projection snapshot requests.
 const SNAPSHOTS: usize = 16;
 
 /// The parts of the node that the projection thread uses.
@@ -54,7 +54,8 @@ struct ViewRequest {
     after: u64,
     /// True if there are no projections, so the view isn't urgent.
     is_idle: bool,
-    /// True if the thread needs to wake periodically, even without new events.
+    /// True if emitted events are waiting to be stored, or a replaced projection version is waiting to be
+    /// removed. The thread then wakes periodically, even without new events.
     has_output: bool,
     reply: oneshot::Sender<View>,
 }
@@ -210,7 +211,8 @@ fn run(
                     tracing::error!(%why, "some projections cannot continue until these events can be read");
                 }
                 last_error = Some(why);
-                // Only pause briefly, because other projections may get new events.
+                // Pause only briefly after a read error, because the unaffected projections must keep
+                // applying new events.
                 thread::sleep(TIME_SLICE);
             }
         }

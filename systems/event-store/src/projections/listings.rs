@@ -1,8 +1,8 @@
 //! Caches historical projection states, and limits their memory.
 //!
-//! A long listing has several pages, which must all come from the same state. The client therefore requests
-//! later pages at the first page's position. Recomputing that state for each page would cost more than the
-//! listing itself, so it is cached briefly. A cache miss only makes the response slower.
+//! The result of a large range query has several pages, which must all come from the same state. The client
+//! therefore requests later pages at the first page's position. Recomputing that state for each page would
+//! cost more than the listing itself, so it is cached briefly. A cache miss only makes the response slower.
 //!
 //! Each state can be as large as the memory limit for a projection. That limit also applies to all cached
 //! states together, and separately to all states that are being computed.
@@ -53,7 +53,7 @@ impl Listings {
         Arc::clone(&self.room).acquire_many_owned(mebibytes(size)).await.ok()
     }
 
-    /// Returns a version's cached state at `position`, if it covers `scope`.
+    /// Returns the cached state of projection version `id` at `position`, if it includes the keys in `scope`.
     pub(super) fn find(&self, id: &Id, position: u64, scope: &Scope) -> Option<Fold> {
         let all = self.all();
         let is_it = |(fold, _): &&(Fold, Instant)| {
@@ -84,7 +84,7 @@ impl Listings {
             Some(fold)
         };
         drop(all);
-        // Freeing large states takes time, so it happens without the lock.
+        // Free the discarded states outside the lock, because freeing a large state is slow.
         drop((before, refused));
         let listings = self.clone();
         tokio::spawn(async move {
@@ -106,7 +106,7 @@ mod tests {
 
     use super::*;
 
-    /// A state with this position and about this size, in MiB.
+    /// Builds a projection state at `position` that uses about `size` MiB.
     fn state(position: u64, size: usize) -> Fold {
         let rule = "name = 'notes'\n[[rule]]\nset.text = 'data'";
         let mut fold = Fold::new(Version::new(1, Definition::parse(rule).unwrap()));

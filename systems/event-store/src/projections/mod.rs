@@ -56,7 +56,8 @@ pub(crate) struct Projections {
     snapshots: mpsc::Sender<SnapshotRequest>,
 }
 
-/// All projections at one moment.
+/// A copy of the definitions and states of all projections, which the projection thread publishes for request
+/// handlers.
 #[derive(Clone, Default)]
 struct Published {
     registry: Registry,
@@ -106,7 +107,8 @@ impl Service {
         })
     }
 
-    /// Executes a call from another node. None if the topic is unknown.
+    /// Executes another node's request for this node's rebuild progress. Returns `None` if `topic` names a
+    /// different RPC.
     pub(crate) async fn answer_peer(&self, topic: &str, call: &Bytes) -> Option<Result<Bytes, Status>> {
         if topic != WatchNode::NAME {
             return None;
@@ -196,7 +198,7 @@ impl Projections {
         let before = std::mem::replace(&mut *known, latest);
         drop(known);
         self.progress.send_replace(());
-        // Freeing large states takes time, so it happens without the lock.
+        // Free the previous states outside the lock, because freeing a large state is slow.
         drop(before);
     }
 }

@@ -1,4 +1,5 @@
-//! The calls of `event-store projection rebuild`: requests a rebuild, and reports its progress on every node.
+//! The admin RPCs behind `event-store projection rebuild`. They start a rebuild, and report its progress on
+//! every node.
 
 use std::time::Duration;
 
@@ -99,7 +100,7 @@ impl Service {
         join_all(reports).await.into_iter().collect()
     }
 
-    /// Returns the name of a member and its progress.
+    /// Returns a cluster member's name and the rebuild's progress on that member.
     async fn progress_of(
         &self,
         member: NodeId,
@@ -112,7 +113,7 @@ impl Service {
         let progress =
             match timeout(PEER_TIMEOUT, admin::ask_peer(&self.handle, member, &WatchNode(rebuild))).await {
                 Ok(Ok(progress)) => progress,
-                // The cause is ambiguous, because an older release responds to every such call with
+                // Mention both possible causes, because an older release also responds to this RPC with
                 // `Unavailable`.
                 Ok(Err(why)) if why.code() == Code::Unavailable => {
                     NodeProgress::Unknown { reason: "it is unavailable or runs an older version".to_owned() }
@@ -153,8 +154,8 @@ impl Service {
     }
 }
 
-/// The progress once the rebuilt state is in use. If the previous state was behind or had stopped, the
-/// rebuilt state still has to apply the remaining events.
+/// Returns a rebuild's progress after the rebuilt state has replaced the old state. The rebuild isn't done
+/// until the new state reaches position `request` (or `last`, if lower).
 fn after_replay(fold: &Fold, records: usize, request: u64, last: u64) -> NodeProgress {
     let position = fold.position();
     match fold.failure() {

@@ -190,7 +190,8 @@ impl projections_server::Projections for Service {
     type VerifyStream = ReceiverStream<Result<VerifyProgress, Status>>;
 
     async fn verify(&self, _: Request<VerifyRequest>) -> Result<Response<Self::VerifyStream>, Status> {
-        // Fetch the live states first, so that the view contains every event that they have applied.
+        // Fetch the projections' current states before taking the store view, so that the view contains every
+        // event that those states include.
         let live = self.projections.latest(self.figures.position(), 0).await.folds;
         let live = live.into_iter().filter_map(|(id, shown)| Some((id, shown.whole?))).collect();
         let view = self.reader.view(false).await?;
@@ -305,7 +306,7 @@ impl Service {
         Ok(current.filter(|current| current.definition.emits()).map(Version::output))
     }
 
-    /// The projections that exist, including every change that was acknowledged before the call.
+    /// Reads the registry of projections with a linearizable read. Fails unless `caller` is an admin.
     pub(super) async fn latest_registry(&self, caller: &Caller) -> Result<Registry, Status> {
         let view = self.admin_view(caller).await?;
         Ok(self.reader.shelf().read(&mut ReadRegistry(view)).await?)

@@ -1,4 +1,5 @@
-//! The calls that take and list the snapshots of a projection. A snapshot is a state file on one node.
+//! The admin RPCs that take and list a projection's snapshots. A snapshot is a file on one node that holds
+//! the projection's state.
 
 use std::io;
 use std::time::Duration;

@@ -84,7 +84,7 @@ impl StateFiles {
             File::open(&folder)?.sync_all()
         };
         write().inspect_err(|_| {
-            // If the removal fails, a later write overwrites the temporary file.
+            // Ignore a failure to remove the temporary file. Writing the same state file again overwrites it.
             let _ = fs::remove_file(&draft);
         })
     }
@@ -138,8 +138,8 @@ impl Storage for StateFiles {
     }
 
     fn retain(&self, is_gone: &dyn Fn(&str, u64) -> bool) {
-        // A missing directory means that there are no files. A failed removal is retried after the next
-        // change.
+        // Ignore I/O errors: a missing directory has nothing to remove, and the next call retries a failed
+        // removal.
         for name in fs::read_dir(&self.0).into_iter().flatten().flatten() {
             for version in fs::read_dir(name.path()).into_iter().flatten().flatten() {
                 let texts = (name.file_name().into_string(), version.file_name().into_string());

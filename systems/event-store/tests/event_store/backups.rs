@@ -1,4 +1,4 @@
-//! The subcommands `backup` and `restore`.
+//! Tests the `backup` and `restore` subcommands.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -10,7 +10,7 @@ use super::*;
 
 const COUNTS: &str = "name = 'counts'\n[[rule]]\ncount = 'events'";
 
-/// A store whose events fill several files.
+/// Starts a server, and appends enough events to fill several event files.
 async fn store_with_files() -> Running {
     let server = Running::start_with(&["--event-file-size", "4096"]);
     server.client().await;

@@ -104,7 +104,7 @@ async fn appends_execute_while_responses_are_unread() {
 
 #[tokio::test]
 async fn node_without_a_leader_reports_unavailable() {
-    // The two other nodes never start.
+    // Configure three nodes but start only one, so that there is never a leader.
     let others = [(); 2].map(|()| Port::reserve().unwrap());
     let own = Port::reserve().unwrap();
     let [second, third] = others.each_ref().map(Port::address);

@@ -1,4 +1,4 @@
-//! The subcommands `append` and `read`.
+//! Tests the `append` and `read` subcommands.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};

@@ -1,4 +1,4 @@
-//! Events that a projection emits, while leaders are killed.
+//! Tests that a projection emits each event exactly once and in order, even if leaders are killed.
 
 use serde_json::Value;
 

@@ -1,4 +1,5 @@
-//! Persistent subscriptions, categories, and appends to several streams, through the client API.
+//! Tests persistent subscriptions (consumer groups), category streams and multi-stream appends through the
+//! client API.
 
 use prost::Message as _;
 use tokio::sync::mpsc;

@@ -1,4 +1,4 @@
-//! Projections, as a user of the program sees them.
+//! End-to-end tests of projections, through the CLI and the gRPC API.
 
 use std::process::{Command, Output, Stdio};
 

@@ -1,4 +1,4 @@
-//! The subcommands that rebuild a projection, and take and list its snapshots.
+//! Tests the subcommands that rebuild a projection, and take and list its snapshots.
 
 use serde_json::Value;
 

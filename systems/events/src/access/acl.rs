@@ -39,7 +39,7 @@ pub(super) enum Operation {
     WriteMetadata,
 }
 
-/// One field of an ACL.
+/// The roles that an ACL allows to perform one operation. In JSON, this is a string or an array of strings.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(super) enum Roles {
@@ -165,7 +165,7 @@ impl StoredSettings {
         Ok(StoredSettings { revision: Some(revision), defaults })
     }
 
-    /// False if the event has an invalid format. It then grants no permissions.
+    /// False if the last event in `$settings` doesn't parse as default ACLs. It then grants no permissions.
     pub fn is_valid(&self) -> bool {
         self.defaults.is_some()
     }
@@ -179,7 +179,8 @@ impl StoredSettings {
 /// stream is missing or deleted.
 pub(crate) fn settings_revision(view: &View) -> Option<u64> {
     match view.state(SETTINGS) {
-        // Writing the metadata of a deleted stream makes it present again, but its events stay deleted.
+        // Treat `$settings` as missing if its last event was deleted. A metadata write makes a deleted stream
+        // `Present` again, but doesn't restore its events.
         State::Present(revision)
             if delete_guard::is_enabled(view) && revision < view.hidden_by_delete(SETTINGS) =>
         {

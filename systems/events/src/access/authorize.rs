@@ -89,8 +89,9 @@ impl View {
             }
         }
         for (stream, _) in &append.checks {
-            // A check counts as a read, unless it is on a written stream or its metadata. The server itself
-            // adds a metadata check when a client expects the stream to exist.
+            // Checking a stream's expected state needs read permission, unless the append writes to that
+            // stream. The metadata of a written stream is exempt too, because the server adds that check
+            // itself when a client expects the stream to exist.
             let subject = described(stream).unwrap_or(stream);
             if !append.writes.iter().any(|write| write.stream == subject) {
                 self.authorize_stream(caller, Operation::Read, stream)?;
@@ -137,8 +138,8 @@ impl View {
         let own = match self.rules(stream).map(|rules| &rules.acl) {
             None | Some(StreamAcl::Missing) => None,
             Some(StreamAcl::Valid(acl)) => acl.roles(operation),
-            // The ACL was stored while authentication was off. Its author wanted some restriction, so fail
-            // closed.
+            // An invalid ACL can be stored while authentication is off. Deny access, because its author
+            // intended some restriction.
             Some(StreamAcl::Invalid) => return false,
         };
         let roles = own.or_else(|| self.access.defaults.roles(operation, stream));

@@ -18,8 +18,8 @@ use crate::view::View;
 /// The user that [`Change::SetUpAdmin`] creates.
 const FIRST_ADMIN: &str = "admin";
 
-/// A change to the users, or to whether they are enforced. The server hashes passwords before it builds a
-/// change.
+/// A command that changes a user account, or turns authentication on or off. The server hashes passwords
+/// before it builds a change.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]

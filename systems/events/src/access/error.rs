@@ -10,7 +10,7 @@ pub enum AccessError {
     /// Authentication is on, and the client hasn't logged in.
     #[error("access denied: log in with a user name and a password")]
     NotLoggedIn,
-    /// Since the password was checked, it has changed, or the user was disabled or deleted.
+    /// The login is no longer valid: the password has since changed, or the user was disabled or deleted.
     #[error("the user was disabled or deleted, or has a new password")]
     LoginRevoked,
     /// The user lacks a permission.
@@ -35,7 +35,7 @@ pub enum AccessError {
     /// The login name is taken.
     #[error("the user already exists")]
     UserExists,
-    /// There is no room for another user.
+    /// The store already has the maximum number of users.
     #[error("a store is limited to {MAX_USERS} users")]
     TooManyUsers,
     /// The change would leave nobody who can manage users.

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::Damaged;
 
-/// One item for each of the most recently used files, up to a total size.
+/// An LRU cache that holds one item per event file, with a limit on the items' total size.
 #[derive(Debug)]
 pub(crate) struct Cache<T> {
     /// The largest total size of all items, in bytes.
@@ -62,7 +62,7 @@ mod tests {
     fn cache_drops_least_recently_used_file() {
         let cache = Cache::new(30);
         let read = |number| *cache.get(number, || Ok((true, 10))).unwrap();
-        // True if the item is in the cache. Otherwise the closure is called, and fails.
+        // Tests whether an item is cached, by passing a loader that always fails.
         let knows = |number| cache.get(number, || Err(Damaged::new(number, "unknown"))).is_ok();
         assert!(read(1) && read(2) && read(3) && read(1) && read(4));
         assert!(knows(1) && !knows(2) && knows(3) && knows(4));

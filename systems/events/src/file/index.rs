@@ -13,10 +13,12 @@ use crate::event::Event;
 #[derive(Debug)]
 pub(super) struct Index {
     number: u64,
-    /// Offset and first position of each block of records. The list of streams follows the last block.
+    /// The offset and first event position of each block of event records. The last block ends at
+    /// `streams_at`, where the stream table starts.
     records: Vec<(u64, u64)>,
     streams_at: u64,
-    /// Offset and first name of each block of streams. The filter follows the last block.
+    /// The offset and first stream name of each block of the stream table. The last block ends at
+    /// `filter_at`, where the Bloom filter starts.
     streams: Vec<(u64, Bytes)>,
     filter_at: u64,
 }

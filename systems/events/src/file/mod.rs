@@ -111,13 +111,13 @@ pub struct Archive<F> {
 }
 
 impl<F: Files> Archive<F> {
-    /// An archive of these files.
+    /// Creates an archive that reads from `files`, with empty caches.
     pub fn new(files: F) -> Archive<F> {
         let links = links::index::Index::default();
         Archive { files, indexes: Cache::new(MARKS), filters: Cache::new(FILTERS), links }
     }
 
-    /// Access to the files themselves.
+    /// Returns the underlying event files, bypassing the caches.
     pub fn files(&self) -> &F {
         &self.files
     }

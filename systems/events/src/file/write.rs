@@ -34,7 +34,8 @@ struct Mark {
     stamp: u64,
 }
 
-/// The events of a stream in this file.
+/// One stream's entry in the file's stream table: its first revision, and the delta-encoded positions of its
+/// events.
 struct Run {
     revision: u64,
     last: u64,

@@ -56,9 +56,9 @@ pub struct BacklogMeter {
 /// The way to count the unread events of a source.
 #[derive(Debug)]
 enum Counter {
-    /// Subtract revisions of an ordinary stream.
+    /// An ordinary stream. The count is the difference between two revisions.
     Stream(Bytes),
-    /// Subtract revisions of a computed stream, such as `$ce-order`.
+    /// A computed stream, such as `$ce-order`. The count is the difference between two link revisions.
     Links(Selection),
     /// Count entries of the index that the group uses as its filter on `$all`.
     Index(Selection),
@@ -104,7 +104,8 @@ impl BacklogMeter {
         self.version
     }
 
-    /// See [`Cursor::uses_index`](crate::Cursor::uses_index).
+    /// True if measuring needs the index of categories and event types. See
+    /// [`Cursor::uses_index`](crate::Cursor::uses_index).
     pub fn uses_index(&self) -> bool {
         matches!(self.counter, Counter::Links(_) | Counter::Index(_))
     }
@@ -221,7 +222,8 @@ impl Scan {
         Ok(())
     }
 
-    /// Scans new events. It always scans one page, so that repeated calls make progress.
+    /// Extends the count over new events, until `keep_going` returns false. If there are new events, scans at
+    /// least one page, so that repeated calls make progress.
     fn extend(
         &mut self,
         view: &View,

@@ -36,9 +36,9 @@ pub enum Change {
     },
     /// Replaces the settings of a group.
     Update {
-        /// The group.
+        /// The consumer group to update.
         id: GroupId,
-        /// Its new settings.
+        /// The group's new settings.
         settings: Settings,
         /// The position or revision that `settings.start` resolves to. It only applies if that setting has
         /// changed and the group has no checkpoint yet.
@@ -46,19 +46,19 @@ pub enum Change {
     },
     /// Deletes a group and its parked events.
     Delete {
-        /// The group.
+        /// The consumer group to delete.
         id: GroupId,
     },
     /// Redelivers parked events.
     Replay {
-        /// The group.
+        /// The consumer group whose parked events to redeliver.
         id: GroupId,
         /// The end of the replay (exclusive), as a revision of the group's parked stream.
         until: u64,
     },
 }
 
-/// A log entry about a group.
+/// A replicated command for a consumer group: a client's change, or a checkpoint of the group's progress.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) enum Command {
@@ -77,7 +77,8 @@ pub(crate) struct Progress {
     /// An ID for this entry. The store copies it to `Group::last_write`, which shows the dispatcher that the
     /// entry was applied.
     pub(super) write: u64,
-    /// All events of the source before this position or revision are finished.
+    /// The checkpoint: consumers are done with all events before this position (in `$all`) or revision (in a
+    /// stream).
     pub(super) next: u64,
     /// All parked events before this revision were replayed, and are finished.
     pub(super) replayed: u64,
@@ -106,8 +107,8 @@ pub(super) struct ParkingNote {
     pub(super) position: u64,
 }
 
-/// Returns the metadata of a parked link without the consumer's reason. `None` if the metadata is not a
-/// parking note.
+/// Replaces the consumer's free-text reason in a parked link's metadata with a placeholder. Returns `None` if
+/// the metadata is not a `ParkingNote`.
 pub(crate) fn erase_parking_reason(metadata: &[u8]) -> Option<Bytes> {
     let note: ParkingNote = serde_json::from_slice(metadata).ok()?;
     Some(json(&ParkingNote { reason: "the event was erased".to_owned(), ..note }).into())

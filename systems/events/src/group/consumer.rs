@@ -39,7 +39,7 @@ pub(super) struct Consumer {
     held: BTreeMap<Key, Option<u64>>,
     /// The events that were not sent yet, each with the time of its assignment, oldest first.
     unsent: VecDeque<(Key, Mono)>,
-    /// The events that were sent, by the number of their delivery.
+    /// The events that were sent and await an ack or nack, keyed by delivery sequence number.
     sent: BTreeMap<u64, Delivery>,
     /// True if an event timed out before it could be sent. The consumer then gets no events until it reads
     /// again.
@@ -87,7 +87,8 @@ impl Consumer {
         Some(key)
     }
 
-    /// Records a response to an event, which must be [released](Consumer::release) next.
+    /// Records that the consumer has acked or nacked an event. The caller must then
+    /// [release](Consumer::release) the event.
     pub(super) fn mark_answered(&mut self, key: Key, now: Mono, measures_times: bool) {
         self.stuck_on = None;
         let Some(Some(number)) = self.held.get(&key) else { return };
@@ -107,7 +108,8 @@ impl Consumer {
         *self.stuck_on.get_or_insert(key) != key
     }
 
-    /// Takes an event away from the consumer.
+    /// Unassigns an event from the consumer. If the event was sent, the next sent event inherits its timer
+    /// start, unless its own is later.
     pub(super) fn release(&mut self, key: Key) {
         let Some(Some(number)) = self.held.remove(&key) else {
             self.unsent.retain(|(unsent, _)| *unsent != key);

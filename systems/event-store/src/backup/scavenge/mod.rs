@@ -83,7 +83,7 @@ impl Scavenge {
 
         let Some(output) = output else { return Ok(report.dry_run(self.allow_projection_changes)) };
         if report.changes_projections() && !self.allow_projection_changes {
-            // The error matters more than its details, so report it even if they can't be printed.
+            // Ignore a failure to print the affected projections, so that the error below is still returned.
             let _ = print(&report.projection_lines().join("\n"));
             return Err(Error::ProjectionsChange);
         }
@@ -91,7 +91,8 @@ impl Scavenge {
         let draft = output.write_state(&store)?;
         drop((store, report));
 
-        // The operator is about to delete all other copies, so check what was really written.
+        // Read the new backup from disk and verify it, because the operator is about to delete all other
+        // copies of the data.
         let written = state::read(&draft).map_err(Error::State)?;
         verify(&written, output.path(), registry)?;
         output.commit()?;

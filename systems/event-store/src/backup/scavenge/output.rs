@@ -1,4 +1,4 @@
-//! The directory that a scavenge writes.
+//! Writes the new backup directory that `event-store scavenge` produces.
 //!
 //! A directory is only a backup if it has a `state` file. That file gets its name last, after everything else
 //! is durable, so `restore` rejects whatever a crash leaves behind. After an ordinary error, the partial

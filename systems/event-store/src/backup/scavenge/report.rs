@@ -20,8 +20,8 @@ pub(super) struct Report {
     streams: BTreeMap<Vec<u8>, Counts>,
     total: Counts,
     group_losses: Losses,
-    /// The streams whose deleted events survive because a metadata write made them visible again. Each maps
-    /// to the revision after its last such event.
+    /// The streams whose deleted events survive because a metadata write made them visible again. Each stream
+    /// maps to the revision after its last undeleted event.
     undeleted: BTreeMap<Vec<u8>, u64>,
 }
 
@@ -70,7 +70,7 @@ impl Report {
         self.projections.iter().any(ScavengeImpact::is_affected)
     }
 
-    /// The data of the event that records the scavenge. `time` is in seconds since 1970.
+    /// Returns the JSON data of the `$scavenged` event, which records the totals. `time` is in Unix seconds.
     pub(super) fn to_json(&self, time: u64) -> String {
         let Counts { erased, redacted, bytes } = self.total;
         serde_json::json!({"time": time, "erasedEvents": erased, "redactedEvents": redacted, "freedBytes": bytes})

@@ -139,6 +139,6 @@ fn warn_of_likely_typo(role: &str) {
     } else {
         return;
     };
-    // The command works even if the warning can't be printed.
+    // Ignore a write error, so that an unprintable warning doesn't fail the command.
     let _ = writeln!(std::io::stderr(), "warning: `{}` {problem}", printable(role));
 }

@@ -76,7 +76,8 @@ impl Delete {
         };
         // Require the stream to exist. Otherwise, the command would report success for a misspelled name.
         match client.tombstone(request(StreamExists(Empty {}))).await {
-            // A soft-deleted stream can still be tombstoned.
+            // `StreamExists` fails for a soft-deleted stream, which can still be tombstoned. Retry without
+            // that expectation.
             Err(status) if is_exception(&status, "stream-deleted") => {
                 client.tombstone(request(Any(Empty {}))).await.map(drop)
             }

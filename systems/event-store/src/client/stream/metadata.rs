@@ -48,7 +48,7 @@ pub(super) async fn read_last(client: &mut Client, stream: &str) -> Result<Last,
         read_direction: ReadDirection::Backwards.into(),
         count_option: Some(CountOption::Count(1)),
         filter_option: Some(FilterOption::NoFilter(Empty {})),
-        // This makes the response end with the last revision, even if that event is hidden.
+        // Ask the server to end the response with the stream's last revision, even if that event is hidden.
         control_option: Some(read_req::ControlOption { compatibility: 1 }),
         ..read_req::Options::default()
     };
@@ -66,8 +66,8 @@ pub(super) async fn read_last(client: &mut Client, stream: &str) -> Result<Last,
     }
 }
 
-/// True if a stream is soft-deleted. A read can't tell that from a missing stream, but an append without
-/// events can.
+/// True if the stream is soft-deleted. A read reports both deleted and missing streams as not found, so send
+/// an empty append instead: it returns a revision only for a deleted stream.
 async fn is_soft_deleted(client: &mut Client, stream: &str) -> Result<bool, Failure> {
     let requests = append_requests(stream, ExpectedStreamRevision::NoStream(Empty {}), "", Vec::new());
     let response = client.append(futures_util::stream::iter(requests)).await;

@@ -21,7 +21,8 @@ async fn connect(node: &Node) -> Result<Client, Failure> {
     Ok(StreamsClient::new(super::connect(node).await?).max_decoding_message_size(64 << 20))
 }
 
-/// Parses the name of a stream. A metadata stream has no metadata of its own, so naming one is a mistake.
+/// Parses a stream name argument. Rejects metadata streams (`$$NAME`), because they have no metadata of their
+/// own to change.
 fn stream_name(name: &str) -> Result<String, &'static str> {
     if name.is_empty() {
         return Err("the name of a stream can't be empty");
@@ -32,8 +33,8 @@ fn stream_name(name: &str) -> Result<String, &'static str> {
     Ok(name.to_owned())
 }
 
-/// Rejects a stream that has no events of its own. The command could otherwise report success and hide
-/// nothing.
+/// Rejects a computed stream such as `$all` or `$ce-order`. It has no events of its own, so deleting or
+/// truncating it could report success without hiding anything.
 fn reject_virtual(stream: &str, command: &str) -> Result<(), Failure> {
     let has_virtual_prefix = ["$ce-", "$et-", "$idx-"].iter().any(|prefix| stream.starts_with(prefix));
     if has_virtual_prefix || stream == "$all" || stream == "$streams" {
@@ -56,7 +57,8 @@ fn no_stream(stream: &str) -> Failure {
     format!("there is no stream `{stream}`").into()
 }
 
-/// Explains a failed write.
+/// Converts a write error to a `Failure`. For a transient error, the message adds that the write may have
+/// taken effect.
 fn write_failure(status: &Status) -> Failure {
     let why = error_message(status);
     if is_transient(status) {

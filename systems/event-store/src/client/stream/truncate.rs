@@ -1,4 +1,5 @@
-//! `event-store truncate`: hides the oldest events of a stream by raising its `$tb`.
+//! `event-store truncate`: hides the oldest events of a stream by raising `$tb` (truncate before) in its
+//! metadata.
 
 use clap::Args;
 use history::printable;
@@ -60,7 +61,7 @@ impl Truncate {
         }
 
         let edited = metadata::edit(&mut client, &stream, |metadata| {
-            // Lowering `$tb` would make hidden events visible again.
+            // Never lower `$tb` (truncate before), because that would make hidden events visible again.
             let current: u64 = metadata.get("$tb").and_then(|value| value.get().parse().ok()).unwrap_or(0);
             if current >= before {
                 return Ok(format!("{label}: the events before revision {before} are already hidden"));

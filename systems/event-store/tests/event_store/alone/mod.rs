@@ -25,7 +25,7 @@ const STREAMS: [&str; 3] = ["a", "b", "c"];
 
 type Node = Replica<Store, MemoryDisk>;
 
-/// The configuration of a node. Each start has its own session.
+/// Returns the configuration of a single-node cluster, with a new session ID on each call.
 fn config() -> Config {
     let identity = Identity { cluster: "test".into(), name: "n1".into(), node: ALONE, members: Vec::new() };
     let mut config =

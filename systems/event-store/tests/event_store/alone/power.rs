@@ -1,4 +1,5 @@
-//! Power failures after each disk call of a run that stores two event files.
+//! Simulates a power failure after each disk operation of a node that writes two event files. Acknowledged
+//! events must survive.
 
 use std::collections::BTreeMap;
 

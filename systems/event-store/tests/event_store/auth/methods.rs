@@ -169,7 +169,7 @@ fn requests(path: &str) -> Vec<Vec<u8>> {
     vec![request]
 }
 
-/// The result of checking a call against its access rule.
+/// How access control responded to a test call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Outcome {
     /// The call reached its method, which may have failed for other reasons.

@@ -169,7 +169,7 @@ impl Client {
         self.read_with(resolving(of_stream(stream, 0))).await
     }
 
-    /// Returns the data of each event. A link without a target appears as `link`.
+    /// Executes a read, and returns each event's data. An unresolved link yields the string `link`.
     async fn read_with(&self, request: ReadReq) -> Result<Vec<String>, Status> {
         Ok(self.call(READ, request).await?.into_iter().filter_map(event_data).collect())
     }

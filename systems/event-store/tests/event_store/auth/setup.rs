@@ -123,7 +123,7 @@ async fn acls_from_before_the_switch_take_effect() {
     anonymous.append("$settings", r#"{"$userStreamAcl": {"$r": "$all"}}"#).await.unwrap();
     anonymous.set_acl("salary", r#"{"$r": "payroll"}"#).await;
     anonymous.set_acl("typo", r#"{"$read": "payroll"}"#).await;
-    // Move the settings out of memory, into an event file.
+    // Append enough data to push the `$settings` event out of memory and into an event file.
     anonymous.append("orders", &"1".repeat(5000)).await.unwrap();
     poll(|| server.answer("append filler t 1"), |_| server.metric("event_store_files") > 0);
     anonymous.create_user("admin", &["$admins"]).await.unwrap();

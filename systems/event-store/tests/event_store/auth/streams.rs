@@ -1,4 +1,4 @@
-//! Stream ACLs, and the indirect ways to reach a stream's events.
+//! Tests stream ACLs, including that `$all`, links, consumer groups and projections can't bypass them.
 
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

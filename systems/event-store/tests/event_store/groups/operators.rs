@@ -1,4 +1,4 @@
-//! The commands, metrics and HTTP routes with which operators watch groups.
+//! Tests the subcommands, metrics and HTTP routes for monitoring consumer groups.
 
 use std::net::SocketAddr;
 

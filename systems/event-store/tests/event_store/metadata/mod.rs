@@ -1,4 +1,4 @@
-//! The subcommands `delete`, `truncate` and `acl`.
+//! Tests the `delete`, `truncate` and `acl` subcommands.
 
 use std::process::Output;
 
@@ -34,7 +34,7 @@ async fn commands_match_their_transcript_and_keep_other_metadata() {
     assert!(actual == expected, "the transcript differs:\n{actual}");
     let metadata = r#"{"$acl":{"$d":"hr","$r":["sales","ann"]},"$tb":9223372036854775807,"price":1.10}"#;
     assert_eq!(stored_metadata(&server, "user-1").await, metadata);
-    // The trailing space passes an empty name.
+    // `run` splits its arguments at spaces, so the trailing space passes an empty stream name.
     assert_eq!(server.run("delete ", "").status.code(), Some(254));
 }
 

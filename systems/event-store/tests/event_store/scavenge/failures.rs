@@ -8,7 +8,7 @@ async fn directory_with_backup() -> TempDir {
     let server = Running::start_with(&["--event-file-size", "1200000"]);
     fill(&server, "kept", 2).await;
     let directory = tempfile::tempdir().unwrap();
-    // The node writes the event file in the background.
+    // Repeat the backup until it includes the event file, which the node writes in the background.
     let report = || server.answer(&format!("backup {}", directory.path().join("old").display()));
     poll(report, |report| report.ends_with(", 1 in total"));
     directory

@@ -1,4 +1,4 @@
-//! The subcommand `scavenge`.
+//! Tests the `scavenge` subcommand, which erases deleted events from a backup.
 
 mod failures;
 
@@ -63,7 +63,8 @@ async fn erase_marker(megabytes: u64, flags: &[&str], node_count: usize) {
     let directory = old.folder.path().to_owned();
     old.create(NAMES);
 
-    // The group finishes one event. The erased events then lie between its checkpoint and its next event.
+    // Let a consumer group acknowledge one event, so that the events to be erased come right after its
+    // checkpoint.
     let mut groups = Groups::new(channel(&old));
     groups.create(define_named("$ce-user", "workers")).await.unwrap();
     append(&mut client, "user-1", vec![event(1, r#"{"name":"first"}"#)]).await.unwrap();
@@ -140,7 +141,7 @@ async fn peak_memory(megabytes: u64) -> u64 {
     let mut command = Command::new(PROGRAM);
     command.current_dir(server.folder.path()).args(["scavenge", "old", "new"]).stdout(Stdio::null());
     let mut child = command.spawn().unwrap();
-    // The kernel tracks the peak, but only reports it while the process is running.
+    // Poll the peak memory (`VmHWM`), because `/proc` only reports it while the process is running.
     let mut peak = 0;
     while child.try_wait().unwrap().is_none() {
         let status = fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap();
