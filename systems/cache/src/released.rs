@@ -1,9 +1,10 @@
-//! Keeps the API of earlier releases working.
+//! Types and methods that are kept for compatibility with the API of earlier releases.
 //!
-//! These types can't represent changes to lists, sets and sorted sets, or pub/sub messages. A [`Node`]
-//! produces neither until its map [enables them](crate::map::Map::has_collections), which a program of an
-//! earlier release never asks for. The fields of [`Message`] and its parts mean the same as the fields of
-//! [`Frame`].
+//! These types can't represent pub/sub messages, or changes to lists, sets and sorted sets. A [`Node`]
+//! produces neither until its map [enables them](crate::map::Map::has_collections), and code written for an
+//! earlier release never enables them.
+//!
+//! See [`Frame`] for the meaning of the fields of [`Message`] and its parts.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! Keys, their values, and their expiry times.
+//! The in-memory store, which holds keys with their values and expiry times.
 //!
 //! An expired key is removed by the next command that reads it, or by [`Store::expire`], which a server calls
-//! from time to time. Either way, clients can't read an expired key.
+//! periodically. Either way, clients can't read an expired key.
 
 mod changes;
 mod collections;
@@ -39,7 +39,7 @@ use table::Table;
 /// The error for a command that needs memory when the store is full and no key can be evicted.
 pub const FULL: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
-/// The number of databases in a single node or an unsharded cluster.
+/// The number of databases in a standalone server or an unsharded cluster.
 pub const DATABASES: usize = 16;
 
 /// The number of partitions of each hash table in an unsharded cluster. Resizing and `SCAN` process a whole

@@ -17,7 +17,8 @@ pub use crate::released::Sent;
 use crate::replication::{Frame, Node};
 use crate::store::Millis;
 
-/// The interval at which the policy runs, unless a copy or a handover is under way.
+/// The interval between calls to `Policy::tick`, which detects failures and decides on shard changes.
+/// `QUICK_TICK` applies instead during a shard copy or a handover.
 const TICK: Duration = Duration::from_millis(25);
 /// The interval at which the policy runs during a shard copy or a handover.
 const QUICK_TICK: Duration = Duration::from_millis(1);

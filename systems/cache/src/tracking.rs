@@ -41,9 +41,9 @@ pub type ClientId = u64;
 /// An invalidation, which tells a client what to discard.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Notice {
-    /// The value of this key.
+    /// Discard the cached value of this key.
     Key(Bytes),
-    /// All values.
+    /// Discard all cached values.
     Everything,
 }
 
@@ -82,7 +82,8 @@ impl Repeats {
     }
 }
 
-/// The clients that track keys.
+/// The state for `CLIENT TRACKING`: each client's settings, the keys that it has read, and its pending
+/// invalidations.
 #[derive(Debug)]
 pub struct Tracking {
     clients: BTreeMap<ClientId, Client>,
@@ -266,7 +267,8 @@ impl Tracking {
         }
     }
 
-    /// Tracks the keys that a client's command reads, and ends any `CLIENT CACHING` exception.
+    /// Tracks the keys that a client's command reads. Then clears any `CLIENT CACHING` override, which only
+    /// applies to one command.
     pub fn executes(&mut self, client: ClientId, command: &Command) {
         if command.reads() {
             self.reads(client, command.keys().iter().map(|key| &**key));
@@ -274,7 +276,8 @@ impl Tracking {
         self.ends_exception(client);
     }
 
-    /// Ends a `CLIENT CACHING` exception, after the command, script or transaction that it applied to.
+    /// Clears a client's `CLIENT CACHING` override. Call this after the command, script or transaction that
+    /// the override applied to.
     pub fn ends_exception(&mut self, client: ClientId) {
         if let Some(known) = self.clients.get_mut(&client) {
             known.is_excepted = false;

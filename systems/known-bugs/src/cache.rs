@@ -4,7 +4,7 @@
 //! `cache::replication`.
 
 crate::bugs! {
-    /// A known bug of the cache.
+    /// A deliberate bug that can be enabled in the cache.
     pub enum Bug;
 
     AnswerReadsAtOnce "answer-reads-at-once":

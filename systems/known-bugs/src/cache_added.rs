@@ -1,10 +1,10 @@
-//! The bugs of the cache's lists and sets.
+//! Deliberate bugs in the cache's lists and sets.
 //!
 //! New bugs go here, because adding a variant to the enum in [`cache`](crate::cache) would break the public
 //! API.
 
 crate::bugs! {
-    /// A known bug of the cache.
+    /// A deliberate bug that can be enabled in the cache's list and set commands.
     #[non_exhaustive]
     pub enum Bug;
 

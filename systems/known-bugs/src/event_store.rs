@@ -1,10 +1,10 @@
-//! The bugs of the event store. Most of them look like a plausible implementation.
+//! Deliberate bugs in the event store. Most of them look like a plausible implementation.
 //!
 //! Three of the bugs affect event files on disk. They are implemented in lower-level crates, which check for
 //! the variants with the same names in [`raft`](crate::raft).
 
 crate::bugs! {
-    /// A known bug of the event store.
+    /// A deliberate bug that can be enabled in the event store.
     pub enum Bug;
 
     RetryAppendsTwice "retry-appends-twice":

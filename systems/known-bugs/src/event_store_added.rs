@@ -1,10 +1,11 @@
-//! The bugs of consumer groups, and of appends to several streams. The workload `queue` finds them.
+//! Deliberate bugs in the event store's consumer groups and multi-stream appends. The workload `queue` finds
+//! them.
 //!
 //! New bugs go here, because adding a variant to the enum in [`event_store`](crate::event_store) would break
 //! the public API.
 
 crate::bugs! {
-    /// A known bug of the event store.
+    /// A deliberate bug that can be enabled in the event store.
     #[non_exhaustive]
     pub enum Bug;
 

@@ -1,9 +1,10 @@
-//! The bugs of the watches and leases of `raft-node`. The workloads `watch`, `lock` and `lease` find them.
+//! Deliberate bugs in the watches and leases of `raft-node`. The workloads `watch`, `lock` and `lease` find
+//! them.
 //!
 //! Adding a variant here would break the public API, so new bugs go in [`kv_added`](crate::kv_added).
 
 crate::bugs! {
-    /// A known bug of the key-value store.
+    /// A deliberate bug that can be enabled in the key-value store.
     pub enum Bug;
 
     SkipEventsAtFailover "skip-events-at-failover":

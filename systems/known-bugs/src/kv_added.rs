@@ -1,10 +1,10 @@
-//! More bugs in the watches and leases of `raft-node`. Each bug needs a specific situation to trigger it, and
-//! the simulator counts how often those situations occur.
+//! More deliberate bugs in the watches and leases of `raft-node`. Each bug needs a specific situation to
+//! trigger it, and the simulator counts how often those situations occur.
 //!
 //! New bugs go here, because adding a variant to the enum in [`kv`](crate::kv) would break the public API.
 
 crate::bugs! {
-    /// A known bug of the key-value store.
+    /// A deliberate bug that can be enabled in the key-value store.
     #[non_exhaustive]
     pub enum Bug;
 

@@ -1,4 +1,4 @@
-//! Raft bugs in the protocol, the on-disk log, and the replies to clients.
+//! Deliberate bugs in the Raft protocol, the on-disk log, and the replies to clients.
 //!
 //! Each bug has shipped in a real system, or is common in student implementations. Section numbers refer to
 //! the extended Raft paper, and "dissertation" means Ongaro's dissertation.
@@ -57,8 +57,8 @@ crate::bugs! {
     CutOnStaleAppend "cut-on-stale-append" "R12":
         "an old or repeated append deletes the entries after it"
         => "a lost write";
-    /// (Raft paper §8). This bug also disables check-quorum, which would make the leader step down before it
-    /// could serve many stale reads.
+    /// (violates Raft paper §8). This bug also disables check-quorum, which would make the leader step down
+    /// before it could serve many stale reads.
     SkipReadQuorum "skip-read-quorum" "R13":
         "a leader serves reads without confirming with a quorum that it is still the leader"
         => "a stale read";

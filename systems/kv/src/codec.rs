@@ -104,7 +104,8 @@ pub fn decode(mut from: Bytes) -> Result<Command, Malformed> {
     if from.has_remaining() { Err(Malformed::Trailing(from.remaining())) } else { Ok(command) }
 }
 
-// --- type tags, shared by commands and steps; never reuse one ---
+// The type tags of commands and transaction steps. They are persisted in the log, so a number must never be
+// reused.
 
 const RANGE: u8 = 1;
 const PUT: u8 = 2;

@@ -112,11 +112,11 @@ pub enum Command {
     Txn(Txn),
     /// Remove the history before this revision.
     Compact(Revision),
-    /// Change leases.
+    /// Grant, renew, revoke or expire leases.
     Lease(LeaseCommand),
     /// Raise or remove an alarm.
     Alarm {
-        /// The alarm.
+        /// The alarm to raise or clear.
         alarm: Alarm,
         /// True to raise the alarm, or false to clear it.
         is_on: bool,
@@ -163,7 +163,7 @@ pub enum Query {
 /// Write one key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Put {
-    /// The key.
+    /// The key to write.
     pub key: Bytes,
     /// The new value. `None` keeps the current value, and is rejected if the key does not exist.
     pub value: Option<Bytes>,
@@ -176,7 +176,7 @@ pub struct Put {
 /// Delete keys.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct DeleteRange {
-    /// The keys.
+    /// The key or key range to delete.
     pub keys: Keys,
     /// Whether to return the deleted values.
     pub previous: bool,
@@ -185,7 +185,7 @@ pub struct DeleteRange {
 /// Read keys.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Range {
-    /// The keys.
+    /// The key or key range to read.
     pub keys: Keys,
     /// The revision to read at; 0 or less for the latest.
     pub revision: Revision,
@@ -230,7 +230,7 @@ impl Range {
 pub struct Sort {
     /// The sort criterion.
     pub by: SortBy,
-    /// The direction.
+    /// Whether to sort in ascending or descending order.
     pub order: Order,
 }
 
@@ -263,7 +263,7 @@ pub enum Order {
 /// earlier steps.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Txn {
-    /// The conditions.
+    /// The conditions that decide whether `success` or `failure` is executed.
     pub conditions: Vec<Condition>,
     /// The steps to execute if all conditions hold.
     pub success: Vec<Step>,
@@ -298,7 +298,7 @@ impl ReadOnly {
         if txn.is_read_only() { Ok(ReadOnly(txn)) } else { Err(txn) }
     }
 
-    /// The transaction.
+    /// Returns the wrapped transaction.
     pub fn txn(&self) -> &Txn {
         &self.0
     }
@@ -323,7 +323,7 @@ pub enum Step {
 /// value is false.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Condition {
-    /// The keys.
+    /// The key or key range to test.
     pub keys: Keys,
     /// How the key's property must compare to the operand.
     pub comparison: Comparison,
@@ -331,7 +331,7 @@ pub struct Condition {
     pub operand: Operand,
 }
 
-/// A comparison.
+/// The comparison operator in a transaction's condition.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Comparison {
     /// The key's property equals the operand.
@@ -365,8 +365,8 @@ pub enum Operand {
     Create(Revision),
     /// The revision at which the key was last changed.
     Mod(Revision),
-    /// The value.
+    /// The key's value, compared byte by byte.
     Value(Bytes),
-    /// The lease.
+    /// The ID of the lease that the key is attached to.
     Lease(LeaseId),
 }

@@ -22,7 +22,7 @@ use crate::lease::{Lease, Renewal};
 use crate::reply::{Answer, Deleted, KeyValue, Kvs, Refusal, Replaced, Reply, TxnAnswer};
 use crate::store::{Change, Store};
 
-/// The size at which a piece ends, in bytes.
+/// The size in bytes at which the encoder ends a snapshot piece and starts the next.
 pub(crate) const PIECE: usize = 64 << 10;
 const VERSION: u8 = 1;
 

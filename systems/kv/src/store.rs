@@ -1,4 +1,5 @@
-//! The state: all keys with their versions, and the list of changes.
+//! The key-value store's state machine, which holds every key's versions and a list of changes in revision
+//! order.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,13 +48,13 @@ pub struct Store {
     pub(crate) local: Local,
 }
 
-/// Node-local state, which is not replicated. No reply to a command depends on it.
+/// Node-local state, which isn't replicated, saved in snapshots or compared.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Local {
     /// The most recently compacted events, which are kept so that slightly lagging watches can still read
     /// them.
     pub(crate) spared: Arc<[Event]>,
-    /// The term of the last command.
+    /// The Raft term of the last applied command.
     pub(crate) term: Term,
     pub(crate) bugs: Bugs,
 }

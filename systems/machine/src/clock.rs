@@ -123,7 +123,8 @@ impl WrongClocks {
         WrongClocks { since: now, offsets: Both { mono, wall: 0 }, ..WrongClocks::default() }
     }
 
-    /// Rebases the settings to `now`. A strobe stops at its current offset.
+    /// Returns these faults with the drift and jumps up to `now` added to the stored offsets. Any strobe is
+    /// stopped, and the wall clock keeps its current offset.
     fn at(&self, now: u64) -> WrongClocks {
         let (offsets, jumps) = (self.offsets(now), self.jumps(now));
         WrongClocks { since: now, offsets, drift: self.drift, strobe: None, jumps }

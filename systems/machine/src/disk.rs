@@ -1,4 +1,4 @@
-//! A disk that is slow, stuck or full, or fails a sync.
+//! Disk fault injection, which makes a node's disk slow, stuck or full, or makes its syncs fail.
 //!
 //! The testbed writes the active [faults](Troubles) to the file `disk`. The node [checks](FaultyDisk::admit)
 //! them before each change to its disk, and records their [effects](Counts) in `disk-counts` before acting on
@@ -75,7 +75,7 @@ pub enum Request {
         /// The number of unsynced bytes, which are lost if the sync fails.
         at_risk: u64,
     },
-    /// Any other change.
+    /// A change to the disk that is neither a write nor a sync.
     Other,
 }
 

@@ -61,7 +61,8 @@ pub(crate) struct Emitted {
     pub(crate) data: Bytes,
 }
 
-/// Checks the type of an event to emit.
+/// Checks that `kind` is a valid type for an emitted event. It must not be empty, be too long, or start with
+/// `$`.
 pub(crate) fn check_type(kind: &str) -> Result<(), String> {
     let is_good = !kind.starts_with('$') && (1..=LONGEST_NAME).contains(&kind.len());
     let why = || {
@@ -125,7 +126,7 @@ impl<'a> Changes<'a> {
         self.push(key.into(), field, Change::Add(number.into()));
     }
 
-    /// Adds a value to a list.
+    /// Appends a value to the list in a record's field.
     pub fn append(&mut self, key: impl Into<String>, field: &'a str, value: impl Into<Value>) {
         self.push(key.into(), field, Change::Append(value.into()));
     }

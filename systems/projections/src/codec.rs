@@ -1,4 +1,5 @@
-//! The encoding of records. Equal records have equal bytes, on every node and in every build.
+//! The binary encoding of the records in a projection's state. Equal records have equal bytes, on every node
+//! and in every build.
 //!
 //! All numbers are little-endian. A string is encoded as its length (u32) followed by its bytes.
 

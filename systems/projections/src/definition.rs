@@ -42,7 +42,7 @@ enum Logic {
 #[derive(Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(try_from = "toml::Value")]
 pub(crate) enum EmitFrom {
-    /// The first event.
+    /// The first event in the event store.
     Start,
     /// The event at this position.
     Position(u64),
@@ -67,7 +67,7 @@ impl TryFrom<toml::Value> for EmitFrom {
 pub struct BadDefinition {
     /// The line with the error, from 1.
     pub line: usize,
-    /// The error.
+    /// A description of what is wrong.
     pub why: String,
 }
 
@@ -91,8 +91,7 @@ impl PartialEq for Definition {
 impl Definition {
     /// Parses a definition; see the [crate's documentation](crate).
     ///
-    /// # Errors
-    /// The first error, with its line.
+    /// # Errors Fails if the definition is invalid, and reports the first problem with its line number.
     pub fn parse(text: &str) -> Result<Definition, BadDefinition> {
         let bad = |at: Range<usize>, why: String| {
             let before = text.as_bytes().iter().take(at.start);

@@ -20,7 +20,7 @@ use crate::version::{Author, Version, Window};
 /// A projection's state for one key, as a map from field names to values.
 pub type Record = BTreeMap<String, Value>;
 
-/// The minimum number of events between two state files.
+/// The default minimum number of events that a projection applies before it saves its state to another file.
 const MIN_EVENTS_PER_FILE: u64 = 1 << 17;
 /// A state file is due only once the new events total this multiple of the last state file's size. All state
 /// files except the newest therefore take at most a quarter as much space as the events.
@@ -276,7 +276,8 @@ impl Fold {
         self.advance(event, false)
     }
 
-    /// Applies the next event like `apply`, but skips the event if a scavenge has erased its contents.
+    /// Applies the next event like `apply`, but skips the event if its contents were permanently erased by a
+    /// scavenge.
     pub(crate) fn apply_stored(&mut self, view: &View, event: &Event) -> Vec<NewEvent> {
         self.advance(event, view.is_erased(event))
     }

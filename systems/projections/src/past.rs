@@ -12,9 +12,9 @@ use crate::version::Version;
 /// A point in the event history at which to query a projection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Moment {
-    /// After the event at this position.
+    /// Just after the event at this position in the event store.
     Position(u64),
-    /// At this time.
+    /// Just after the last event whose timestamp is at or before this time.
     Time(Wall),
 }
 
@@ -66,7 +66,8 @@ impl Moment {
 /// Returns the state as of `position`, and the number of events replayed to compute it. Calls
 /// `should_continue` before each batch, and stops early if it returns false.
 ///
-/// # Errors An event cannot be read.
+/// # Errors
+/// An event cannot be read.
 pub fn state_at(
     version: &Version,
     position: u64,

@@ -1,4 +1,4 @@
-//! Finds a value in an event.
+//! Paths such as `data.amount`, which projection rules use to extract values from events.
 
 use std::cell::OnceCell;
 

@@ -54,7 +54,7 @@ pub enum RebuildError {
     Storage(String),
 }
 
-/// The latest rebuild of a version on this node.
+/// The latest rebuild of a projection version on this node. A rebuild replays all events from the start.
 #[derive(Debug)]
 pub(crate) struct Rebuild {
     /// The position of the event that requested the rebuild.

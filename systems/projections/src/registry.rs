@@ -148,7 +148,7 @@ pub struct Registry {
     /// The revision of the next event to read from [`STREAM`].
     next: u64,
     codes: Codes,
-    /// The memory limit for each state on this node, in bytes.
+    /// The memory limit for each projection version's state on this node, in bytes.
     max_memory: u64,
     bugs: Bugs,
 }
@@ -166,18 +166,19 @@ impl Registry {
         Registry { entries, retired, rebuilds, next: 0, codes, max_memory: u64::MAX, bugs: Bugs::none() }
     }
 
-    /// Sets the memory limit for each state, in bytes. The limit may differ between nodes.
+    /// Sets the memory limit for each projection version's state, in bytes. The limit may differ between
+    /// nodes.
     #[must_use]
     pub fn with_most_memory(self, bytes: u64) -> Registry {
         Registry { max_memory: bytes, ..self }
     }
 
-    /// Enables bugs.
+    /// Enables the given deliberate bugs.
     pub(crate) fn set_bugs(&mut self, bugs: Bugs) {
         self.bugs = bugs;
     }
 
-    /// Applies the stream's new events. Returns true if there were any.
+    /// Applies the new events in the `$projections` stream. Returns true if there were any.
     ///
     /// # Errors
     /// An event cannot be read.
@@ -211,7 +212,7 @@ impl Registry {
         &self.entries
     }
 
-    /// Returns the revision of the next event to apply.
+    /// Returns the revision of the next event to read from the `$projections` stream.
     pub fn next(&self) -> u64 {
         self.next
     }

@@ -79,8 +79,9 @@ impl<S: Storage> Runner<S> {
         }
     }
 
-    /// Sets the approximate memory limit for each state, in bytes. A projection stops before an event that
-    /// would exceed it. The limit may differ between nodes, because no shared data depends on it.
+    /// Sets the approximate memory limit for each projection version's state, in bytes. A projection stops
+    /// before an event that would exceed it. The limit may differ between nodes, because no shared data
+    /// depends on it.
     #[must_use]
     pub fn with_most_memory(mut self, bytes: u64) -> Runner<S> {
         self.registry = self.registry.with_most_memory(bytes);
@@ -97,12 +98,12 @@ impl<S: Storage> Runner<S> {
         self.position
     }
 
-    /// The state of each version.
+    /// Iterates over the current states of all projection versions.
     pub fn folds(&self) -> impl Iterator<Item = &Fold> {
         self.running.values().map(|running| &running.fold)
     }
 
-    /// The state of this version.
+    /// Returns the current state of the projection version `id`, if this runner has that version.
     pub fn fold(&self, id: &Id) -> Option<&Fold> {
         self.running.get(id).map(|running| &running.fold)
     }
@@ -139,7 +140,7 @@ impl<S: Storage> Runner<S> {
         Ok(fold.position())
     }
 
-    /// The state files.
+    /// Returns the storage in which projection states are saved.
     pub fn files(&self) -> &S {
         &self.files
     }
@@ -164,7 +165,8 @@ impl<S: Storage> Runner<S> {
             && self.replay_positions().next().is_none()
     }
 
-    /// Returns the lowest position among the runnable versions and active rebuilds.
+    /// Returns the event position of the projection version or rebuild that is furthest behind. Versions that
+    /// can't advance now, such as failed versions, are ignored.
     pub fn behind(&self) -> Option<u64> {
         let live =
             self.running.iter().filter(|(id, _)| self.can_continue(id)).map(|(_, one)| one.fold.position());
@@ -221,8 +223,8 @@ impl<S: Storage> Runner<S> {
             if behind.is_empty() && !is_replaying {
                 break;
             }
-            // Read one page per position in each round, so that a new projection doesn't stall the others
-            // while it catches up.
+            // Read only one page of events for each group of projections at the same position, so that a new
+            // projection doesn't stall the others while it catches up.
             for (position, ids) in behind {
                 let events = match view.events_after(archive, position) {
                     Ok(events) => events,

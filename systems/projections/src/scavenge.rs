@@ -1,4 +1,5 @@
-//! Finds out how a [scavenge](events::Scavenge) changes a projection, and keeps its output exactly-once.
+//! Computes how a projection is affected by a [scavenge](events::Scavenge), which permanently erases events.
+//! Also ensures that the projection still emits each output event exactly once afterwards.
 //!
 //! A version is affected if it would have done anything different for an erased or redacted event. Comparing
 //! only the final states isn't enough, because queries can ask for past states too.
@@ -75,7 +76,8 @@ impl ScavengeImpact {
         }
     }
 
-    /// Compares the next event of the old store with its copy, which is `None` if the event is erased.
+    /// Processes the next event of the original store, and checks whether the scavenge changes its effect on
+    /// the projection. `copy` is the event after the scavenge, or `None` if the scavenge erases it.
     pub fn compare(&mut self, old_view: &View, event: &Event, copy: Option<&Event>) {
         let is_altered = copy != Some(event) && !old_view.is_erased(event);
         if self.new.is_none() && is_altered && self.has_different_effect(event, copy) {

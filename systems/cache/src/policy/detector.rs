@@ -42,7 +42,7 @@ pub(super) struct PeerHealth {
     waiting: Option<(u64, Duration)>,
     /// The number of the last batch that had been sent to the peer at the previous tick.
     sent: u64,
-    /// The send time of the newest batch that the peer has acknowledged, accurate to one tick.
+    /// The approximate time at which this node sent the newest batch that the peer has acknowledged.
     answered: Duration,
     /// The end of the peer's rejoin backoff. No shard is copied to the peer before this time (rule A5 in
     /// `policy`).
@@ -52,7 +52,8 @@ pub(super) struct PeerHealth {
 }
 
 impl PeerHealth {
-    /// Delays the next copy to this peer, for longer if it has failed recently (rule A5 in `policy`).
+    /// Starts a backoff period in which no shard is copied to this peer. The period is longer if the peer has
+    /// failed recently (rule A5 in `policy`).
     pub(super) fn start_backoff(&mut self, now: Duration) {
         let is_trusted = now.saturating_sub(self.returns) > BACKOFF_RESET;
         let wait = if is_trusted { REJOIN_BACKOFF[0] } else { self.penalty };
@@ -116,8 +117,9 @@ impl Policy {
             if *epoch == known.epoch {
                 continue;
             }
-            // Only delay home nodes. The removal of any other node doesn't suggest a failure, because a
-            // rebalance also removes such nodes when they are healthy.
+            // Only delay the shard's home nodes, which are the nodes that the placement assigns to it. The
+            // removal of any other node doesn't suggest a failure, because a rebalance removes those nodes
+            // even when they are healthy.
             let homes: BTreeSet<NodeId> = node.map().homes(shard).collect();
             for left in members.difference(&known.members).filter(|left| homes.contains(left)) {
                 if let Some(health) = self.peers.get_mut(left)
@@ -132,7 +134,8 @@ impl Policy {
         }
     }
 
-    /// True if the peer is known and isn't silent (rule A1 in `policy`).
+    /// True if the failure detector tracks the peer, and hasn't been waiting longer than `SILENCE_TIMEOUT`
+    /// for its acknowledgment (rule A1 in `policy`).
     pub fn hears(&self, peer: NodeId, now: Duration) -> bool {
         let health = self.peers.get(&peer);
         health.is_some_and(|health| {

@@ -1,8 +1,9 @@
 //! Chooses the preferred primary of each shard, so that the shards of a failed node are spread over the
 //! survivors.
 //!
-//! A shard prefers its first home node. While that node is unavailable, the shard prefers its least loaded
-//! member. For example, if one of three nodes fails, each survivor takes over half of its shards.
+//! A shard prefers the first of its *home nodes*, the nodes that the placement assigns to it. While that node
+//! is unavailable, the shard prefers its least loaded member. For example, if one of three nodes fails, each
+//! survivor takes over half of its shards.
 //!
 //! That choice doesn't depend on which survivor leads the shard now. So all nodes that can reach the same
 //! peers propose the same successors, and a handover never causes another handover.

@@ -23,8 +23,8 @@ const MAX_CONCURRENT_COPIES: usize = 32;
 const MOVE_PAUSE: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
 
 impl Policy {
-    /// Takes the next step for a shard that this node leads. It may start a copy or a handover, or return a
-    /// change to propose.
+    /// Takes the next maintenance step for a shard of which this node is the primary. The step may start a
+    /// shard copy or a handover, or return a map change to propose.
     pub(super) fn lead(
         &mut self,
         node: &mut Node,

@@ -38,7 +38,7 @@ const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
 /// counting as silence of its peers (rule A4 in `policy`).
 const MAX_STEP: Duration = Duration::from_millis(500);
 
-/// The situation of a node that is shutting down.
+/// The state of a node's shutdown: whether the handover of its shards is in progress, done or blocked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum ShutdownPhase {
@@ -60,13 +60,13 @@ pub enum ShutdownPhase {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ShutdownStatus {
-    /// The node's situation.
+    /// Whether the handover of the node's shards is in progress, done or blocked.
     pub phase: ShutdownPhase,
     /// The number of shards that the node still holds.
     pub shards: usize,
     /// The shards whose other members are all unreachable or shutting down.
     pub last_copies: Vec<usize>,
-    /// The number of keys in those shards.
+    /// The number of keys in the shards listed in `last_copies`.
     pub last_keys: usize,
     /// The bytes that the node has sent for the copies that are in progress.
     pub copied_bytes: usize,
@@ -77,7 +77,8 @@ pub struct ShutdownStatus {
 pub(super) struct Shutdown {
     ticked: Duration,
     contacts: BTreeMap<NodeId, Contact>,
-    /// How long a handover has been impossible while every shard had a member that keeps running.
+    /// How long the handover has been blocked by the lack of a spare node or a Raft leader. The timer is
+    /// reset whenever this node holds the last copy of a shard.
     blocked_for: Duration,
     /// How long the whole cluster has been stopping, or `None` if it isn't.
     all_stopping_for: Option<Duration>,

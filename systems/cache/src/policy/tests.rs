@@ -400,7 +400,8 @@ fn rolling_restart_loses_no_data() {
     assert!((0..SHARDS).all(|shard| usize::from(cluster.leader(shard)) == shard % 3 + 1));
 }
 
-/// True if the placement is up to date, and every shard is on its home nodes with its preferred primary.
+/// True if the placement is up to date, and every shard is on its home nodes with the first home node as its
+/// primary.
 fn is_settled(cluster: &TestCluster) -> bool {
     let placement = &cluster.map.placement;
     let is_home = |(shard, known): (usize, &Shard)| {

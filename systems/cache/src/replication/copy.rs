@@ -17,10 +17,11 @@ use super::{Action, Data, Holding, Joining, Node, Update};
 use crate::bug::Bug;
 use crate::map::{Change, Incarnation};
 
-/// The limit for the [cost](crate::mutation::Mutation::cost) of unacknowledged pieces, for all peers
-/// together. It bounds the memory that copies use in the streams.
+/// The maximum total [cost](crate::mutation::Mutation::cost) of the shard copy pieces that peers haven't
+/// acknowledged yet. It bounds the memory that copies use in the replication streams.
 pub(super) const MAX_IN_FLIGHT: usize = 16 << 20;
-/// The limit for the cost of the pieces in one batch. Neither side serves clients while it processes a batch.
+/// The maximum total cost of the shard copy pieces in one batch. Batches must stay small, because neither the
+/// sender nor the receiver serves clients while it processes a batch.
 const MAX_PER_BATCH: usize = 1 << 20;
 /// The limit on how far writes can outpace a shard copy. If the [cost](crate::mutation::Mutation::cost) of
 /// the writes exceeds the cost of the copied data by more than this, further writes wait. This bounds the
@@ -235,8 +236,8 @@ impl Joining {
         self.pieces > 0 && !self.is_whole
     }
 
-    /// True if writes to the shard must wait for the copy to advance. This only changes at the end of a pass,
-    /// so it can't interrupt a transaction.
+    /// True if writes to the shard must wait for the copy to advance. The result only changes at the end of
+    /// an event loop pass, so throttling can't interrupt a transaction.
     pub(super) fn throttles_writes(&self) -> bool {
         self.is_mid_copy() && self.backlog > self.cost + MAX_WRITES_AHEAD
     }
@@ -247,7 +248,8 @@ impl Joining {
         self.is_whole && self.backlog == 0
     }
 
-    /// Returns the next piece and its cost. The piece ends with the mutation that reaches one of the limits.
+    /// Returns the next piece of the shard copy, and its cost. Mutations are added to the piece until it
+    /// reaches `max_size` or `max_cost`.
     fn next_piece(&mut self, data: &mut Data, max_size: usize, max_cost: usize) -> (Action, usize) {
         if self.pieces == 0 {
             self.seq = data.seq;

@@ -29,7 +29,8 @@ use crate::map::TermCount;
 /// Batches sent within this interval share the first batch's timestamp.
 const TIMESTAMP_RESOLUTION: Duration = Duration::from_millis(1);
 
-/// The writes that were acknowledged early, by shard, primary term and record.
+/// The writes that were acknowledged to clients before they were fully replicated. The keys are
+/// `(shard, primary term)` and then the record number.
 pub(super) type Answered = BTreeMap<(usize, Index), BTreeMap<u64, Writes>>;
 
 /// The acknowledged writes in one record.
@@ -54,7 +55,7 @@ pub(super) struct Pending {
 pub struct Asked(BTreeMap<usize, u64>);
 
 impl Asked {
-    /// Adds a reply's dependencies.
+    /// Records the batch that a reply depends on, for each of the reply's shards.
     pub fn add(&mut self, wait: &Wait) {
         self.0.extend(wait.shards().map(|shard| (shard, wait.batch())));
     }
@@ -145,7 +146,8 @@ impl Node {
         lost.collect()
     }
 
-    /// Discards the early reply counts of primary terms that have ended and have no losses left to report.
+    /// Discards the counts of writes that were acknowledged before being replicated, for primary terms that
+    /// have ended and have no losses left to report.
     pub(super) fn forget_answered(&mut self) {
         let (shards, replaced) = (&self.shards, &self.map.async_mode.replaced);
         let leads = |shard: usize, since| shards[shard].lead.as_ref().is_some_and(|lead| lead.since == since);

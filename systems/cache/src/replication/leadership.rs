@@ -117,8 +117,8 @@ impl Node {
         }
     }
 
-    /// Keeps the data of a shard while this node is a member, or while the current primary copies the shard
-    /// to it (rule D8 in `replication`).
+    /// Drops a shard's data, unless this node is a member of the shard or is receiving a copy from its
+    /// current primary (rule D8 in `replication`). Fails if this node is a member but lacks the data.
     fn keep_or_drop(&mut self, shard: usize, known: &Shard, is_member: bool) -> Result<(), Fault> {
         let drops = self.has(Bug::DropCopy);
         let data = &mut self.shards[shard].data;

@@ -25,8 +25,8 @@ use crate::store::{Limit, Millis, Policy};
 const WHOLE: usize = 1_000_000;
 /// The number of heartbeats between eviction requests.
 const INTERVAL: u32 = 2;
-/// The maximum number of expired keys whose memory is added up. This bounds the time that it takes, and the
-/// amount by which a replica with a fast clock can exceed its limit.
+/// The maximum number of expired keys whose sizes are subtracted from the memory usage. This bounds the time
+/// spent summing them, and the amount by which a replica with a fast clock can exceed its limit.
 const MAX_DISCOUNTED_KEYS: usize = 10_000;
 
 /// The state for enforcing a process's memory limit.
@@ -184,7 +184,7 @@ impl Node {
         used.saturating_sub(expired.take(MAX_DISCOUNTED_KEYS).sum())
     }
 
-    /// Handles a peer's request to shrink its data by `share`.
+    /// Handles a peer's request to shrink the shards that the peer holds by `share` parts per million.
     pub(super) fn on_memory_request(&mut self, from: NodeId, share: u32) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         peer.share = share;
@@ -215,7 +215,8 @@ impl Node {
         true
     }
 
-    /// Returns the eviction request for a peer, or `None` if both it and the previous request are zero.
+    /// Returns the eviction request to send to a peer. Returns `None` if this node needs no evictions, and
+    /// has no earlier request to withdraw.
     pub(super) fn request_for_memory(&mut self, node: NodeId) -> Option<Update> {
         let share = self.memory.share;
         let sent_share = std::mem::replace(&mut self.peers.get_mut(&node)?.sent_share, share);

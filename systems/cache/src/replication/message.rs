@@ -61,7 +61,7 @@ pub struct Parcel {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Update {
-    /// The shard.
+    /// The index of the shard to update.
     pub shard: u16,
     /// The index of the Raft log entry that made the sender the shard's primary.
     pub since: Index,
@@ -73,7 +73,7 @@ pub struct Update {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Action {
-    /// The primary executed commands.
+    /// The changes that the primary made to the shard in one event loop pass.
     Record {
         /// The record's sequence number. A shard's records are numbered consecutively.
         seq: u64,
@@ -101,11 +101,12 @@ pub enum Action {
     /// An eviction request. All shards that the sender holds must shrink by this many parts per million to
     /// fit in its memory. Only sent if there is a memory limit.
     Shrink(u32),
-    /// A message for the receiver's subscribers. It concerns no shard, and needs feature level 2.
+    /// A pub/sub message for the receiver's subscribers. It isn't tied to a shard, and requires cluster
+    /// feature level 2.
     Publish {
-        /// The channel.
+        /// The channel on which the message was published.
         channel: Bytes,
-        /// The message.
+        /// The published payload.
         message: Bytes,
     },
 }
@@ -116,7 +117,7 @@ impl Hello {
         frame(self)
     }
 
-    /// Decodes the bytes that follow the length.
+    /// Decodes a handshake from the bytes after its length prefix.
     ///
     /// # Errors
     /// The bytes are not exactly one handshake.
@@ -140,7 +141,7 @@ impl Frame {
         frame(self)
     }
 
-    /// Decodes the bytes that follow the length.
+    /// Decodes a message from the bytes after its length prefix.
     ///
     /// # Errors
     /// The bytes are not exactly one message.

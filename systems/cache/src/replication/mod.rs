@@ -237,8 +237,9 @@ struct Peer {
     /// The peer's current eviction request, as a fraction of each shard's data. The unit is parts per
     /// million. A peer asks for evictions when it exceeds its memory limit.
     share: u32,
-    /// While the peer exceeds its memory limit, the amount of data on this node at which the peer would have
-    /// room again.
+    /// This node's estimate of how far its own memory usage must fall, before the peer is back under the
+    /// peer's memory limit. The value is the target usage in bytes, or `None` if the peer isn't asking for
+    /// memory.
     ceiling: Option<usize>,
     /// The last eviction request sent to the peer, as a fraction of each shard's data. The unit is parts per
     /// million.
@@ -262,9 +263,9 @@ pub enum Fault {
     /// Records or pieces of a copy are missing.
     #[error("shard {shard} is at record {has}, but {from} continues at {next}")]
     Gap {
-        /// The shard.
+        /// The index of the shard with missing data.
         shard: usize,
-        /// The sender.
+        /// The primary that sent the data.
         from: NodeId,
         /// The last record that this process has.
         has: u64,

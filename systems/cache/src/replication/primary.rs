@@ -64,8 +64,8 @@ impl Wait {
         self.batch
     }
 
-    /// Copies the wait for a message that results from the same command. Omits the pending writes, so that
-    /// they are only counted once.
+    /// Copies this condition for an additional message that results from the same command. The copy omits the
+    /// pending writes, so that async mode counts them only once.
     #[must_use]
     pub fn for_another(&self) -> Wait {
         Wait { pending: Vec::new(), ..self.clone() }

@@ -1,8 +1,10 @@
-//! Keyspace events, and pub/sub messages between nodes.
+//! Collects keyspace events, and forwards pub/sub messages between nodes.
 //!
-//! An event reveals a write, just as a reply does. So it comes with a [`Wait`], and must not be announced
-//! before that wait is over (rule D3 in `replication`). Pub/sub messages travel in the batches of the
-//! replication streams, which deliver them in order and at most once. Replicas don't store them.
+//! A keyspace event reveals a write to clients, just as a reply does. Each event therefore comes with a
+//! [`Wait`], and must not be published until that condition holds (rule D3 in `replication`).
+//!
+//! Pub/sub messages travel in the batches of the replication streams, which deliver them in order and at most
+//! once. Replicas don't store them.
 
 use std::mem;
 
@@ -25,7 +27,8 @@ impl Node {
         mem::take(&mut self.events)
     }
 
-    /// Takes the events that a shard's store has recorded in the current pass.
+    /// Moves the keyspace events that a shard's store has recorded into `self.events`, where they wait for
+    /// the current batch to be replicated.
     pub(super) fn collect_events(&mut self, shard: usize) {
         let Some(data) = &mut self.shards[shard].data else { return };
         let batch = self.number + 1;

@@ -1,5 +1,5 @@
-//! Handles messages from peers. Records are buffered in a tail until they are confirmed (rules D1, D2, D5 in
-//! `replication`).
+//! Handles messages from peers. Records are buffered until the primary confirms that all members have them
+//! (rules D1, D2, D5 in `replication`).
 
 use std::collections::VecDeque;
 

@@ -34,7 +34,8 @@ pub enum Refusal {
     Later,
 }
 
-/// Returns the slot that all keys share. Fails if their slots differ from each other or from `known`.
+/// Returns the hash slot that all keys share. `known` is the slot of any keys that were checked earlier.
+/// Fails with `CROSSSLOT` if the slots differ.
 pub fn common_slot<'a>(
     known: Option<u16>,
     mut keys: impl Iterator<Item = &'a [u8]>,
@@ -148,8 +149,8 @@ impl Node {
         usize::from(slot) * self.shards.len() / usize::from(SLOTS)
     }
 
-    /// Executes a command for one shard. Returns whether it changed something, apart from keys that had
-    /// expired or were evicted.
+    /// Executes a command on one shard. Returns true if the command changed data. The removal of expired or
+    /// evicted keys doesn't count as a change.
     fn execute_on_shard(
         &mut self,
         shard: usize,

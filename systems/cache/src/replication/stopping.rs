@@ -25,7 +25,8 @@ impl Update {
 }
 
 impl Node {
-    /// Sends a stop notice to every peer, including the peers that start later.
+    /// Marks this process as shutting down, so that later flushes send a stop notice to every peer, including
+    /// new peers.
     pub(crate) fn announce_stop(&mut self) {
         self.is_stopping = true;
     }

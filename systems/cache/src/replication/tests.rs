@@ -22,7 +22,7 @@ struct TestCluster {
     nodes: BTreeMap<u16, Node>,
     in_transit: BTreeMap<Link, VecDeque<Frame>>,
     now: Duration,
-    /// The time of the wall clock.
+    /// The simulated wall clock, which is used for key expiry.
     time: Millis,
 }
 
@@ -77,7 +77,8 @@ impl TestCluster {
         assert!(self.map.apply(Index(self.map.version.0 + 1), &proposal));
     }
 
-    /// Executes a command, and ends the pass.
+    /// Executes a command on a node and queues the node's outgoing messages. Returns the reply, and the
+    /// condition for sending it.
     fn ask(&mut self, node: u16, command: &str) -> (String, Option<Wait>) {
         let words: Vec<Bytes> =
             command.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();

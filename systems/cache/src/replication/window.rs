@@ -1,4 +1,4 @@
-//! Flow control for the copies that are sent to one peer.
+//! Flow control for the shard copies that are sent to one peer.
 //!
 //! A copy over a long link is only fast if several pieces are in flight. But the pieces share a stream with
 //! ordinary replication, so any piece that waits in a queue delays replies to clients, and can make the peer
@@ -27,7 +27,8 @@ pub fn transfer_allowance(bytes: usize) -> Duration {
     Duration::from_secs((bytes / (512 << 10)) as u64)
 }
 
-/// The unacknowledged pieces that were sent to a peer, and their limit.
+/// The flow control window for one peer: the unacknowledged pieces of shard copies, and the limit on their
+/// total cost.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Window {
     size: usize,

@@ -1,4 +1,5 @@
-//! Applies effects to a table.
+//! Changes the keys of a table: applies replicated writes (`Effect`), copies or moves values, and updates
+//! hash fields.
 
 use super::Millis;
 use super::collections::Collection;

@@ -1,7 +1,7 @@
 //! A vector that a store can share with a [snapshot](super::snapshot).
 //!
-//! `Arc::make_mut` does the same, but it costs an atomic operation for each write and an extra pointer for
-//! each read. Snapshots are rare, so this vector only pays that price after one has been taken.
+//! `Arc::make_mut` also provides copy-on-write, but it costs an atomic operation for each write and an extra
+//! pointer for each read. Snapshots are rare, so this vector only pays that price after one has been taken.
 
 use std::mem;
 use std::ops::{Deref, DerefMut};

@@ -29,7 +29,8 @@ const HEADER: usize = 8;
 /// The size of the optional expiry time after the header, in bytes.
 const EXPIRY: usize = 8;
 
-/// The number of bits in the key length. The remaining high bits hold the kind.
+/// The number of bits that hold the key length in the first 32-bit word of an entry's header. The remaining
+/// two bits hold the entry's `Kind`.
 const KEY_BITS: u32 = 30;
 
 /// The type and encoding of an entry's value.
@@ -75,7 +76,7 @@ pub(super) struct New<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct AccessStamp([u8; 3]);
 
-/// The method for recording an access to an entry.
+/// The way to record an access to an entry, which depends on the eviction policy.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Use {
     /// Records the access time, for LRU eviction.
@@ -440,7 +441,8 @@ impl Entries {
         small.chain(large)
     }
 
-    /// Returns all entries, for a snapshot.
+    /// Returns shared references to the memory of all entries, for a snapshot. Nothing is copied until a
+    /// chunk is modified.
     pub(super) fn share(&mut self) -> Vec<SharedChunk> {
         let mut shared = Vec::new();
         for (number, class) in self.classes.iter_mut().enumerate() {

@@ -27,7 +27,7 @@ const CHUNK: usize = 64;
 pub struct Packing {
     /// The maximum number of fields.
     pub fields: usize,
-    /// The maximum length of a field or value, in bytes. The limit is capped at 255.
+    /// The maximum length of a field or value, in bytes. Limits above 255 are treated as 255.
     pub length: usize,
 }
 

@@ -95,7 +95,8 @@ impl TableSnapshot {
         }
     }
 
-    /// Pushes the work for one key onto the stack, in reverse order.
+    /// Pushes the data that recreates one key onto the stack. The data is pushed in reverse, so that it is
+    /// popped in the right order.
     fn push_entry(&mut self, entry: Entry<'_>) {
         let key = Bytes::copy_from_slice(entry.key());
         let expires = entry.expires();

@@ -37,10 +37,11 @@ pub(super) struct Table {
     parts: Vec<HashTable<Place>>,
     hasher: SeedableRandomState,
     entries: Entries,
-    /// The expiry index, which holds `(expiry time, key hash)` pairs. If two keys collide on both, one of
-    /// them may only be removed when it is next read.
+    /// The expiry index, which holds `(expiry time, key hash)` pairs. Two keys with the same time and hash
+    /// share one pair, so background expiry may miss one of those keys. That key is removed when it is next
+    /// read.
     due: BTreeSet<(Millis, u64)>,
-    /// The memory of all parts, in bytes.
+    /// The memory allocated by the hash tables in `parts`, in bytes. It excludes the entries.
     index: usize,
     /// The fields of large hashes, by key. `large_bytes` is their total memory usage.
     pub(super) large: HashMap<Box<[u8]>, Large, SeedableRandomState>,

@@ -171,7 +171,8 @@ fn size_classes_are_the_smallest_that_fit() {
     assert!(class(4097) > class(4096));
 }
 
-/// If all parts grew at the same time, the table's memory would double in one step.
+/// The hash table's memory per key must stay nearly constant as keys are added. If all of the table's
+/// partitions were resized at the same time, the memory would double in one step.
 #[test]
 fn table_memory_per_key_is_even() {
     let mut store = Store::with_random_seed(256);

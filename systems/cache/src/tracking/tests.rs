@@ -1,4 +1,4 @@
-//! Tests of the table of keys and their readers.
+//! Tests of key tracking and invalidation for client-side caching.
 
 use super::*;
 use crate::effect::Effect;

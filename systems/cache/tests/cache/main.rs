@@ -1,3 +1,3 @@
-//! Tests of the cache through its public items.
+//! Integration tests of the cache crate's public API.
 
 mod ring;

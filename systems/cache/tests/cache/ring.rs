@@ -142,8 +142,9 @@ fn earlier_release_cannot_register_in_a_ring_cluster() {
     assert!(cluster.propose(&register(4, 3)));
 }
 
-/// Registrations must not need a feature level. A node with an older release halts in a ring cluster but
-/// stays a Raft member, so it would block every restarted node from registering.
+/// Registering a node must not require that all Raft members support a newer feature level. A node with an
+/// older release halts in a ring cluster but stays a Raft member, so it would block every restarted node from
+/// registering.
 #[test]
 fn only_selecting_the_ring_needs_level_1() {
     let cluster = Cluster::new(Strategy::Ring, 3, 8);

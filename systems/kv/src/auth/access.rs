@@ -1,4 +1,4 @@
-//! The users and roles, and how changes affect them.
+//! The replicated authentication state (users, roles and tokens), and the code that applies changes to it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

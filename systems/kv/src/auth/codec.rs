@@ -1,4 +1,5 @@
-//! The binary format of log entries that have a caller.
+//! The binary format of log entries that record who sent the request (the *caller*), so that replicas can
+//! check permissions.
 //!
 //! ```text
 //! 2, caller, 0, command     a command in the format of `crate::codec`
@@ -55,7 +56,7 @@ pub fn encode_command(caller: &Caller, command: &Command) -> Bytes {
     out.into()
 }
 
-/// Encodes a change as a log entry of an [`AuthStore`](super::AuthStore).
+/// Encodes a change to users, roles or tokens as a log entry of an [`AuthStore`](super::AuthStore).
 pub fn encode_change(caller: &Caller, change: &Change) -> Bytes {
     let mut out = Vec::new();
     put_header(caller, &mut out);
@@ -63,7 +64,8 @@ pub fn encode_change(caller: &Caller, change: &Change) -> Bytes {
     out.into()
 }
 
-/// True if only a build that supports authentication can read this entry.
+/// True if this log entry uses the format that records its caller. Releases without authentication can't read
+/// that format.
 pub(super) fn has_caller(entry: &[u8]) -> bool {
     entry.first() == Some(&VERSION)
 }

@@ -57,7 +57,7 @@ impl AuthStore {
         &self.access
     }
 
-    /// Invalidates all tokens, for offline commands.
+    /// Invalidates all login tokens. This bypasses the Raft log, so it is only for offline commands.
     pub fn remove_tokens(&mut self) {
         self.access.tokens.remove_where(|_| true);
     }

@@ -35,7 +35,7 @@ pub enum Mode {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Permission {
-    /// The keys.
+    /// The key or key range that the permission covers.
     pub keys: Keys,
     /// The allowed operations.
     pub mode: Mode,

@@ -68,8 +68,8 @@ impl Tokens {
         }
     }
 
-    /// Removes the older half of the tokens of the user who has the most, so that a client that logs in in a
-    /// loop can't log out other users. Removing many at a time keeps this scan rare.
+    /// Removes the older half of the tokens of the user with the most tokens. A client that keeps logging in
+    /// therefore evicts its own user's tokens first. Removing many tokens at a time keeps this scan rare.
     fn evict(&mut self) {
         let mut by_user: BTreeMap<&str, Vec<(u64, Bytes)>> = BTreeMap::new();
         for (digest, token) in self.by_digest.iter() {

@@ -1,4 +1,5 @@
-//! Leases: keys that are deleted when their client stops renewing them.
+//! Leases, which expire unless a client keeps renewing them. When a lease expires, its attached keys are
+//! deleted.
 //!
 //! The store has no clock. Grants and renewals are log entries, and each gets a sequence number. Each node
 //! starts a timer when it first sees a number ([`LeaseTimers`]). When the TTL has elapsed, the leader
@@ -32,7 +33,7 @@ pub const LONGEST_LEASE: u64 = 9_000_000_000;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Renewal(pub u64);
 
-/// A lease.
+/// A lease, whose attached keys are deleted unless it is renewed within its TTL.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Lease {
     /// The lease's ID.

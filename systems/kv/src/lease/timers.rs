@@ -19,7 +19,7 @@ const BATCH: usize = 10_000;
 /// A node's view of the current leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Leadership {
-    /// The node itself.
+    /// The ID of the local node.
     pub node: NodeId,
     /// The node's current term.
     pub term: Term,

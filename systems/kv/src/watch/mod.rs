@@ -30,7 +30,7 @@ const PAGE: usize = 256 << 10;
 /// no event.
 const SCAN_COST: usize = 32;
 
-/// A connection of a client, which carries any number of watches.
+/// The ID of a client's watch stream, which carries any number of watches.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct StreamId(pub u64);
 
@@ -42,7 +42,7 @@ pub struct WatchId(pub i64);
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct Watch {
-    /// The keys.
+    /// The key or key range to watch.
     pub keys: Keys,
     /// The first revision to watch. With 0 or less, the watch starts at the store's next revision.
     pub start: Revision,
@@ -123,7 +123,8 @@ pub struct Watchers {
 }
 
 impl Watchers {
-    /// Marks the watches that match the store's latest changes as due.
+    /// Marks the watches that match the store's latest changes as *due*, meaning that they may have events to
+    /// send.
     pub fn advance(&mut self, store: &Store) {
         let from = mem::replace(&mut self.seen, store.revision()).next();
         if from > self.seen {

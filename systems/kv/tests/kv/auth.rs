@@ -1,4 +1,4 @@
-//! Users, permissions and tokens in the state machine.
+//! Tests of users, permissions and tokens in the state machine.
 
 use bytes::Bytes;
 use kv::auth::{

@@ -1,4 +1,4 @@
-//! Encoding and decoding of commands. Invalid bytes yield an error.
+//! Tests that commands survive encoding and decoding, and that invalid bytes are rejected.
 
 use crate::strategies::any_command;
 use ::kv::codec::{Malformed, decode, encode};

@@ -1,4 +1,4 @@
-//! Snapshots of a store, and restoring from them.
+//! Tests of taking snapshots of a store and restoring from them.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use bytes::Bytes;

@@ -12,9 +12,9 @@ use proptest::prelude::*;
 /// A request to a store.
 #[derive(Clone, Debug)]
 pub(crate) enum Ask {
-    /// A command.
+    /// A command, which may change the store.
     Do(Command),
-    /// A query.
+    /// A read-only query.
     Look(Query),
 }
 

@@ -212,7 +212,8 @@ impl Cluster {
         self.keys.iter().enumerate().map(read).collect()
     }
 
-    /// Checks the losses, and returns the number of acknowledged writes that were lost.
+    /// Checks that the lost writes fit in the async window, and that the cluster counted them correctly.
+    /// Returns the number of acknowledged writes that were lost.
     fn check(&mut self) -> Result<usize, String> {
         let read = self.read();
         let is_lost = |append: &&Append| !read[append.shard].contains(&append.number);
@@ -308,8 +309,8 @@ fn failure() -> impl Strategy<Value = (u64, u16, Failure, u64)> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 10, ..ProptestConfig::default() })]
 
-    /// Covers repeated failovers, including failovers before a primary has reported, and delayed or duplicate
-    /// proposals.
+    /// Covers repeated failovers, including failovers before the previous failover's new primary has reported
+    /// its last record, and delayed or duplicate proposals.
     #[test]
     fn lost_writes_are_counted_once(failures in prop::collection::vec(failure(), 1..12), repeats: bool) {
         let mut cluster = Cluster::new(repeats, Bugs::none());

@@ -94,7 +94,7 @@ fn cached_values_are_invalidated_again_when_a_late_acknowledgment_arrives() {
     doubts_during(&mut cluster, 1);
     assert_eq!(doubts_during(&mut cluster, 200), 0);
 
-    // Drop all messages to n1, and stop Raft so that no failover happens.
+    // Hold back all messages to n1, and stop Raft so that no failover happens.
     cluster.leaderless = u64::MAX;
     cluster.deaf = Some(NodeId(1));
     assert!(doubts_during(&mut cluster, 500) > 0);

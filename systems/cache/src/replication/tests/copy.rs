@@ -1,4 +1,5 @@
-//! Copies of a large shard over simulated links. The times are virtual, so they don't depend on the machine.
+//! Tests copying a large shard over simulated network links. Time is simulated, so the results don't depend
+//! on the machine's speed.
 
 use super::*;
 use crate::replication::copy::MAX_IN_FLIGHT;

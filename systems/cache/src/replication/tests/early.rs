@@ -13,7 +13,8 @@ impl TestCluster {
         self.nodes.get_mut(&node).unwrap().release(wait.expect("it concerns data"), self.now)
     }
 
-    /// Applies the new primary's report, and gives the updated map to all processes.
+    /// Records in the map the last record number that the new primary `node` inherited, and gives the updated
+    /// map to all processes.
     fn report(&mut self, node: u16) {
         let process = &self.nodes[&node];
         let report = Proposal::Report { by: process.incarnation(), shards: process.reports() };

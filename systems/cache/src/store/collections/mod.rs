@@ -62,7 +62,7 @@ impl Type {
         if self == Type::Stream { Edit::SpliceStream(range, items) } else { Edit::Splice(range, items) }
     }
 
-    /// Returns an edit that adds members to a collection of this type. In a list or a stream, they are
+    /// Returns an edit that adds members to a collection of this type. In a list or a stream, the members are
     /// inserted at `position`.
     fn insertion<'a>(self, position: usize, members: impl Iterator<Item = (&'a [u8], f64)>) -> Edit {
         match self {
@@ -92,13 +92,13 @@ impl Collection {
         View { kind: self.kind, items: self.items.items(), index: self.index.as_ref().map(Tree::items) }
     }
 
-    /// Estimates the memory in bytes.
+    /// Estimates the collection's memory usage in bytes.
     pub(super) fn memory(&self) -> usize {
         size_of::<Collection>() + self.items.memory() + self.index.as_ref().map_or(0, Tree::memory)
     }
 
-    /// Applies a change that the primary has made. Positions are clamped, so that no message can cause a
-    /// panic.
+    /// Applies a change that the primary has made. Positions are clamped, so that an out-of-range position in
+    /// a replication message can't cause a panic.
     fn apply(&mut self, edit: &Edit) {
         let len = self.view().len();
         let clamp = |range: &Range<usize>| range.start.min(len)..range.end.min(len);
@@ -127,7 +127,7 @@ impl Collection {
         }
     }
 
-    /// Removes the elements that equal `element` from a range of a list. Returns their number.
+    /// Removes the elements that equal `element` from a range of a list. Returns how many were removed.
     pub(super) fn remove_equal(&mut self, range: Range<usize>, element: &[u8]) -> usize {
         let elements = range.clone().zip(self.view().members(range));
         let found: Vec<usize> =

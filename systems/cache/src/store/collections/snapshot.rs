@@ -1,4 +1,5 @@
-//! The members of a collection, as part of a store's [snapshot](crate::store::snapshot).
+//! Takes a snapshot of one collection, and converts it into edits that rebuild the collection. This is part
+//! of a store's [snapshot](crate::store::snapshot).
 
 use std::collections::VecDeque;
 use std::sync::Arc;

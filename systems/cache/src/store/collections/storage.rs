@@ -1,8 +1,8 @@
-//! Stores collections in a table.
+//! Encodes lists, sets, sorted sets and streams as the values of hash table entries.
 //!
-//! The value of a collection's entry ends with two bytes: the number of items, and the type. For a small
-//! collection, its block comes before them. For a large collection, the number of items is 0, and the value
-//! starts with the collection's slot in [`LargeCollections`]. A collection without items is never stored.
+//! A small collection is stored inline, as `[block, item count, type]`. A large collection is stored as
+//! `[slot number, 0, type]`, where the slot number refers to [`LargeCollections`]. The count and the type
+//! take one byte each. A count of 0 is unambiguous, because empty collections are never stored.
 
 use super::block::Block;
 use super::tree::{Items, Tree};
@@ -21,7 +21,8 @@ pub(in crate::store) struct LargeCollections {
     pub(in crate::store) bytes: usize,
 }
 
-/// The decoded value of an entry.
+/// The decoded value of a table entry that holds a collection: either the items themselves, or a slot in
+/// `LargeCollections`.
 enum Stored<'a> {
     Small { kind: Type, block: &'a [u8], len: usize },
     Large { slot: usize },
@@ -119,8 +120,8 @@ impl Table {
         })
     }
 
-    /// Changes the collection of a key. `place` is its entry, or `None` if the key doesn't exist. The key is
-    /// created with its first member, and removed with its last member.
+    /// Calls `change` on a key's collection. `place` is the location of the key's entry, or `None` if the key
+    /// doesn't exist. Creates the key if necessary, and removes it if the collection ends up empty.
     pub(in crate::store) fn edit<T>(
         &mut self,
         key: &[u8],

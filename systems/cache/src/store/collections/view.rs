@@ -8,9 +8,9 @@ use super::tree::Items;
 use crate::mutation::Edit;
 use crate::store::mix;
 
-/// The size of the hash at the start of an index item.
+/// The size in bytes of the member hash at the start of an index item.
 const HASH: usize = 4;
-/// The size of a score.
+/// The size in bytes of an encoded sorted set score.
 const SCORE: usize = 8;
 
 /// A read-only view of a collection. Outside of sorted sets, every member has the score 1.

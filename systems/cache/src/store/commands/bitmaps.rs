@@ -6,7 +6,7 @@ use super::{Call, Done};
 use crate::command::{Expires, Refused, number};
 use crate::events::Classes;
 
-/// Parses the unit of a range, and returns its size in bits.
+/// Parses the optional `BIT` or `BYTE` argument of a range. Returns the number of bits per position: 1 or 8.
 fn unit(word: Option<&&[u8]>) -> Result<usize, Refused> {
     match word {
         Some(word) if word.eq_ignore_ascii_case(b"bit") => Ok(1),

@@ -1,4 +1,4 @@
-//! Commands without a key.
+//! Commands that take no key, such as `SCAN`, `DBSIZE` and `FLUSHALL`.
 //!
 //! `SCAN` returns whole parts of the hash table, and its cursor is the number of the next part. A key never
 //! changes its part, so a key that exists from the first call to the last is returned exactly once.

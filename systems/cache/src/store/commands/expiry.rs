@@ -51,7 +51,7 @@ pub(super) fn set(call: &mut Call<'_, '_>, key: &[u8], at: Millis) {
     }
 }
 
-/// Removes the expiry time of a key. Returns whether it had one.
+/// Removes the expiry time of a key. Returns false if the key doesn't exist or has no expiry time.
 pub(super) fn remove(call: &mut Call<'_, '_>, key: &[u8]) -> bool {
     let had = call.find(key).is_some_and(|place| call.entry(place).expires().is_some());
     if had {

@@ -140,7 +140,7 @@ pub(crate) fn object(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let table = call.table();
     let (now, entry) = (table.now, table.get(place));
     let idleness = u64::from(now.idleness(entry.accessed()));
-    // Use the encoding names that Redis reports for such values.
+    // Report the name of the Redis encoding that corresponds to this value's type and size.
     let encoding = match entry.kind() {
         Kind::Collection => match table.collection(entry).map(|view| (view.kind, view.has_index())) {
             Some((Type::Set, true)) => "hashtable",

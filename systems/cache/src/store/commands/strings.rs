@@ -9,7 +9,7 @@ use crate::reply::{self, Sink as _};
 
 const TOO_LONG: Refused = Refused::Other("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
 
-/// Sets a key as `SET` does, including its events.
+/// Stores a string as `SET` does, and records the keyspace events for the write.
 #[inline]
 fn set_value(call: &mut Call<'_, '_>, key: &[u8], value: &[u8], expires: Expires) {
     call.put(key, value, expires);

@@ -16,7 +16,8 @@ enum Operation {
     Difference,
 }
 
-/// The way in which a command uses its result.
+/// Whether a set operation returns its result (`ZINTER`), stores it in a key (`ZINTERSTORE`), or only counts
+/// its members (`ZINTERCARD`).
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Output {
     Reply,
@@ -38,7 +39,7 @@ fn parse_name(name: &str) -> (Operation, Output) {
     }
 }
 
-/// An input of an operation, and the factor for its scores.
+/// An input set of a union, intersection or difference, with the weight by which its scores are multiplied.
 type Input<'a> = (View<'a>, f64);
 
 /// Combines the scores that a member has in two inputs.
@@ -113,7 +114,7 @@ fn combine(operation: Operation, mut inputs: Vec<Input<'_>>, aggregate: Aggregat
     result
 }
 
-/// Counts the members that are in all inputs, up to `limit` unless that is 0.
+/// Counts the members that are in all inputs, stopping at `limit`. A limit of 0 means unlimited.
 fn count_common(mut inputs: Vec<Input<'_>>, limit: usize) -> usize {
     inputs.sort_by_key(|(view, _)| view.len());
     intersection(&inputs, sum).take(if limit == 0 { usize::MAX } else { limit }).count()

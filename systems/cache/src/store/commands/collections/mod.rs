@@ -59,7 +59,8 @@ impl<'b> Call<'_, 'b> {
         self.view(Target { key, kind, place })
     }
 
-    /// Changes a collection. If it has changed, the caller must [`commit`](Call::commit) next.
+    /// Calls `change` on the target collection. If that modifies the collection, the caller must call
+    /// [`commit`](Call::commit) next.
     fn edit<T>(&mut self, target: Target<'_>, change: impl FnOnce(&mut Collection) -> T) -> T {
         self.table().edit(target.key, target.place, target.kind, change)
     }
@@ -78,8 +79,8 @@ impl<'b> Call<'_, 'b> {
         self.notify_if_gone(key);
     }
 
-    /// Replaces a key of any type with the result of a command such as `SUNIONSTORE`, and replies with its
-    /// length.
+    /// Replaces a key of any type with the result of a command such as `SUNIONSTORE`, and replies with the
+    /// number of members in the result.
     fn store_result(&mut self, key: &[u8], mut result: Collection) -> Done {
         let (kind, len) = (result.view().kind, result.view().len());
         if len == 0 {
@@ -125,7 +126,7 @@ impl<'b> Call<'_, 'b> {
     fn scan_members(&mut self, arguments: &[&[u8]], kind: Type) -> Done {
         let cursor = options::cursor(arguments[1])?;
         let (view, out) = self.collection(arguments[0], kind)?;
-        // Redis doesn't check the options if the key is missing.
+        // Skip the options if the key is missing, because Redis doesn't validate them in that case.
         let Scan { pattern, count, .. } =
             options::of_scan(if view.len() > 0 { &arguments[2..] } else { &[] }, false)?;
         let (cursor, mut found) = view.scan(cursor, count);

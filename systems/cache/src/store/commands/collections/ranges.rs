@@ -43,7 +43,8 @@ enum Cut<'a> {
 impl<'a> Cut<'a> {
     /// Parses the lower or the upper bound of a range by score or by member.
     fn parse(by: By, bound: &'a [u8], is_upper: bool) -> Result<Cut<'a>, Refused> {
-        // The cut is after its value for an inclusive upper bound, and for an exclusive lower bound.
+        // The cut goes just after the given score or member for an inclusive upper bound or an exclusive
+        // lower bound. Otherwise, it goes just before. A leading `(` marks a bound as exclusive.
         let is_after = is_upper != bound.starts_with(b"(");
         if by == By::Score {
             // Redis reads an empty bound as 0.

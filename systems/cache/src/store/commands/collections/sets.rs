@@ -1,4 +1,4 @@
-//! Commands for one set, and `SMOVE`.
+//! Set commands, except for unions, intersections and differences.
 
 use super::{NOT_POSITIVE, at_least, is, write_members};
 use crate::command::Refused;

@@ -57,7 +57,7 @@ pub(crate) fn xtrim(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     call.integer(removed)
 }
 
-/// Removes the oldest entries of a stream. Returns their number.
+/// Removes the oldest entries of a stream, as `trim` specifies. Returns how many were removed.
 fn trim_stream(call: &mut Call<'_, '_>, key: &[u8], trim: &Trim) -> Result<usize, Refused> {
     let target = call.target(key, Type::Stream)?;
     let count = trim.count(call.view(target)?.0);
@@ -69,7 +69,7 @@ fn trim_stream(call: &mut Call<'_, '_>, key: &[u8], trim: &Trim) -> Result<usize
 
 pub(crate) fn xdel(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let target = call.target(arguments[0], Type::Stream)?;
-    // Redis doesn't check the IDs if the key is missing.
+    // Return before parsing the IDs, because Redis doesn't validate them if the key is missing.
     if target.place.is_none() {
         return call.integer(0);
     }
@@ -161,7 +161,8 @@ pub(crate) fn xread(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     Ok(())
 }
 
-/// Executes [`PEEK_LAST_ID`](crate::command::table::PEEK_LAST_ID).
+/// Replies with a stream's last ID. This implements the internal command
+/// [`PEEK_LAST_ID`](crate::command::table::PEEK_LAST_ID).
 pub(crate) fn peek_last_id(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let target = call.target(arguments[0], Type::Stream)?;
     let id = call.view(target)?.0.last_id();
