@@ -1,4 +1,4 @@
-//! The replies of the store.
+//! The state machine's replies to commands and queries, and their binary encoding.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 

@@ -93,7 +93,8 @@ impl Scavenge {
         }
         self.push(&copy);
 
-        // The table of streams refers to files by number, so each file must end where it did before.
+        // End each rewritten event file at the same position as the original, because the stream table refers
+        // to files by number.
         if self.file_ends.pop_front_if(|end| *end == event.position).is_some() {
             let view = &mut self.new.view;
             let number = view.tail.number;
@@ -169,7 +170,8 @@ impl Scavenge {
             return;
         }
         if !self.is_last_of_stream(event) {
-            // This event is only kept because it records a soft delete.
+            // Superseded metadata is only kept if it records a soft delete, so strip everything except the
+            // deletion marker.
             event.sent.data = Rules::default().truncated(DELETED);
             event.sent.metadata = Bytes::new();
         } else if !links::is_visible(&self.old, event, self.now) {

@@ -1,7 +1,8 @@
 //! The encoding of the state in snapshots.
 //!
-//! The first piece has the version, and the limits of a tail (two u64). Each other piece begins with its kind
-//! (one byte), followed by items of that kind. The kinds come in this order:
+//! A snapshot is a sequence of byte strings, called pieces. The first piece has the version, and the size
+//! limits (two u64) of a *tail*, the in-memory events that will become one event file. Each other piece
+//! begins with its kind (one byte), followed by items of that kind. The kinds come in this order:
 //!
 //! ```text
 //! 0 files     length u64, SHA-256 (32), last position u64
@@ -131,7 +132,8 @@ impl Frozen {
         }
     }
 
-    /// Adds the next items of this kind to a piece. Returns whether there were any.
+    /// Encodes the next items of the snapshot section `kind` (such as `FILES`) into `out`. Returns false if
+    /// that section has no items left.
     fn put(&mut self, kind: u8, out: &mut Vec<u8>) -> bool {
         match kind {
             FILES => self.files.pop_front().map(|Stored { attachment, last }| {
@@ -199,7 +201,7 @@ impl Iterator for Frozen {
     }
 }
 
-/// Decodes a store from its pieces.
+/// Decodes a store from the pieces (byte chunks) of a snapshot.
 pub(crate) fn thaw(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Malformed> {
     let mut first = pieces.next().ok_or(Malformed::Short)?;
     match first.try_get_u8()? {
@@ -270,7 +272,7 @@ struct Thawing {
 }
 
 impl Thawing {
-    /// Decodes an item of this kind.
+    /// Decodes one item of the snapshot section `kind` (such as `FILES`), and adds it to the store.
     fn get(&mut self, kind: u8, from: &mut Bytes) -> Result<(), Malformed> {
         let view = &mut self.store.view;
         match kind {

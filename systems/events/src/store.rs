@@ -79,7 +79,7 @@ impl Store {
         Store { view: View::new(limits), recent: Recent::default(), local: Local::default() }
     }
 
-    /// Enables the given bugs.
+    /// Enables deliberate bugs, which tests use to check that they are detected.
     #[must_use]
     pub fn with_bugs(mut self, bugs: Bugs) -> Store {
         self.view.bugs = bugs;
@@ -176,7 +176,8 @@ impl Store {
             AnyCommand::MultiAppend(append) => self.append_to_several(entry, append),
             AnyCommand::Group(command) => self.change_group(entry, *command),
             AnyCommand::EnableDeletionLinks => Ok(self.enable_deletion_links()),
-            // `prepare` has raised the feature level, which is all that this command does.
+            // Nothing is left to do: the delete guard is on from feature level 4, and `prepare` has already
+            // raised the level.
             AnyCommand::EnableDeleteGuard => {
                 Ok(Reply::Done { revisions: Vec::new(), position: self.view.position() })
             }

@@ -101,7 +101,7 @@ impl Copies {
         Event::decode(&mut room.split().freeze()).expect("this process has written the record, or checked it")
     }
 
-    /// Copies a single event.
+    /// Deep-copies an event, so that the copy doesn't keep a shared memory block alive.
     pub(crate) fn copy(event: &Event) -> Event {
         let mut record = Vec::with_capacity(event.size());
         event.encode(&mut record);

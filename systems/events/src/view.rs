@@ -129,7 +129,8 @@ impl View {
         self.kept(self.position()).map(Kept::stamp)
     }
 
-    /// See [`Store::limits`](crate::Store::limits).
+    /// Returns the replicated size limits for event files, if they have been set. See
+    /// [`Store::limits`](crate::Store::limits).
     pub fn limits(&self) -> Option<Limits> {
         self.has_common_limits.0.then_some(self.limits)
     }
@@ -139,7 +140,8 @@ impl View {
         self.bugs
     }
 
-    /// The state of a stream.
+    /// Returns whether a stream is missing, present, soft-deleted or tombstoned. A metadata stream also
+    /// counts as tombstoned if the stream that it describes is.
     pub fn state(&self, stream: &[u8]) -> State {
         let row = self.streams.get(stream);
         let described_row = described(stream).and_then(|described| self.streams.get(described));
@@ -462,7 +464,8 @@ impl View {
         Ok(self.position_at_or_before(upto))
     }
 
-    /// Adds an event after all others.
+    /// Appends an event, and updates its stream's state. A metadata event also updates the rules of the
+    /// stream that it describes.
     pub(crate) fn add(&mut self, event: &Event) {
         let position = event.position;
         let number = self.tail.number;
@@ -538,7 +541,8 @@ impl View {
         Some(if is_equal { second.far } else { previous })
     }
 
-    /// The oldest full tail without a file, encoded as an event file.
+    /// Returns an encoder for the next event file to write: the oldest sealed batch of in-memory events.
+    /// Returns `None` if no batch is waiting.
     pub(crate) fn unstored(&self) -> Option<Writing> {
         let tail = self.sealed.first()?;
         let before = self.files.len().checked_sub(1).and_then(|last| self.files.get(last));

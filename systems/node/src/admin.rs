@@ -30,7 +30,7 @@ pub struct More {
     pub figures: Vec<Figure>,
 }
 
-/// A metric.
+/// A Prometheus counter or gauge without labels.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Figure {
     /// The metric's name. A name that ends in `_total` is exported as a counter, and any other as a gauge.
@@ -41,7 +41,7 @@ pub struct Figure {
     pub value: u64,
 }
 
-/// Returns the server's health and metrics.
+/// A callback that returns the server's health and metrics.
 pub(crate) type MoreFn = Arc<dyn Fn() -> More + Send + Sync>;
 
 /// Serves `/health` and `/metrics` until the node stops.

@@ -52,7 +52,8 @@ impl<W> Batch<W> {
 }
 
 /// Returns true if `envelope` is an empty append that a `later` append to the same follower makes redundant.
-/// Both announce the commit index, and the follower would respond to both.
+/// An empty append only announces the commit index, which the later append does too. Dropping it saves a
+/// message and a response.
 pub(crate) fn is_superseded(envelope: &Envelope, later: &[Envelope]) -> bool {
     let Message::Append { suffix: notice, .. } = &envelope.message else { return false };
     let replaces = |next: &Envelope| {

@@ -96,9 +96,9 @@ pub enum BadFlags {
     /// An address is invalid.
     #[error("--{flag} {url}: {why}")]
     Url {
-        /// The flag.
+        /// The name of the flag, without the leading `--`.
         flag: &'static str,
-        /// The address.
+        /// The invalid URL.
         url: String,
         /// The reason why the address is invalid.
         why: String,
@@ -245,7 +245,7 @@ pub enum JoinError {
     /// A listen address cannot be bound.
     #[error("cannot listen on {address}: {source}")]
     Listen {
-        /// The address.
+        /// The address that couldn't be bound.
         address: SocketAddr,
         /// The system's error.
         source: std::io::Error,
@@ -255,7 +255,7 @@ pub enum JoinError {
     Start {
         /// The data directory.
         folder: PathBuf,
-        /// The reason.
+        /// The error from starting the node.
         source: StartError,
     },
 }
@@ -382,8 +382,8 @@ pub async fn join_secured<M: Machine>(
     };
     let place = find_or_add(cluster, &start, security).await?;
     let bind = |address| crate::listen(address).map_err(|source| JoinError::Listen { address, source });
-    // Bind the peer port only after discovery. Nodes that start together query each other for the member
-    // list, and a closed port fails fast, whereas a bound but unserved port would make them wait.
+    // Bind the peer port only after fetching the member list. Nodes that start together query each other for
+    // the member list, and a closed port fails fast, whereas a bound but unserved port would make them wait.
     let listeners = Listeners { peers: bind(cluster.listen)?, admin: cluster.metrics.map(bind).transpose()? };
     let own = place.identity.node;
     let replica = replica::Config::new(place.identity, place.membership, SessionId(rand::random()));

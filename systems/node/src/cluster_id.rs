@@ -56,7 +56,7 @@ pub(crate) enum Claim {
     Settled(ClusterId, Index),
 }
 
-/// Which messages of a peer are accepted.
+/// The Raft messages to accept from a peer, based on comparing its cluster ID with ours.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Trust {
     All,
@@ -86,7 +86,7 @@ impl Claim {
     /// The gRPC header that carries the claim on a peer connection.
     pub(crate) const HEADER: &str = "cluster-id";
 
-    /// Parses the output of `Display`.
+    /// Parses a claim as `Display` formats it: `unknown`, `proposed ID` or `settled ID INDEX`.
     pub(crate) fn parse(text: &str) -> Option<Claim> {
         let id = |digits| u128::from_str_radix(digits, 16).ok().map(ClusterId);
         match text.split(' ').collect::<Vec<_>>()[..] {

@@ -1,5 +1,5 @@
-//! The event loop of a replica: take the events that are ready, read the clock, step, flush, send the
-//! results.
+//! The event loop that drives a Raft replica. Each iteration collects the ready events, reads the clock,
+//! passes the events to the replica, and sends the resulting messages and replies.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,7 +27,7 @@ const MAX_REQUESTS: usize = 1024;
 /// The result of a completed disk operation.
 pub(crate) type Report = (Ticket, io::Result<()>);
 
-/// A replica and everything that it is connected to.
+/// The event loop's state: a Raft replica with its input queues, timers and waiting callers.
 pub(crate) struct EventLoop<M: StateMachine> {
     pub(crate) replica: Replica<M, Box<dyn Disk + Send>>,
     pub(crate) queue: mpsc::Receiver<Request<M>>,
@@ -167,7 +167,8 @@ impl<M: Machine> EventLoop<M> {
                     continue;
                 }
                 Request::Reclaim(amount, caller) => {
-                    // Clients that time out and retry must not grow the list.
+                    // Drop callers that have stopped waiting, so that timeouts and retries don't grow
+                    // `reclaiming` without bound.
                     self.reclaiming.retain(|earlier| !earlier.is_closed());
                     self.reclaiming.push(caller);
                     self.replica.reclaim(amount);

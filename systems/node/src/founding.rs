@@ -79,7 +79,8 @@ impl DraftFolder {
 
 impl Drop for DraftFolder {
     fn drop(&mut self) {
-        // After `finish`, there is nothing to remove.
+        // Remove an unfinished temporary directory. Ignore errors, because it no longer exists after
+        // `finish`.
         let _ = fs::remove_dir_all(&self.draft);
     }
 }

@@ -29,7 +29,7 @@ pub trait Machine: StateMachine<Query: Send + 'static, Reply: Send + 'static> + 
 
 impl<M> Machine for M where M: StateMachine<Query: Send + 'static, Reply: Send + 'static> + Send + 'static {}
 
-/// An item in the queue of a replica.
+/// An input to the event loop: a Raft message from a peer, or a request from a `Handle`.
 pub(crate) enum Request<M: StateMachine> {
     Peer(Envelope),
     Call(Call<M::Query>, oneshot::Sender<Outcome<M::Reply>>),
@@ -42,7 +42,7 @@ pub(crate) enum Request<M: StateMachine> {
 /// The channel for the result of [`Handle::reclaim`].
 pub(crate) type Reclaimed = oneshot::Sender<Result<(), wal::Failure>>;
 
-/// The reason why a node could not free its space.
+/// The error from `Handle::reclaim`, which frees disk space by taking a snapshot.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReclaimError {
@@ -190,7 +190,8 @@ impl<M: StateMachine> Handle<M> {
         admin::render(&self.shared, more)
     }
 
-    /// Serves an extension on the node's ports, until the caller drops it. Only the first call has an effect.
+    /// Registers the server's handlers for the peer and metrics ports. The node holds only a weak reference,
+    /// so the caller must keep `extension` alive. Only the first call has an effect.
     pub fn extend(&self, extension: &Arc<dyn Extension>) {
         self.shared.extension.get_or_init(|| Arc::downgrade(extension));
     }
@@ -212,7 +213,7 @@ impl<M: StateMachine> Handle<M> {
         &self.shared.clock
     }
 
-    /// The node's status.
+    /// Returns the node's Raft status, its reachable peers, and whether it has halted.
     pub fn status(&self) -> Status {
         self.shared.status()
     }

@@ -48,7 +48,7 @@ pub fn start(level: &str, format: Format) {
         .with_writer(Lines(Arc::clone(&output)))
         .log_internal_errors(false)
         .with_ansi(false);
-    // This fails only if a subscriber is already set.
+    // Ignore the error, which only means that a global subscriber is already set.
     let _ = match format {
         Format::Text => filtered.with(lines).try_init(),
         Format::Json => filtered.with(lines.json()).try_init(),

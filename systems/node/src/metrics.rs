@@ -19,7 +19,7 @@ impl MetricsPage {
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
 
-    /// Adds a value. The name may have labels.
+    /// Adds one sample line. `name` may include labels, as in `requests{code="200"}`.
     pub fn line(&mut self, name: &str, value: impl Display) {
         let _ = writeln!(self.0, "{name} {value}");
     }

@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status};
 
-/// The header with the digest.
+/// The gRPC header that carries the digest of the peer password.
 const HEADER: &str = "peer-password-bin";
 /// The status code for a password mismatch or a TLS rejection. No other error uses it.
 pub(crate) const REFUSED: Code = Code::Unauthenticated;
@@ -52,7 +52,8 @@ impl Password {
     pub fn check(&self, given: Option<&[u8]>) -> Result<(), WrongPassword> {
         let is_same = match (self.digest(), given) {
             (None, None) => true,
-            // Hash both again, so that timing reveals nothing even if the compiler short-circuits the loop.
+            // Compare hashes of the two digests, so that timing reveals nothing about our digest even if the
+            // compiler short-circuits the loop.
             (Some(own), Some(given)) => {
                 let pairs = Sha256::digest(own).into_iter().zip(Sha256::digest(given));
                 pairs.fold(0, |bits, (own, given)| bits | (own ^ given)) == 0

@@ -96,7 +96,7 @@ pub enum Misplaced {
          --initial-cluster-state existing"
     )]
     Blank {
-        /// The member.
+        /// The node ID of the member whose data is lost.
         node: NodeId,
         /// The member's peer URL.
         url: String,
@@ -112,7 +112,7 @@ pub enum Misplaced {
     NotNew {
         /// The cluster's name.
         cluster: String,
-        /// The member.
+        /// This node's ID according to `--initial-cluster`.
         node: NodeId,
         /// The member's peer URL.
         url: String,
@@ -192,8 +192,8 @@ async fn admit_restored(
         .map_err(|source| Misplaced::Folder { folder: folder.to_owned(), source })
 }
 
-/// Builds the `Place` from an existing data directory. Opening the log later verifies that the directory
-/// belongs to this node.
+/// Loads the node's identity and initial membership from an existing data directory. Opening the log later
+/// verifies that the directory belongs to this node.
 fn saved_place(plan: &Start, found: Identity) -> Result<Place, BadMembers> {
     let token = plan.members.token();
     let cluster = if found.token() == token { found.cluster.clone() } else { token.to_owned() };

@@ -61,7 +61,7 @@ pub(crate) async fn publish<M: Machine>(handle: Handle<M>, own: NodeId, about: A
                 continue;
             }
         };
-        // Log each reason once.
+        // Log a failure only if it differs from the previous failure.
         if why != last {
             tracing::info!(node = %own, why, "cannot publish this node's name and addresses, or become a voter, yet; retrying");
             last = why;
@@ -69,7 +69,7 @@ pub(crate) async fn publish<M: Machine>(handle: Handle<M>, own: NodeId, about: A
     }
 }
 
-/// Why no change is requested.
+/// The reason why this node doesn't request an update of its membership entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum NoChange {
     UpToDate,

@@ -6,7 +6,7 @@ use crate::accept::raise_descriptor_limit;
 use crate::password::Password;
 use crate::tls::Tls;
 
-/// The largest number of descriptors that a port gets for unfinished handshakes.
+/// The maximum number of extra file descriptors that a port reserves for TLS handshakes in progress.
 const MAX_HANDSHAKES: usize = 2048;
 
 /// The credentials that a node requires from callers and presents to its peers. By default there are none.

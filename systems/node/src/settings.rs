@@ -1,4 +1,4 @@
-//! Turns the configuration of another server, such as etcd or Redis, into flags.
+//! Helpers for converting an etcd or Redis configuration to our servers' command-line flags.
 //!
 //! A setting becomes the flag of the same name, unless the command line has that flag. Each server decides
 //! how to handle settings that have no matching flag.

@@ -26,7 +26,7 @@ pub(crate) struct Signals {
     stop: BoxFuture<'static, ()>,
     removed: BoxFuture<'static, ()>,
     alarm: BoxFuture<'static, ()>,
-    /// When the alarm completes, if it is set.
+    /// The deadline at which `alarm` fires, or `None` if no alarm is set.
     alarm_at: Option<Mono>,
 }
 

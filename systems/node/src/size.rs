@@ -1,4 +1,4 @@
-//! Sizes on the command line.
+//! Parses byte sizes such as `16mb` in command-line flags.
 
 /// Parses a number of bytes as Redis writes it: `k`, `m` and `g` are powers of 1000, `kb`, `mb` and `gb`
 /// of 1024.

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use raft::{Mono, Now, Wall};
 
-/// The largest change, in nanoseconds, that does not count as a jump.
+/// The largest wall clock adjustment, in nanoseconds, that is accepted immediately instead of being treated
+/// as a jump.
 const NEAR: i128 = 1_000_000_000;
 /// How long a jump must persist before it is accepted.
 const SETTLE_TIME: Duration = Duration::from_mins(1);

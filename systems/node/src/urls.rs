@@ -1,4 +1,5 @@
-//! Addresses in flags: `http://host:port` or `https://host:port`.
+//! Parses and validates the URLs in command-line flags, which have the form `http://host:port` or
+//! `https://host:port`.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs};

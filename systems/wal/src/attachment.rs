@@ -1,5 +1,5 @@
-//! The on-disk format of attachments, which are immutable parts of the state that are stored in separate
-//! files.
+//! The on-disk format of attachments, which are immutable parts of the state machine's data that are stored
+//! outside its snapshots, such as the event store's event files.
 //!
 //! ```text
 //! content
@@ -179,9 +179,9 @@ pub(crate) fn obsolete(names: &[String]) -> impl Iterator<Item = String> {
     names.iter().filter(move |name| drafts.contains(&name.as_str())).cloned()
 }
 
-/// Methods for attachments.
+/// Methods for writing and reading attachments, the immutable files that snapshots refer to.
 impl<D: Disk> Wal<D> {
-    /// Whether an attachment from this source is being written.
+    /// True if an attachment from `source` (this node or a peer) is currently being written.
     pub fn files_attachment(&self, source: Source) -> bool {
         self.attachments.writing.contains_key(&source)
     }

@@ -31,22 +31,22 @@ pub const DRAFT: &str = ".part";
 pub enum Change {
     /// Changes the content of a file.
     Edit(FileId, Edit),
-    /// See [`Disk::sync`].
+    /// Makes a file's contents durable. See [`Disk::sync`].
     Sync(FileId),
-    /// See [`Disk::rename`].
+    /// Renames a file from the first name to the second. See [`Disk::rename`].
     Rename(String, String),
-    /// See [`Disk::remove`].
+    /// Removes the named file. See [`Disk::remove`].
     Remove(String),
-    /// See [`Disk::sync_dir`].
+    /// Makes file creations, renames and removals durable. See [`Disk::sync_dir`].
     SyncDir,
 }
 
 /// A change to a file's contents.
 #[derive(Clone, Debug)]
 pub enum Edit {
-    /// See [`Disk::write_at`].
+    /// Writes the bytes at the given offset. See [`Disk::write_at`].
     Write(u64, Bytes),
-    /// See [`Disk::set_len`].
+    /// Truncates or extends the file to this length. See [`Disk::set_len`].
     SetLen(u64),
 }
 

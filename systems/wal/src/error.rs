@@ -108,7 +108,7 @@ pub fn is_for_lack_of_room(kind: io::ErrorKind) -> bool {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{what}: {error}")]
 pub struct Failure {
-    /// The operation and its file.
+    /// A description of the failed operation, such as "creating taken.part".
     pub what: String,
     /// The operating system's error message.
     pub error: String,

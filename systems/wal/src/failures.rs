@@ -10,7 +10,7 @@ use crate::disk::Ticket;
 #[derive(Debug, Default)]
 pub(crate) struct Failures {
     first: Option<(Ticket, StoredError)>,
-    /// The errors of changes to drafts. Cleared whenever a draft is opened.
+    /// The errors of failed operations on drafts (temporary files). Cleared whenever a new draft is opened.
     drafts: BTreeMap<Ticket, StoredError>,
 }
 
@@ -24,7 +24,8 @@ impl StoredError {
 }
 
 impl Failures {
-    /// Records the result of a change.
+    /// Remembers the error if the disk operation `ticket` failed. `of_draft` is true for an operation on a
+    /// temporary file, whose failure isn't fatal.
     pub(crate) fn record(&mut self, ticket: Ticket, result: &io::Result<()>, of_draft: bool) {
         let (Err(error), None) = (result, &self.first) else { return };
         let why = StoredError(error.kind(), error.to_string());

@@ -1,4 +1,5 @@
-//! Reads or creates the `identity` and `hard` files on startup.
+//! Reads or creates two files on startup: `identity`, which names the node that owns the directory, and
+//! `hard`, which holds the Raft term and vote.
 
 use bytes::Bytes;
 

@@ -35,7 +35,7 @@ use crate::segment::SegmentNumber;
 /// A byte position in the log's segment files. Positions compare in log order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Position {
-    /// The segment.
+    /// The number of the segment file.
     pub segment: SegmentNumber,
     /// The offset in the segment.
     pub offset: u64,
@@ -67,7 +67,7 @@ pub const FILE: &str = "hard";
 /// The distance between the file's two slots, in bytes. They are a page apart so that a torn page can't
 /// damage both.
 const SLOT_DISTANCE: u64 = 4096;
-/// The length of the file, which does not change.
+/// The fixed size of the `hard` file in bytes: one page for each of its two slots.
 pub const LENGTH: usize = 2 * 4096;
 const SLOT_LENGTH: usize = 64;
 const MAGIC: [u8; 4] = *b"hard";
@@ -79,7 +79,7 @@ impl Hard {
         (self.sequence % 2) * SLOT_DISTANCE
     }
 
-    /// Encodes a slot.
+    /// Encodes this state, with a checksum, for one of the `hard` file's two slots.
     pub fn encode(&self) -> Vec<u8> {
         let mut slot = Vec::with_capacity(SLOT_LENGTH);
         slot.put_slice(&MAGIC);

@@ -80,7 +80,7 @@ impl Default for Options {
 /// The result of asynchronous disk work, as returned by [`Wal::completed`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Completion {
-    /// This group and all earlier ones are durable.
+    /// This group (batch of log writes) and all earlier groups are durable.
     Durable(GroupNumber),
     /// A disk operation failed. The disk's contents are now unknown, so the node must stop.
     Failed(Failure),
@@ -228,7 +228,8 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// Makes the recovered log durable, and invalidates everything else on the disk.
+    /// Finishes recovery: syncs the recovered log, marks any records after its end as stale, and removes
+    /// obsolete files.
     fn make_durable(
         &mut self,
         (covered, obsolete): (Vec<SegmentNumber>, Vec<(String, Option<FileId>)>),
@@ -282,8 +283,8 @@ impl<D: Disk> Wal<D> {
         self.disk.wait(done).map_err(failed)
     }
 
-    /// Begins to write a group, and returns its number. [`completed`](Wal::completed) returns the number
-    /// again when the group is durable.
+    /// Starts writing a group (a batch of entries and hard state), and returns its number.
+    /// [`completed`](Wal::completed) returns the number again when the group is durable.
     ///
     /// The group must not be empty, and no other group may be in flight.
     pub fn append(&mut self, group: Group) -> Result<GroupNumber, Failure> {
@@ -347,7 +348,8 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// Blocks until all planned steps have finished, and returns the last completion.
+    /// Blocks until the log's queued disk operations have finished, and returns the last resulting
+    /// `Completion`, if any.
     pub fn settle(&mut self) -> Option<Completion> {
         let mut completion = if self.waiting.is_empty() { self.advance() } else { None };
         while let Some((&ticket, _)) = self.waiting.first_key_value() {

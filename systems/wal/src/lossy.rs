@@ -13,7 +13,8 @@
 //!
 //! As on any disk, an interrupted sync may or may not take effect.
 //!
-//! # Measuring the loss The number of bytes that are only in memory is also written to the small file
+//! # Measuring the loss
+//! The number of bytes that are only in memory is also written to the small file
 //! [`COUNT`], without a sync. That file survives `kill -9` and shows how much was lost. It may overcount if a
 //! sync was in progress.
 //!

@@ -192,7 +192,7 @@ impl MemoryDisk {
         self.state().lies_about_sync = true;
     }
 
-    /// Flips a stored bit.
+    /// Simulates corruption by flipping the bit at index `bit` of the file `path`.
     pub fn flip(&self, path: &str, bit: usize) {
         let mut state = self.state();
         let file = state.file_named(path);

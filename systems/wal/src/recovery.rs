@@ -41,7 +41,7 @@ use crate::segment::{Chain, Header, SegmentNumber};
 /// The recovered state of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Recovered {
-    /// The term and the vote.
+    /// Raft's persisted hard state: the current term and vote.
     pub hard: HardState,
     /// The latest snapshot.
     pub snapshot: Option<Checkpoint>,
@@ -51,7 +51,7 @@ pub struct Recovered {
     pub cut: Option<Cut>,
 }
 
-/// The beginning of a torn write.
+/// The location of a torn (partially persisted) write, at which recovery truncated the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Cut {
     /// The name of the segment file.
@@ -85,7 +85,8 @@ impl Before {
 
 /// The result of reading and validating the log on startup.
 pub(crate) struct Scan {
-    /// The entry before the first one in the log. Its term is unknown if it is no longer on disk.
+    /// The entry just before the log's first entry. Its term is 0 (unknown) unless it is the snapshot's last
+    /// entry.
     pub(crate) before: Before,
     pub(crate) entries: Vec<Entry>,
     pub(crate) places: Vec<Place>,
@@ -241,7 +242,7 @@ struct Reader {
     /// The last entry that the snapshot covers.
     base: EntryId,
     before: Before,
-    /// The group of the last valid record.
+    /// The group number (write batch) of the last valid record that was read.
     group: GroupNumber,
     /// The entries after the snapshot.
     entries: Vec<Entry>,

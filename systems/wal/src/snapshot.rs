@@ -74,7 +74,7 @@ const MAGIC: [u8; 8] = *b"raft-snp";
 const VERSION: u16 = 1;
 /// The size in bytes of the header's fixed fields: magic, version, checkpoint length and cluster hash.
 const PREAMBLE: usize = 8 + 2 + 2 + 16;
-/// The size of length and checksum, which precede each piece.
+/// The size in bytes of the length and checksum fields that precede each piece of a snapshot file.
 const PIECE_HEADER: u64 = 4 + 4;
 const FOOTER: u64 = 4 + 8 + 4;
 /// The size of each read when verifying a snapshot, in bytes.
@@ -422,7 +422,8 @@ impl<D: Disk> Wal<D> {
         Ok(Some((stored.length, Bytes::from(bytes).slice(skip.min(end)..end))))
     }
 
-    /// The pieces of the latest snapshot, in the order in which they were added.
+    /// Iterates over the latest snapshot's pieces (chunks of serialized state), in the order in which they
+    /// were written.
     pub fn pieces(&self) -> Pieces<'_, D> {
         let offset = self.snapshots.last().map_or(0, |stored| {
             let header = header(self.cluster, &stored.checkpoint);

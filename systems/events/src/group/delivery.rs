@@ -22,7 +22,8 @@ use crate::links::{self, Item, Target};
 use crate::metadata::{DELETED, METADATA_TYPE, Rules};
 use crate::view::View;
 
-/// True if the group skips an item whichever consumer it is assigned to.
+/// True if `item` is a link whose target is gone, and the group can skip it without checking a consumer's
+/// permissions.
 pub(super) fn skips_for_everyone(view: &View, item: &Item) -> bool {
     match item.target {
         Target::Gone => true,
@@ -42,7 +43,8 @@ pub(super) fn skips_if_forbidden(view: &View, cause: &Event, now: Wall) -> bool 
     deleted_stream(&cause.stream, &cause.sent).is_some() || !links::is_visible(view, cause, now)
 }
 
-/// Returns an item as this caller receives it, or `None` if the group skips it.
+/// Prepares `item` for delivery to `caller`, by hiding any link target that the caller may not read. Returns
+/// `None` if the item should be skipped.
 pub(super) fn for_consumer(view: &View, caller: &Caller, mut item: Item) -> Option<Item> {
     match &mut item.target {
         Target::Unresolved => {}

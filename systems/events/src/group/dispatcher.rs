@@ -33,13 +33,14 @@ const MAX_PARKED: usize = 100;
 /// the log.
 const PARKING_DELAY: Duration = Duration::from_secs(2);
 
-/// Hands out the events of one version of a group. It does no I/O except reading events, and has no clock.
+/// Distributes a consumer group's events among its consumers. Updating the group requires a new dispatcher.
+/// It does no I/O except reading events, and has no clock.
 ///
 /// Call [`step`](Dispatcher::step) after any other call, whenever the store changes, and at the due time that
 /// the last step returned.
 #[derive(Debug)]
 pub struct Dispatcher {
-    /// The group as it was when the dispatcher began.
+    /// A copy of the group's replicated state, taken when this dispatcher was created.
     group: Group,
     /// The cursor that reads the group's source in order.
     cursor: Cursor,
@@ -47,8 +48,8 @@ pub struct Dispatcher {
     /// The revision of the next parked event to replay.
     next_replayed: u64,
     window: Window,
-    /// The ID of the latest `Progress` entry. The entry has been applied once the stored group has the same
-    /// ID.
+    /// The ID of the latest checkpoint (`Progress`) log entry that this dispatcher proposed. The entry has
+    /// been applied once `Group::last_write` in the store equals this ID.
     last_write: u64,
     unconfirmed: Option<Write>,
     /// The value of `window.finished` when the last checkpoint was written, excluding events that were still
@@ -138,7 +139,8 @@ impl Dispatcher {
         self.cursor.wakes_for()
     }
 
-    /// See [`Cursor::uses_index`].
+    /// True if the dispatcher reads through the index of categories and event types. See
+    /// [`Cursor::uses_index`].
     pub fn uses_index(&self) -> bool {
         self.cursor.uses_index()
     }
@@ -224,7 +226,8 @@ impl Dispatcher {
 
     /// Reads a page of the events that are assigned to a consumer, and were not sent to it yet.
     ///
-    /// # Errors The first event cannot be read.
+    /// # Errors
+    /// The first event cannot be read.
     pub fn take(
         &mut self,
         consumer: ConsumerId,
@@ -347,7 +350,8 @@ impl Dispatcher {
         Ok(!is_last)
     }
 
-    /// Reads a page of the parked events before a revision.
+    /// Reads the next page of parked events into the window for replay. `until` is the exclusive end revision
+    /// in the parked stream.
     fn read_parked(
         &mut self,
         view: &View,
@@ -428,7 +432,8 @@ impl Dispatcher {
         if is_delayed { parking.since.after(PARKING_DELAY) } else { parking.since }
     }
 
-    /// When the next log entry is due. None if there is nothing to write.
+    /// Returns when the next log entry (a checkpoint, parked events or a retry) should be proposed, or `None`
+    /// if there is nothing to write.
     fn write_due(&mut self, view: &View, group: &Group, now: Mono) -> Option<Mono> {
         if let Some(write) = &self.unconfirmed {
             return Some(write.sent.after(RESEND_AFTER));

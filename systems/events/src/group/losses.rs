@@ -1,4 +1,5 @@
-//! Counts the events that a scavenge erases before a group has finished them.
+//! Counts the events that a scavenge (an offline rewrite of a backup) erases before a consumer group has
+//! processed them.
 //!
 //! A backup only has each group's checkpoint, so all of a group's events after the checkpoint count as
 //! unfinished. The counting needs no index, because a scavenge must not write one into the backup that it
@@ -24,7 +25,7 @@ pub struct Losses {
     all: Vec<(Option<Filter>, Tally)>,
 }
 
-/// A stream of computed links, and its groups.
+/// A computed stream such as `$ce-order`, and the loss counters of the consumer groups that read it.
 #[derive(Debug)]
 struct LinkStream {
     selection: Selection,
@@ -93,7 +94,7 @@ impl Losses {
         }
     }
 
-    /// Returns each group that loses events, and their number, ordered by group.
+    /// Returns `(group ID, number of lost events)` for each group that loses events, sorted by ID.
     pub fn by_group(&self) -> Vec<(&GroupId, u64)> {
         let link_streams = self.link_streams.values().flat_map(|links| &links.groups);
         let all = self.all.iter().map(|(_, tally)| tally);

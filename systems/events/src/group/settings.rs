@@ -54,7 +54,7 @@ impl fmt::Display for GroupId {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Start {
-    /// With the event at this position or revision.
+    /// The group starts with the event at this position (in `$all`) or revision (in a stream).
     At(u64),
     /// After the events that exist when the group is created.
     End,
@@ -79,13 +79,13 @@ pub enum Strategy {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Settings {
-    /// Where the group begins. An update of this has no effect once there is a checkpoint.
+    /// Where the group starts reading. Changing this setting has no effect once the group has a checkpoint.
     pub start: Start,
     /// Whether consumers get the targets of links.
     pub resolves_links: bool,
     /// Which consumer gets an event.
     pub strategy: Strategy,
-    /// How long a consumer may take for an event, in milliseconds; 0 for no limit.
+    /// How long a consumer has to ack or nack an event, in milliseconds. 0 means no limit.
     pub timeout_ms: u32,
     /// The maximum number of times that an event is retried before it is parked.
     pub max_retries: u32,
@@ -130,7 +130,7 @@ impl Default for Settings {
     }
 }
 
-/// A filter as a client has sent it.
+/// An uncompiled event filter: the prefixes or regular expression that a client sent.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FilterText {
@@ -140,13 +140,14 @@ pub struct FilterText {
 }
 
 impl FilterText {
-    /// Selects fields that begin with one of the prefixes or, if there are none, that match the regular
-    /// expression.
+    /// Creates a filter for events whose `field` starts with one of `prefixes`. If `prefixes` is empty, the
+    /// field must match the regular `expression` instead.
     pub fn new(field: Field, expression: String, prefixes: Vec<String>) -> FilterText {
         FilterText { is_of_types: field == Field::Type, expression, prefixes }
     }
 
-    /// Compiles the filter. A prefix of streams that begins with `$idx-` names an index.
+    /// Compiles the filter. A stream name prefix that starts with `$idx-`, such as `$idx-ce-order`, selects
+    /// an index.
     ///
     /// # Errors
     /// The expression is invalid, or the index does not exist.
@@ -181,11 +182,11 @@ impl fmt::Display for FilterText {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Definition {
-    /// Its source and its name.
+    /// The group's name, and the stream that it reads.
     pub id: GroupId,
-    /// For a group on `$all`: the events that it gets. This cannot be updated.
+    /// An optional event filter, for a group on `$all`. It can't be changed after the group is created.
     pub filter: Option<FilterText>,
-    /// Its settings.
+    /// The group's delivery and checkpoint settings.
     pub settings: Settings,
 }
 
@@ -193,7 +194,7 @@ pub struct Definition {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidGroup {
-    /// A name is missing.
+    /// The group name or the stream name is empty.
     #[error("a group needs a name and a stream")]
     Unnamed,
     /// The group name and stream name are too long to form the name of the group's parked stream.

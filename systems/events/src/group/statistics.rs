@@ -1,4 +1,4 @@
-//! The counters that a dispatcher reports.
+//! Delivery statistics for a consumer group and each of its consumers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The unfinished events of a group, and the consumers that have them.
+//! A consumer group's *window*: the events that it has read but that aren't acked or parked yet, and their
+//! assignment to consumers.
 //!
 //! An event waits, is assigned to a consumer, and is finished by a response. After a timeout or a nack it
 //! waits again, or is parked if it has no retries left. After a disconnect it always waits again. The window
@@ -47,9 +48,9 @@ pub enum Action {
 /// first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Key {
-    /// At this revision of the stream of parked events.
+    /// A parked event that is being replayed, identified by its revision in the parked stream.
     Replayed(u64),
-    /// At this position or revision of the group's source.
+    /// An event from the group's source, identified by its position (in `$all`) or revision (in a stream).
     Source(u64),
 }
 
@@ -58,7 +59,7 @@ pub(super) enum Key {
 pub(super) struct Unfinished {
     /// The event ID that consumers use in acks and nacks.
     pub(super) id: EventId,
-    /// Its position or revision in the group's source.
+    /// The event's position (for a group on `$all`) or its revision in the group's stream.
     pub(super) place: u64,
     pub(super) position: u64,
     /// A hash of the event's stream or correlation ID. With a pinning strategy, events with the same hash go
@@ -72,8 +73,8 @@ struct Entry {
     /// The number of deliveries that did not finish the event. Consumers see it as the retry count, as in
     /// `KurrentDB`.
     retries: u32,
-    /// The number of those deliveries that ended with a nack or a timeout. Only these count toward the retry
-    /// limit.
+    /// The number of deliveries that ended with a nack or a timeout. Unlike disconnects, these count toward
+    /// the retry limit.
     failures: u32,
     /// For each consumer, how many of `failures` were timeouts while that consumer was stuck on a different
     /// event. They are subtracted from `failures` if the consumer disconnects.
@@ -237,7 +238,8 @@ impl Window {
         }
     }
 
-    /// The event of a consumer that times out first, and the time at which it does.
+    /// Returns the earliest deadline among the consumer's events, and that event's key. Returns `None` if the
+    /// consumer has no events or timeouts are disabled.
     fn first_timeout(&self, consumer: &Consumer) -> Option<(Mono, Key)> {
         if self.settings.timeout_ms == 0 {
             return None;
@@ -252,7 +254,7 @@ impl Window {
         timeouts.map(|(deadline, _)| deadline).min()
     }
 
-    /// Takes back the events that have timed out.
+    /// Unassigns the events whose ack deadline has passed, and requeues or parks them.
     pub(super) fn expire(&mut self, now: Mono) {
         let ids: Vec<ConsumerId> = self.consumers.keys().copied().collect();
         for id in ids {

@@ -1,4 +1,4 @@
-//! Links to deletions, in `$ce-CATEGORY` and `$et-$deleted`.
+//! Shows stream deletions as link events in the computed streams `$ce-CATEGORY` and `$et-$deleted`.
 //!
 //! A link's revision is the number of links before it, and subscribers and groups store revisions as
 //! checkpoints. Releases at feature level 1 don't link deletions, so linking an old deletion would renumber
@@ -27,7 +27,7 @@ pub fn enable_command() -> Bytes {
     out.into()
 }
 
-/// True if new deletions get links.
+/// True if stream deletions from now on appear as links in `$ce-CATEGORY` and `$et-$deleted`.
 pub fn are_enabled(view: &View) -> bool {
     view.deletion_links_from.is_some()
 }

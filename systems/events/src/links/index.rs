@@ -219,7 +219,8 @@ impl<F: Files> Archive<F> {
         Ok(look(&offsets[..visible]))
     }
 
-    /// Loads the segment of a file, or computes and stores it.
+    /// Loads the index segment of an event file from disk. If it is missing or corrupt, rebuilds and saves
+    /// it.
     fn segment(&self, view: &View, part: &Part, hash: &[u8; 32]) -> Result<Segment, Damaged> {
         let begun = lock(&self.links.builders).remove(&part.number);
         if let Some(segment) = Segment::load(self.files(), part.number, hash) {

@@ -26,7 +26,8 @@ use crate::view::View;
 
 /// The event type of a link.
 const LINK: &[u8] = b"$>";
-/// The revision that `KurrentDB` gives every tombstone, and therefore writes in a link to one.
+/// The revision that `KurrentDB` gives every tombstone event. Our links to tombstones use it too, for
+/// compatibility.
 const TOMBSTONE_REVISION: u64 = i64::MAX as u64;
 
 /// An event that a read returns, together with its target if the event is a resolved link.

@@ -1,4 +1,5 @@
-//! The index of one event file, or of the events in memory that will become one.
+//! An index segment, which lists the events of each selection (such as a category or event type) within one
+//! event file or in-memory tail.
 //!
 //! It is stored as two files, so that counting the events of a selection reads only the small one. All
 //! numbers are little-endian:
@@ -75,7 +76,8 @@ impl Builder {
 pub(super) struct Counts(Vec<(Key, u32)>);
 
 impl Counts {
-    /// Reads the stored counts of an event file with this number and hash.
+    /// Loads the lookup table of event file `number`, whose SHA-256 is `hash`. Returns `None` if the table is
+    /// missing or invalid.
     pub(super) fn load(files: &impl Files, number: u64, hash: &[u8; 32]) -> Option<Counts> {
         let content = load(files, &name(number, "counts"), hash)?;
         let (rows, _) = content.as_chunks::<20>();

@@ -88,8 +88,8 @@ impl Selection {
     }
 }
 
-/// The kind and the name of each selection that contains an event. Events in system streams are in none,
-/// except for the metadata event that records a soft delete.
+/// Returns the kind and name of each index selection that contains `event`. Events in system streams aren't
+/// indexed. If `links_deletion` is true, tombstones and soft-delete metadata events are indexed as deletions.
 pub(super) fn selections_of(event: &Event, links_deletion: bool) -> impl Iterator<Item = (Kind, &[u8])> {
     let selections = if links_deletion && let Some(stream) = deleted_stream(&event.stream, &event.sent) {
         let deletion = category(stream).map(|(_, name)| (Kind::Deletion, name));

@@ -1,4 +1,4 @@
-//! Users and ACLs in the state machine.
+//! Tests users and ACLs in the state machine.
 
 use bytes::Bytes;
 use events::access::{AccessError, AuthStore, Caller, Change, StoredSettings};

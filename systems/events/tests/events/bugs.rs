@@ -107,7 +107,7 @@ fn seal_by_local_clock() {
     let sealed = |bug| {
         let mut store = store(bug);
         apply(&mut store, 1, append(Expected::Any, &[1]));
-        // Another process restores a snapshot of this one.
+        // Simulate a second node by restoring a snapshot of the first store.
         let mut other = self::store(bug);
         other.restore(&mut store.freeze()).unwrap();
         for second in [8, 12] {

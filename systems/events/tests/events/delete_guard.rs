@@ -12,7 +12,8 @@ use crate::scavenge::{request, stream};
 use crate::testing::Node;
 
 const DELETED: &str = r#"{"$tb":9223372036854775807}"#;
-/// Metadata that hides nothing. The server rejects the last two, but the state machine must not rely on that.
+/// Metadata values that hide no events. The last two are invalid. The server rejects them, but the state
+/// machine must handle them too.
 const UNRESTRICTED: &[&str] =
     &["{}", r#"{"$acl":{"$r":"hr"}}"#, r#"{"$tb":null}"#, r#"{"$maxCount":999}"#, r#"{"$tb":-1}"#, "{"];
 

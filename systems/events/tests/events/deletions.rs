@@ -1,4 +1,4 @@
-//! Links to deletions, and categories whose streams contain links.
+//! Tests how computed streams such as `$ce-person` show stream deletions and client-written links.
 
 use bytes::Bytes;
 use events::cursor::{Begin, Request, Source};

@@ -1,4 +1,4 @@
-//! Gaps in positions, which a restore can leave.
+//! Tests reads across gaps in event positions, which `restore --bump-position` creates.
 
 use events::audit::Audit;
 use events::cursor::{Begin, Request, Source};
@@ -10,7 +10,8 @@ fn positions(node: &Node, request: Request) -> Vec<u64> {
     node.read(request).iter().map(|item| item.event().position).collect()
 }
 
-/// Compares every way of finding events with the positions that the store should have.
+/// Checks that reads and lookups agree with the expected positions: `all` for `$all`, and `orders` for the
+/// order events.
 fn check(node: &Node, all: &[u64], orders: &[u64]) {
     let view = node.store.view();
     assert_eq!(view.event_count(), all.len() as u64);

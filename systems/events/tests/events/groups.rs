@@ -256,7 +256,8 @@ fn responses_to_later_events_do_not_extend_a_timeout() {
     leader.wait(20);
     leader.answer(worker, &got[2..3], &Action::Finish);
 
-    // The timeout of b started with the response to a, and the timeout of d with the response to c.
+    // An event's timeout restarts when the consumer responds to the event before it. So `b` times out 30 s
+    // after the response to `a`, and `d` 30 s after the response to `c`.
     leader.wait(9);
     assert_eq!(data(&leader.receive(worker)), "");
     leader.wait(1);

@@ -1,4 +1,4 @@
-//! The event store as a state machine, without a network.
+//! Tests the event store's state machine directly, without a server or network.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod access;

@@ -137,7 +137,8 @@ fn assert_same_streams(old: &Node, new: &Node) {
         request.is_back = is_back;
         request.most = Some(count);
         request.resolves_links = true;
-        // A link to a soft delete resolves to a redacted event, so only compare that event's identity.
+        // The scavenge redacts the metadata event of a soft delete, so ignore that event's data when
+        // comparing.
         let parts = |item: Item| {
             let (mut event, link) = item.into_parts();
             if let Some(target) = &mut event

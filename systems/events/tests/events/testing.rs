@@ -1,4 +1,4 @@
-//! A store with its event files and its index in memory.
+//! A test fixture: a store whose event files and index files are kept in memory.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -55,7 +55,7 @@ impl Files for Disk {
 pub(crate) struct Node {
     pub(crate) store: Store,
     pub(crate) archive: Archive<Disk>,
-    /// The time of new entries and of reads.
+    /// The simulated wall-clock time, used to timestamp log entries and to evaluate `$maxAge` in reads.
     pub(crate) now: Wall,
     /// A counter that supplies both log indexes and unique event IDs.
     last: u64,
@@ -115,7 +115,7 @@ impl Node {
         node
     }
 
-    /// Checks the files and the state, and returns all stored events.
+    /// Runs an integrity audit that must pass, and returns all stored events.
     pub(crate) fn audited_events(&self) -> Vec<events::Event> {
         let mut audit = Audit::new(self.store.view());
         for number in 1..=self.store.files() as u64 {

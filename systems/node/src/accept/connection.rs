@@ -45,7 +45,7 @@ impl Accepted {
         share.add_silent(&close);
         let closed = CancellationToken::clone(&close).cancelled_owned();
         let end = Box::pin(async {
-            // Timeout or cancellation: both close the connection.
+            // Ignore the result, because the connection is closed after either a timeout or an eviction.
             let _ = tokio::time::timeout(SILENCE_TIMEOUT, closed).await;
         });
         Accepted {
@@ -56,7 +56,8 @@ impl Accepted {
         }
     }
 
-    /// The stream of a new connection, and a future that completes when the connection must be closed.
+    /// Returns a new connection's stream, and a future that completes if the client stays silent for too long
+    /// or the connection is evicted.
     pub(crate) fn stream_and_deadline(&mut self) -> (&mut Stream<TcpStream>, impl Future<Output = ()>) {
         let silence = self.silence.as_mut().expect("nothing has been read yet");
         (&mut self.stream, silence.end.as_mut())

@@ -62,7 +62,8 @@ pub fn raise_descriptor_limit() -> usize {
     usize::try_from(limit).unwrap_or(usize::MAX)
 }
 
-/// How many descriptors are reserved for the node.
+/// Returns how many of the process's file descriptors to keep from clients, for the log, peers and the admin
+/// port.
 fn reserve(descriptors: usize) -> usize {
     RESERVED.min(descriptors / 2)
 }
@@ -84,7 +85,7 @@ struct Inner {
     /// The connections whose clients have yet to send their first bytes, oldest first. Cancelling a token
     /// closes its connection.
     silent: Mutex<VecDeque<Weak<CancellationToken>>>,
-    /// True if a warning about this share has been logged, so that it is not repeated.
+    /// True if a warning about running out of connections has been logged, so that it is not repeated.
     is_known_full: AtomicBool,
 }
 

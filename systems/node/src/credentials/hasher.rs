@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 use super::turns::{Turn, Turns};
 use super::{CredentialsError, hash_password, matches};
 
-/// The size of each of the cache's two generations.
+/// The maximum number of entries in each of the password cache's two sets, `current` and `previous`.
 const MAX_CACHED: usize = 8192;
 /// After a wrong password, no other password from that address is checked for this long.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
@@ -31,7 +31,7 @@ struct Inner {
     salt: [u8; 32],
     verified: Mutex<Cache>,
     turns: Turns,
-    /// Has one permit, so that hashing never takes more than one core.
+    /// A semaphore with one permit, so that password hashing never uses more than one core.
     worker: Arc<Semaphore>,
 }
 
@@ -102,7 +102,7 @@ impl PasswordHasher {
         let password = password.to_owned();
         let hash = hash.map(str::to_owned);
         let hasher = self.clone();
-        // The check has its own task, so that a client can't skip the delay by cancelling its call.
+        // Run the check in its own task, so that a client can't avoid `FAILURE_DELAY` by cancelling its call.
         let check = tokio::spawn(async move {
             let _turn = turn;
             if hasher.run(move || matches(&password, hash.as_deref())).await? {
@@ -126,12 +126,12 @@ impl PasswordHasher {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, CredentialsError> {
         let permit = Arc::clone(&self.0.worker).acquire_owned().await.expect("the semaphore is never closed");
-        // The thread owns the permit, because it keeps running even if the caller gives up.
+        // Move the permit into the blocking task, which keeps running even if the caller is cancelled.
         let result = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             work()
         });
-        // The task is only cancelled when the server stops.
+        // Report a cancelled or panicked task as `Busy`. Cancellation only happens during shutdown.
         result.await.map_err(|_| CredentialsError::Busy)
     }
 

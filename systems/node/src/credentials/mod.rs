@@ -18,7 +18,7 @@ pub use hasher::PasswordHasher;
 
 /// bcrypt ignores everything after this many bytes.
 const MAX_PASSWORD_BYTES: usize = 72;
-/// The cost of new hashes, which is also etcd's default.
+/// The bcrypt cost factor for new password hashes. It matches etcd's default.
 const COST: u32 = 10;
 /// The bcrypt costs that a stored hash may have. Each increment doubles the hashing time, so checking a
 /// costlier hash would stall all other logins.
@@ -56,7 +56,8 @@ pub fn is_password_hash(hash: &str) -> bool {
 /// Checks a password against a hash. This blocks.
 fn matches(password: &str, hash: Option<&str>) -> bool {
     let Some(hash) = hash.filter(|hash| is_password_hash(hash)) else {
-        // Take as long as a real check, so that the response time doesn't reveal which users exist.
+        // There is no valid hash, so hash a dummy password. The response then takes as long as a real check,
+        // and doesn't reveal which users exist.
         std::hint::black_box(hash_password("")).ok();
         return false;
     };

@@ -69,7 +69,7 @@ struct Session<'a> {
 pub(super) async fn run(cluster: Supervisor<'_>, signals: Signals) -> Result<(), ClusterError> {
     let view = View::open()?;
     let input = if screen::is_background_job() { Input::empty() } else { Input::from_stdin()? };
-    // A script's actions wait for the startup, so that its first `kill` finds a leader.
+    // Start by waiting for the cluster to be ready, so that a script's first `kill` finds a leader.
     let task = Task::Wait(Instant::now() + WAIT_TIMEOUT);
     let mut session = Session { cluster, view, input, task, has_failed: false, should_quit: false };
     let result = session.run(signals).await;
@@ -172,7 +172,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Logs the events of an action, followed by its error.
+    /// Logs the cluster's pending status messages, and then the action's error if it failed.
     fn report(&mut self, result: Result<(), ActionError>) -> io::Result<()> {
         self.log_events()?;
         let Err(error) = result else { return Ok(()) };

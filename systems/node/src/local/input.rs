@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 
 /// The maximum length of an input line, in bytes. The rest of a longer line is dropped.
 const MAX_LINE: usize = 200;
-/// The reader waits while this many lines are queued.
+/// The maximum number of unprocessed input lines. Reading from stdin pauses at this limit.
 const MAX_QUEUED: usize = 64;
 
 const CTRL_D: u8 = 4;
@@ -17,7 +17,7 @@ const ESCAPE: u8 = 27;
 const DELETE: u8 = 127;
 
 pub(super) struct Input {
-    /// `None` after the end of the input.
+    /// Receives bytes from the thread that reads stdin. `None` after end of input.
     chunks: Option<mpsc::Receiver<Vec<u8>>>,
     current: Vec<u8>,
     lines: VecDeque<String>,

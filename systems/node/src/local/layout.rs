@@ -32,7 +32,7 @@ struct Manifest {
     members: Vec<Member>,
 }
 
-/// A node, and the flags of its first start.
+/// A member of the local cluster, with the `--initial-cluster` settings that it was first started with.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Member {
     #[serde(flatten)]
@@ -59,7 +59,8 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Opens the cluster in `directory`, or plans a new one.
+    /// Locks the cluster's directory (a temporary one if `None`), and loads its members. For an empty
+    /// directory, assigns names and ports to new members.
     pub(super) fn open(
         server: &str,
         directory: Option<&Path>,
@@ -150,7 +151,7 @@ impl Layout {
         Ok(self.candidate.insert(node).clone())
     }
 
-    /// Records that the candidate has become a member.
+    /// Adds the node that `candidate` returned to the member list, and saves `cluster.json`.
     pub(super) fn add_candidate(&mut self) -> Result<Member, ClusterError> {
         let node = self.candidate.take().expect("the candidate was chosen before the change");
         let others = self.manifest.members.iter().map(|member| &member.node);

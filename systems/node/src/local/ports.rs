@@ -1,4 +1,4 @@
-//! Reserves loopback ports for nodes, also while the nodes are down.
+//! Reserves loopback ports for a local cluster's nodes. A port stays reserved while its node is down.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};

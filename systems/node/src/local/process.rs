@@ -1,4 +1,4 @@
-//! The process of one node.
+//! Starts, signals and reaps the child process that runs one node of a local cluster.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -26,9 +26,9 @@ const LOG_TAIL: u64 = 4096;
 /// processes. Every server calls this first, on its main thread.
 pub fn exit_with_parent() {
     let Some(parent) = std::env::var(PARENT).ok().and_then(|pid| pid.parse().ok()) else { return };
-    // This can only fail for an invalid signal.
+    // Ignore the result, because the call only fails for an invalid signal number.
     let _ = nix::sys::prctl::set_pdeathsig(Signal::SIGKILL);
-    // The parent may have died before the call above.
+    // Exit if the parent died before `set_pdeathsig`, because no signal will arrive then.
     if getppid() != Pid::from_raw(parent) {
         std::process::exit(1);
     }

@@ -17,7 +17,7 @@ pub(super) fn is_background_job() -> bool {
 
 pub(super) struct Screen {
     original: Termios,
-    /// The lines on the screen, and its size when they were drawn.
+    /// The lines that are currently on the screen. `size` is the terminal's size when they were drawn.
     drawn: Vec<String>,
     size: Size,
 }
@@ -30,7 +30,8 @@ pub(super) struct Size {
 
 impl Size {
     pub(super) fn of_terminal() -> Size {
-        // A serial line or a new pseudo-terminal reports a size of zero.
+        // Fall back to 80x24 if the size is unknown. Serial lines and new pseudo-terminals report a size of
+        // zero.
         match termios::tcgetwinsize(io::stdout()) {
             Ok(size) if size.ws_col > 0 && size.ws_row > 0 => {
                 Size { columns: size.ws_col.into(), rows: size.ws_row.into() }

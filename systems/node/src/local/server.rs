@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::status::BasicLogin;
 use crate::status::remote::{Remote, RemoteError, Role};
 
-/// A membership change in progress.
+/// A future that adds a node to the Raft cluster, or removes a node from it.
 pub type Change = LocalBoxFuture<'static, Result<(), Box<dyn Error>>>;
 
 /// The parts of the `cluster` command that differ between servers.
@@ -85,7 +85,8 @@ pub trait Server {
         })
     }
 
-    /// Tells the cluster, through the node `via`, that `node` is about to start for the first time.
+    /// Asks the running node `via` to add `node` as a cluster member. This is called before `node` first
+    /// starts.
     fn add(&self, via: &Node, node: &Node) -> Change {
         let via = via.clone();
         let peer_url = node.peer_url();
@@ -140,7 +141,7 @@ impl Node {
     }
 }
 
-/// The values that example commands need.
+/// The addresses and program path to insert into the example client commands that `cluster` prints.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Clients {

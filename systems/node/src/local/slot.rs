@@ -37,7 +37,7 @@ pub(super) struct Slot {
     pub(super) member: Member,
     pub(super) process: Option<Process>,
     pub(super) state: State,
-    /// The latest response. Only a running node has one.
+    /// The node's latest response to a status poll. `None` unless the state is `Running`.
     pub(super) observation: Option<Observation>,
     /// True if `observation` comes from a poll that started after the last action, such as a kill or restart.
     pub(super) is_current: bool,

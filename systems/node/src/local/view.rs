@@ -27,7 +27,7 @@ impl View {
         self.screen.is_some()
     }
 
-    /// Reports a change, with the time since the start.
+    /// Shows an event message, prefixed with the seconds since the command started.
     pub(super) fn log(&mut self, event: &str) -> io::Result<()> {
         let line = format!("{:6.1} s  {}", self.started.elapsed().as_secs_f64(), escape(event));
         if !self.is_interactive() {

@@ -1,7 +1,7 @@
 //! A log writer that does not block its callers when the file fails or blocks.
 //!
 //! A separate thread writes the lines, from a bounded queue. A line is lost if the queue is full or the write
-//! fails; the next line that is written is preceded by one that says how many were lost.
+//! fails; a notice with the number of lost lines is queued before the next line.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};

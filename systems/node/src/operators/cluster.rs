@@ -1,4 +1,4 @@
-//! Listing and changing the members.
+//! etcd's `Cluster` gRPC service, which lists and changes the members of the Raft cluster.
 //!
 //! The membership is part of the log, with a description of each member ([`About`]). A member is added by its
 //! peer address alone, as in etcd; it publishes its name and client addresses itself once it has started.
@@ -81,8 +81,8 @@ fn about(node: NodeId, members: &Membership) -> About {
     members.context(node).and_then(|context| About::decode(&context[..]).ok()).unwrap_or_default()
 }
 
-/// Validates and normalizes a member's peer URLs. The links must be able to dial them, and no other member
-/// may use any of them.
+/// Validates and normalizes a member's peer URLs. Rejects a URL that is malformed, uses `https` without TLS,
+/// or belongs to another member.
 fn peer_urls(
     given: &[String],
     node: Option<NodeId>,

@@ -1,4 +1,4 @@
-//! The status of this node, and the transfer of leadership.
+//! etcd's `Maintenance` gRPC service, which reports this node's status and transfers leadership.
 
 use std::pin::Pin;
 
@@ -37,7 +37,8 @@ impl<M: Machine> Operators<M> {
 
     /// Transfers leadership to another member.
     ///
-    /// # Errors This node is not the leader, or `target` cannot become the leader.
+    /// # Errors
+    /// This node is not the leader, or `target` cannot become the leader.
     pub async fn transfer(&self, target: u64) -> Result<Response<pb::MoveLeaderResponse>, Status> {
         let members = self.handle.known_members();
         let to = self.ids.node(target, &members).ok_or(Rejected::BadTransferee)?;

@@ -46,7 +46,7 @@ impl<M: StateMachine> Operators<M> {
         crate::etcd_metrics::add(page, &self.handle.shared, &|node| self.ids.member(node));
     }
 
-    /// The header of a response from a store at this revision.
+    /// Builds an etcd response header with this node's IDs, its Raft term, and the given store `revision`.
     pub fn header(&self, revision: i64) -> pb::ResponseHeader {
         pb::ResponseHeader {
             cluster_id: self.ids.cluster(),

@@ -37,14 +37,14 @@ use crate::start::Tasks;
 const MAX_FRAME: usize = 64 << 20;
 /// How often to check whether the peer of an idle link has been removed.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// How many bytes may be in flight from a peer.
+/// The HTTP/2 flow-control window for incoming peer connections, in bytes.
 const WINDOW: u32 = 4 << 20;
 /// The HTTP settings of the peer port.
 const PEERS: Http = Http { name: "the peer port", accepts_http1: false, window: Some(WINDOW) };
 
 /// The number of rejection reasons that are remembered, so that each is logged only once.
 const MAX_REASONS: usize = 16;
-/// How many characters of each reason are remembered.
+/// The length, in characters, to which a remembered rejection reason is truncated.
 const MAX_LENGTH: usize = 300;
 
 /// Receives messages from peers.
@@ -194,7 +194,7 @@ impl<M: Machine> Peer for Incoming<M> {
             let end = receive::<M>(&gate, (peer, claim), first, &mut frames, &queue, &shared).await;
             if let Err(status) = end {
                 tracing::info!(node = %gate.identity.node, %peer, reason = status.message(), "peer disconnected");
-                // Best effort: the connection may be closed already.
+                // Send the error to the peer. Ignore a failure, because the connection may already be closed.
                 let _ = answer.send(Err(status)).await;
             }
         });
@@ -298,7 +298,7 @@ fn http2_only(mut accept: Accept, connected: Connected, tasks: Tasks) -> Connect
             tasks.spawn(async move {
                 match accepted.sort().await {
                     Ok(Sorted::Http2(accepted)) => {
-                        // This fails only if the node is stopping.
+                        // Ignore a send error, which only means that the node is stopping.
                         let _ = sender.send(Ok(accepted)).await;
                     }
                     Ok(Sorted::Other(other)) => connected(other),

@@ -28,15 +28,18 @@ use crate::tls::{Route, Tls};
 
 /// How long a peer may take to accept a connection, or to answer a ping.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// How often a peer is pinged. A dead connection is noticed after about this time and the timeout above.
+/// The interval between HTTP/2 pings to a peer. A dead connection is detected after about `PING_INTERVAL`
+/// plus `TIMEOUT`.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// The code that tells a caller that it was removed from the cluster. It is used for nothing else.
+/// The gRPC status code that tells a connecting peer that it was removed from the cluster. The `Link` RPC
+/// must not use it for other errors.
 pub(super) const REMOVED: Code = Code::FailedPrecondition;
-/// The code that tells a caller that it has a different cluster ID. It is used for nothing else.
+/// The gRPC status code that tells a connecting peer that it has a different cluster ID. The `Link` RPC must
+/// not use it for other errors.
 pub(super) const FOREIGN: Code = Code::AlreadyExists;
 /// How often the round trip to a peer is measured.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
-/// How many bytes may be in flight to a peer that reads slowly.
+/// The HTTP/2 flow-control window for outgoing peer connections, in bytes.
 const WINDOW: u32 = 4 << 20;
 
 /// The identity and credentials that this node presents when it opens a link.
@@ -87,7 +90,7 @@ pub(crate) struct Link {
     sent_bytes: AtomicU64,
     pub(crate) round_trips: Histogram,
     waiting: Mutex<Waiting>,
-    /// The connection, while there is one.
+    /// The gRPC channel to the peer, or `None` while disconnected.
     channel: Mutex<Option<Channel>>,
 }
 
@@ -117,7 +120,8 @@ impl Link {
         }
     }
 
-    /// Queues an envelope. Never blocks; drops the oldest if there is no room.
+    /// Queues a Raft message for the peer without blocking. If the queue is full, its oldest messages are
+    /// dropped.
     pub(crate) fn send(&self, envelope: &Envelope) {
         self.sent.fetch_add(1, Ordering::Relaxed);
         let mut waiting = self.waiting();
@@ -282,7 +286,8 @@ pub(crate) async fn keep(link: Arc<Link>, retry: Retry, removed: CancellationTok
                 tracing::error!(%from, peer = %link.peer, reason = status.message(), "this node was removed from the cluster");
                 removed.cancel();
             }
-            // Log each reason once: a peer that is down for an hour would repeat it twice a second.
+            // Log a connection error only when it changes. Otherwise, a peer that is down would cause two log
+            // lines per second.
             Err(status) if status.message() != last => {
                 tracing::warn!(%from, peer = %link.peer, uri = %route.uri, reason = status.message(), "cannot connect to peer; retrying");
                 status.message().clone_into(&mut last);
@@ -310,7 +315,7 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {
-        // Some wrappers only repeat their cause.
+        // Skip a cause whose message the outer error already ends with.
         if !text.ends_with(&cause.to_string()) {
             text = format!("{text}: {cause}");
         }

@@ -1,4 +1,4 @@
-//! All links of a node: which peers it has links to, and their addresses.
+//! Manages a node's *links*, its outgoing connections to peers, and tracks the peers' addresses.
 //!
 //! Links track the membership. There is a link to every member of either the latest membership in the log or
 //! the applied membership, because a new member must hear from the leader before the change that adds it can
@@ -34,7 +34,7 @@ pub const URLS: usize = 8;
 /// The maximum length of a peer URL, in bytes.
 pub const URL: usize = 256;
 
-/// The links of a node.
+/// A node's outgoing connections, one per peer.
 pub(crate) struct Links {
     introduction: Introduction,
     detours: BTreeMap<String, Uri>,
@@ -49,7 +49,7 @@ pub(crate) struct Links {
 struct Inner {
     open: BTreeMap<NodeId, Open>,
     members: BTreeSet<NodeId>,
-    /// Addresses according to the log.
+    /// Each peer's URLs from the membership in the Raft log. They take precedence over `announced`.
     written: BTreeMap<NodeId, Vec<String>>,
     /// Addresses from this node's configuration, or announced by the peers themselves.
     announced: BTreeMap<NodeId, Vec<String>>,
@@ -101,7 +101,7 @@ impl Links {
         self.removed.cancelled().await;
     }
 
-    /// Queues an envelope. Never blocks.
+    /// Queues a Raft message on the link to its recipient, and opens the link if necessary. Never blocks.
     pub(crate) fn send(self: &Arc<Links>, envelope: &Envelope) {
         let mut inner = self.inner();
         if let Some(open) = inner.open.get(&envelope.to) {
@@ -139,7 +139,8 @@ impl Links {
             members.extend(inner.announced.keys());
         }
         members.remove(&own);
-        // The latest membership comes last and takes precedence.
+        // Record each member's URLs. Process `latest` last, so that its URLs override those in the applied
+        // membership.
         for (node, context) in executed.contexts().iter().chain(latest.contexts()) {
             let urls = About::decode(&context[..]).map(|about| about.peer_urls).unwrap_or_default();
             if !urls.is_empty() {

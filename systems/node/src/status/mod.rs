@@ -36,7 +36,8 @@ struct MemberStatus {
 pub struct StatusError(RemoteError);
 
 impl StatusError {
-    /// True if a node responded, but rejected the credentials or their absence.
+    /// True if a node responded, but denied access because the credentials were missing, wrong or
+    /// insufficient.
     pub fn is_denied(&self) -> bool {
         matches!(self.0, RemoteError::Denied(..))
     }

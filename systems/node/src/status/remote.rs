@@ -1,4 +1,5 @@
-//! A client for the `Cluster` and `Maintenance` services that `operators` serves. Every call has a timeout.
+//! A client for the `Cluster` and `Maintenance` services of etcd's API, which the `status` and `cluster`
+//! commands use. Every call has a timeout.
 
 use std::time::Duration;
 

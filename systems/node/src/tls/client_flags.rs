@@ -1,4 +1,5 @@
-//! The flags of commands that connect to a server. They have the names that `etcdctl` and `redis-cli` use.
+//! The TLS flags of client commands. `--cacert` and `--cert` have the same names as in `etcdctl` and
+//! `redis-cli`.
 
 use std::path::PathBuf;
 

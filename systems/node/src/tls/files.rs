@@ -1,4 +1,4 @@
-//! Reads the files that the settings name, without interpreting them.
+//! Reads the raw contents of the TLS certificate, key, CA and revocation list files. `engine` parses them.
 
 use std::fs;
 

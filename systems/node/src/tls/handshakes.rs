@@ -83,7 +83,7 @@ pub(crate) fn start(
                     is_admitted = port.admit(stream, caller) => is_admitted,
                 };
                 if is_admitted {
-                    // This fails only if the port is closing.
+                    // Ignore a send error, which only means that the listener is closing.
                     let _ = sender.send((accepted, caller)).await;
                 }
             });
@@ -101,7 +101,7 @@ async fn grant_turns(mut requests: mpsc::UnboundedReceiver<oneshot::Sender<()>>)
             waiting.extend(std::iter::from_fn(|| requests.try_recv().ok()));
             waiting.retain(|request| !request.is_closed());
             let Some(newest) = waiting.pop() else { break };
-            // This fails only if the connection has just been closed.
+            // Ignore a send error, which only means that the connection has just closed.
             let _ = newest.send(());
             tokio::task::yield_now().await;
         }

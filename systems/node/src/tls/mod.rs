@@ -55,7 +55,7 @@ struct State {
 }
 
 impl Tls {
-    /// Reads and checks the files.
+    /// Loads and validates the certificate and key files that `settings` names.
     ///
     /// # Errors
     /// A file cannot be used, or this build has no TLS.

@@ -34,7 +34,7 @@ pub struct Settings {
     pub common_names: Vec<String>,
     /// If not empty, a client's certificate must be valid for one of these hosts.
     pub host_names: Vec<String>,
-    /// The versions that are not offered.
+    /// The TLS protocol versions to disable.
     pub disabled_versions: Vec<Version>,
     /// The IANA names of the allowed TLS 1.2 cipher suites, or empty to allow all.
     pub cipher_suites: Vec<String>,

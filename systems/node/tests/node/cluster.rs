@@ -232,7 +232,8 @@ async fn peer_is_dialled_at_its_detour() {
     cluster.start(NodeId(1), "test", None).await;
     detour.set_nonblocking(true).unwrap();
     let detour = tokio::net::TcpListener::from_std(detour).unwrap();
-    // This connection never gets a response, which must not delay the other links.
+    // Accept the node's connection, but never respond. The stuck connection must not delay its links to other
+    // peers.
     let held = detour.accept().await.unwrap();
     cluster.start(NodeId(2), "test", None).await;
     cluster.start(NodeId(3), "test", None).await;
@@ -328,7 +329,8 @@ fn heartbeat(from: NodeId, to: NodeId) -> Bytes {
     raft::codec::encode_envelope(&Envelope { from, to, term: FAR_TERM, message })
 }
 
-/// Opens a link to a node as one of its peers. The link lasts as long as the returned sender.
+/// Connects to a node's peer port, posing as the peer `from`, and sends `envelopes`. The connection stays
+/// open until the returned sender is dropped.
 async fn link_as(
     from: NodeId,
     (node, address): (NodeId, std::net::SocketAddr),

@@ -1,4 +1,4 @@
-//! Executes the user's actions.
+//! Executes the actions that the user types into the `cluster` command, such as `kill`, `pause` and `add`.
 
 use futures_util::future::LocalBoxFuture;
 use nix::sys::signal::Signal;
@@ -98,7 +98,8 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    /// Finds the target, and checks that its state allows the action.
+    /// Returns the index in `slots` of the node that `target` names. Fails if there is no such node, or if
+    /// `allows` rejects its state.
     fn resolve(&mut self, target: Target, allows: fn(State) -> bool) -> Result<usize, ActionError> {
         self.is_starting = false;
         let in_state = |state| self.slots.iter().position(|slot| slot.state == state);

@@ -1,4 +1,4 @@
-//! Describes the cluster in text, for the view.
+//! Builds the text that the `cluster` command displays: the node table, the headline and example commands.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

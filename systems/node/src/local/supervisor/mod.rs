@@ -19,7 +19,7 @@ use super::slot::{Slot, State};
 
 /// Nodes that haven't exited this long after SIGTERM are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The number of log lines that explain a failed start.
+/// The number of lines to show from the end of a node's log if the node fails to start.
 const STARTUP_LOG_LINES: usize = 8;
 
 pub(super) struct Supervisor<'a> {
@@ -35,7 +35,7 @@ pub(super) struct Supervisor<'a> {
     announced: [Option<String>; 2],
     /// The last note about the whole cluster that was logged.
     note: String,
-    /// Changes that the user hasn't seen yet.
+    /// Status messages, such as "n2 was killed", that haven't been displayed yet.
     events: Vec<String>,
     /// True until the cluster first becomes ready, or the user runs an action on a node.
     is_starting: bool,
@@ -137,8 +137,8 @@ impl<'a> Supervisor<'a> {
             let mut is_running = false;
             for process in self.slots.iter_mut().filter_map(|slot| slot.process.as_mut()) {
                 is_running |= process.exit().is_none();
-                // Send SIGTERM on every iteration. After only one, `cache-server` would wait to hand over its
-                // shards. SIGCONT wakes paused nodes.
+                // Send SIGTERM on every iteration. After a single SIGTERM, `cache-server` would wait to hand
+                // over its shards. SIGCONT wakes paused nodes.
                 process.signal(Signal::SIGTERM);
                 process.signal(Signal::SIGCONT);
             }

@@ -90,7 +90,8 @@ impl Supervisor<'_> {
         self.find(|observation| observation.is_primary)
     }
 
-    /// Finds the node that claims a role. A deposed node may still claim it, so the highest term wins.
+    /// Returns the index of the node whose reported status satisfies `has_role`. If several do, such as an
+    /// old and a new leader, picks the node with the highest term.
     fn find(&self, has_role: fn(&Observation) -> bool) -> Option<usize> {
         let observations = self
             .slots
