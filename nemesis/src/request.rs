@@ -31,7 +31,7 @@ pub struct Faults {
     /// The `--nemesis` entries that inject faults at every request. They run concurrently with the scheduled
     /// faults.
     pub(crate) sweeps: Vec<Sweep>,
-    /// The list as it was written, if it names a target or a user-defined fault.
+    /// The `--nemesis` list as a string. `None` if it only has `Kind` names without targets.
     pub(crate) text: Option<String>,
     /// An explicit schedule, which replaces the generated faults.
     pub(crate) schedule: Option<AnySchedule>,
@@ -89,8 +89,8 @@ impl Faults {
         Ok(Faults { kinds: Kinds::resolve(&built_in, supported)?, ..faults })
     }
 
-    /// Resolves the targets, and the faults that have no [`Kind`]. Also returns the built-in entries, which
-    /// the caller still has to resolve.
+    /// Resolves each entry's target, and the faults that have no [`Kind`] variant. Returns the names of the
+    /// remaining faults, for the caller to pass to `Kinds::resolve`, and the partly filled `Faults`.
     pub(crate) fn resolve_targets(list: &FaultList, roles: &Roles) -> Result<(FaultList, Faults), BadTarget> {
         let mut built_in = Vec::new();
         let mut entries = Vec::new();
@@ -173,7 +173,7 @@ impl Faults {
         Faults { style, ..self }
     }
 
-    /// How the faults are adapted to the system under test.
+    /// Returns the settings that adapt fault timing to the system under test.
     pub fn style(&self) -> ChainStyle {
         self.style
     }
@@ -194,7 +194,7 @@ impl Faults {
         self.schedule.as_ref()
     }
 
-    /// The built-in kinds.
+    /// Returns the requested built-in fault kinds. If there is a schedule, they are taken from it.
     pub fn kinds(&self) -> Kinds {
         let Some(schedule) = &self.schedule else { return self.kinds.clone() };
         let drawn = schedule.random.iter().flat_map(|random| random.kinds.as_slice().iter().copied());
@@ -248,13 +248,14 @@ impl Faults {
         self.steps().filter_map(|step| step.moment.as_ref())
     }
 
-    /// Returns the number of rounds needed for every fault to hit each of its targets.
+    /// Returns the number of rounds needed for every fault to hit each of its targets. A round injects each
+    /// fault once, so `kill:db,kill:app` needs two.
     pub fn rounds(&self) -> u32 {
         let most = self.entries.iter().counts_by(|entry| &entry.name).into_values().max().unwrap_or(1);
         u32::try_from(most).unwrap_or(u32::MAX)
     }
 
-    /// Whether a fault is aimed at a link of the [clients](NodeId::CLIENTS).
+    /// True if a fault targets a link between the [clients](NodeId::CLIENTS) and a node.
     pub fn names_clients(&self) -> bool {
         let is_drawn = self.entries.iter().any(|entry| match &entry.target {
             Some(Target::Links(links)) => links.iter().any(|link| link.has_clients()),
@@ -307,7 +308,8 @@ impl Faults {
         }
     }
 
-    /// Returns a note for the user if a fault has no target, and so will never hit other roles that allow it.
+    /// Returns a note that tells the user which roles are skipped. A fault without a target, such as plain
+    /// `kill`, hits only one role even if others allow it.
     pub fn note_on_roles(&self, roles: &Roles) -> Option<String> {
         let is_plain = |kind: &&Kind| self.entries_of(kind.name()).all(|entry| entry.target.is_none());
         let mut kinds = Vec::new();
@@ -338,7 +340,8 @@ impl Faults {
         is_requested && is_untargeted && roles.default_role().allows(kind)
     }
 
-    /// True if a fault of this kind was requested for this role, without saying for which of its nodes.
+    /// True if this kind of fault may hit any node of `role`. For example, `kill:db` qualifies, but
+    /// `kill:db.leader` does not.
     pub(crate) fn may_hit_role(&self, kind: Kind, role: &Role, roles: &Roles) -> bool {
         let is_default = *roles.role_for(Some(kind), None) == *role;
         let matches = self.entries_of(kind.name()).map(|entry| match &entry.target {

@@ -220,7 +220,8 @@ impl Roles {
         if grudge.links().is_empty() { Err(Impossible::NoLinks) } else { Ok(grudge) }
     }
 
-    /// The links between the chosen nodes of the role and all other nodes.
+    /// Returns the links that a `packets` fault degrades: links to and from the nodes of `role` that `route`
+    /// selects.
     fn links(
         &self,
         role: &Role,

@@ -2,8 +2,8 @@
 //! from a run.
 //!
 //! A [`Step`] has a start (a time, a number of ops, or an event), optionally a repetition, an end, and an
-//! [`Aim`]. A run records what it did as [`AppliedFault`]s, in which everything is resolved, so a schedule of
-//! them repeats the run.
+//! [`Aim`]. A run records its faults as [`AppliedFault`]s, with exact nodes and times, so that they can be
+//! replayed.
 //!
 //! There are two ways to generate a random schedule:
 //! - [`Schedule::draw`] is for real processes, where time is expensive. Single faults alternate with calm
@@ -146,14 +146,14 @@ impl From<AppliedFault> for Step {
     }
 }
 
-/// How faults and calm phases alternate.
+/// The durations of alternating faults and fault-free periods in a generated schedule.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rhythm {
-    /// How long the run is calm before the first fault.
+    /// The fault-free period before the first fault.
     pub calm: Duration,
     /// The duration of each fault.
     pub on: Duration,
-    /// The calm phase after each fault.
+    /// The fault-free period after each fault.
     pub off: Duration,
 }
 
@@ -230,7 +230,7 @@ impl Schedule {
         self
     }
 
-    /// Whether one of its faults affects a link of the [clients](NodeId::CLIENTS).
+    /// True if a step affects a link between the [clients](NodeId::CLIENTS) and a node.
     pub fn names_clients(&self) -> bool {
         self.steps
             .iter()

@@ -44,7 +44,7 @@ pub struct RequestHit {
     pub from: String,
     /// The peer's role.
     pub to: String,
-    /// The name of the request.
+    /// The request's name, such as `GET /orders` or `COMMIT`.
     pub name: String,
     /// The fault to inject.
     pub fault: RequestFault,
@@ -165,7 +165,7 @@ impl RequestTraps {
         }
     }
 
-    /// Records that the connection of a hit is no longer held.
+    /// Records that the proxy has released the connection that it held for the `RequestHit` with this ID.
     pub fn on_release(&mut self, id: u64) {
         self.planner.on_release(id);
     }
@@ -176,7 +176,7 @@ impl RequestTraps {
         self.catalog.counts()
     }
 
-    /// Returns the pairs of sender and peer roles that had more distinct requests than can be listed.
+    /// Returns the (sender, peer) role pairs that exceeded the limit on distinct request names.
     pub fn overflows(&self) -> Vec<(String, String)> {
         self.catalog.overflows.iter().cloned().collect()
     }
@@ -209,7 +209,8 @@ impl RequestTraps {
             }
             may_have_content |= row.has_content;
         }
-        // Losing the response to an empty poll tests little, so wait for one that has content.
+        // Skip an empty response, such as a poll that found no jobs, if this request may also get non-empty
+        // responses. Losing an empty response tests little.
         if is_empty && may_have_content {
             return None;
         }
@@ -249,7 +250,8 @@ impl RequestTraps {
                 continue;
             }
             if trap.matches + 1 == trap.moment.nth {
-                // A request gets only one fault, so any other step takes the next request.
+                // A request gets only one fault. If another step has already fired, this step waits for the
+                // next match.
                 if fired.is_some() {
                     continue;
                 }

@@ -5,7 +5,7 @@ use crate::request::FaultEntry;
 use crate::roles::{BadTarget, Role, Roles};
 use crate::schedule::moment::Activity;
 
-/// A fault at one request.
+/// A fault that hits a single request from one node to a peer in another role.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum RequestFault {

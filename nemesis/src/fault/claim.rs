@@ -19,7 +19,7 @@ pub enum Claim {
     Pace(NodeId),
     /// The connectivity of a link.
     Link(Link),
-    /// The conditions on a link.
+    /// The delay, loss and other conditions that a `packets` fault applies to a link.
     Weather(Link),
 }
 

@@ -18,8 +18,8 @@ use crate::schedule::turn::AnyFault;
 pub struct Met {
     /// The number of ops that overlapped the fault.
     pub ops: u64,
-    /// The number of ops at the target nodes that were still open when the fault ended, or had an unknown
-    /// outcome.
+    /// The number of ops on the target nodes that were still in flight when the fault ended, or had an
+    /// unknown outcome.
     pub outlived: u64,
     /// How long the fault lasted.
     pub lasted: Duration,
@@ -34,7 +34,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(100);
 pub enum Effect {
     /// The fault had an effect, which the string describes.
     Observed(String),
-    /// There is no evidence of an effect.
+    /// There is no evidence of an effect. The string explains why.
     NotObserved(String),
 }
 
@@ -293,9 +293,10 @@ pub(super) fn bit_flip(&Observation { injected, healed, .. }: &Observation<'_>) 
     ))
 }
 
-/// A clock fault counts only if the clock moved in the right direction by at least half of the intended
-/// offset. The tolerance allows for the time between readings. The node must also have used the clock,
-/// because skew has no effect on a node that is down or never reads the time.
+/// Decides whether a clock fault had an effect. The node must have used the skewed clock.
+///
+/// A jump or drift must also have moved the clock in the right direction, by at least half of the intended
+/// offset. The tolerance allows for the time between readings.
 pub(super) fn clock(&Observation { fault, injected, healed, met }: &Observation<'_>) -> Effect {
     let moved = |node: &NodeId, begun: &ClockReading| -> Option<String> {
         let &Fault::Clock { skew, .. } = fault.built_in()? else { return None };

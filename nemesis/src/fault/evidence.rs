@@ -22,8 +22,8 @@ pub struct LinkCounts {
     pub held: u64,
     /// The number of bytes that the link held back.
     pub bytes: u64,
-    /// The number of connections to the link's target from unidentified processes. They weren't blocked, so
-    /// traffic may have bypassed the partition.
+    /// The number of connections that unidentified processes opened to the link's receiving node. These
+    /// connections weren't blocked, so traffic may have bypassed the partition.
     #[serde(default, skip_serializing_if = "is_none")]
     pub strangers: u64,
 }
@@ -55,7 +55,7 @@ pub struct ProcessExit {
     pub killed: bool,
 }
 
-/// A process that was started in place of one that ended.
+/// The new process of a restarted node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessStart {
@@ -113,7 +113,7 @@ pub struct Removal {
     pub refused: Option<String>,
 }
 
-/// A new member in place of a removed one.
+/// The result of adding a new cluster member to replace a removed member.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Joining {
@@ -132,9 +132,9 @@ pub struct Joining {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Loss {
-    /// Bytes that were written and are missing, or have their former value.
+    /// The number of written bytes that are missing or have reverted to their old value.
     pub bytes: u64,
-    /// File names whose creation, renaming or removal was undone.
+    /// The number of file names whose creation, renaming or removal was undone.
     pub names: u64,
 }
 
@@ -195,7 +195,8 @@ pub struct Offsets {
     pub mono: i64,
 }
 
-/// The clocks of a node before and after a fault was injected, or healed.
+/// A node's clock offsets just before and after the injection or heal of a clock fault, and how often the
+/// node used its clocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClockReading {
@@ -257,7 +258,7 @@ pub struct Evidence {
     /// New members, by node.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub joinings: BTreeMap<NodeId, Joining>,
-    /// Nodes that transferred their leadership, and the new leader.
+    /// Maps each node that transferred its leadership to the new leader.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub successors: BTreeMap<NodeId, String>,
     /// The data lost in a power failure or a wipe, by node.

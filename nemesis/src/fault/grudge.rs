@@ -12,8 +12,8 @@ use crate::ids::{Link, NodeId, Nodes, list};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Sever {
-    /// Bytes are held and arrive after the heal, as with packet loss under TCP. The receiver then gets
-    /// messages from an earlier term or epoch, which is the best test of how it handles them.
+    /// Bytes are buffered and arrive after the heal, as when TCP retransmits lost packets. This tests how the
+    /// receiver handles stale messages from an earlier term or epoch.
     Hold,
     /// Open connections are reset, and new connections are rejected.
     Cut,
@@ -33,9 +33,10 @@ impl fmt::Display for Sever {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Grudge {
-    /// Nodes in different blocks can't reach each other. A node that is in no block can reach all nodes.
+    /// Splits the nodes into groups (blocks) that can't reach each other. A node that is in no block can
+    /// reach all nodes.
     Blocks(Vec<Nodes>),
-    /// Exactly these directions are cut.
+    /// Cuts exactly these one-way links.
     Links(BTreeSet<Link>),
 }
 
@@ -56,7 +57,7 @@ impl Grudge {
         }
     }
 
-    /// All nodes that are involved.
+    /// Returns all nodes that appear in the partition's blocks or links.
     pub fn nodes(&self) -> Nodes {
         match self {
             Grudge::Blocks(blocks) => blocks.iter().flatten().copied().collect(),

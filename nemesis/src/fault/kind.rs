@@ -49,10 +49,10 @@ impl Kind {
     /// All kinds, in display order.
     pub const ALL: [Kind; 14] = *Kind::VARIANTS.as_array().unwrap();
 
-    /// The kinds that are possible with real processes, through signals, proxies and requests.
+    /// The kinds that can be injected into real processes using only signals, proxies and admin requests.
     pub const REAL: [Kind; 5] = [Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Membership];
 
-    /// The kinds that `all` means in the simulator.
+    /// The kinds that `--nemesis all` selects in the simulator.
     pub const SIMULATED: [Kind; 13] = [
         Kind::Partition,
         Kind::Kill,
@@ -97,7 +97,8 @@ impl Kind {
         self.spec().min_nodes
     }
 
-    /// The name used on command lines, in schedules, and as `f` in histories.
+    /// Returns the kind's name, as used on the command line, in schedules, and as the op name (`f`) in
+    /// histories.
     pub fn name(self) -> &'static str {
         self.spec().name
     }
@@ -129,7 +130,7 @@ pub enum UnknownFault {
         /// The name.
         name: String,
     },
-    /// The fault exists, but is not supported here.
+    /// The fault exists, but is not among the kinds that the caller supports.
     #[error("fault `{kind}` is not supported here; supported: {supported}, all, none")]
     Unsupported {
         /// The fault.
@@ -205,7 +206,8 @@ impl Kinds {
         Kinds(itertools::Itertools::unique(kinds.into_iter()).collect())
     }
 
-    /// Parses `partition,kill`, `none`, or `all`: every supported kind that is [fair](Kind::is_fair).
+    /// Parses a list such as `partition,kill`, or `none`, or `all`. `all` selects every supported kind that
+    /// [a correct system must tolerate](Kind::is_fair).
     pub fn parse(text: &str, supported: &[Kind]) -> Result<Kinds, UnknownFault> {
         let Ok(list) = text.parse();
         Kinds::resolve(&list, supported)

@@ -3,7 +3,7 @@
 use super::Harm;
 use super::effect::{Effect, Observation};
 
-/// The name of the kind that runs a maintenance command.
+/// The name of the fault that runs one of the system's maintenance commands, such as a compaction.
 pub(crate) const MAINTENANCE: &str = "maintenance";
 
 /// Something that a fault requires from the environment in which the nodes run.
@@ -43,7 +43,7 @@ pub(crate) enum Outage {
     Replaced,
 }
 
-/// One row of the table of faults.
+/// The properties of one kind of fault, such as its name, requirements and wording in reports.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct KindSpec {
@@ -76,14 +76,17 @@ pub struct KindSpec {
     /// A template that describes the heal, such as `Restart {them}`. For a single node, `{them}` becomes "it"
     /// and `{nodes}` becomes "node".
     pub(crate) heal: Option<&'static str>,
-    /// The template for a diagnosis. The checker fills in `{target}`, `{were}`, the times `{began}` and
-    /// `{confirmed}`, `{when}` ("at 2 s", or "between 2 s and 3 s" for a slow injection),
-    /// `{span}` ("from 2 s to 7 s") and `{restart}` (" and restarted at 7 s").
+    /// The template that describes the fault in the diagnosis of a failed run. The checker fills in:
+    /// - `{target}`, and `{were}` ("was" or "were");
+    /// - the injection times `{began}` and `{confirmed}`;
+    /// - `{when}`: "at 2 s", or "between 2 s and 3 s" for a slow injection;
+    /// - `{span}`: "from 2 s to 7 s";
+    /// - `{restart}`: " and restarted at 7 s".
     pub diagnosis: Option<&'static str>,
 }
 
 impl KindSpec {
-    /// Returns every kind, in the order of listings.
+    /// Returns every kind of fault, in display order.
     pub fn all() -> &'static [KindSpec] {
         super::table::TABLE
     }

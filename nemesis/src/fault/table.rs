@@ -4,8 +4,8 @@
 //! API, so a new kind is just a row at the end. It targets nodes, and reaches the engine as an
 //! [`AnyFault`](crate::AnyFault).
 //!
-//! The search weights favor faults that change the leader, because those find the most bugs. Replacements and
-//! flipped bits come next, because they reach code that no other fault does.
+//! The search weights favor faults that change the leader, because those find the most bugs. Member
+//! replacements and flipped bits come next, because they reach code that no other fault does.
 
 use super::at_request::RequestFault;
 use super::effect::{self, Effect};
@@ -31,7 +31,7 @@ const DEFAULTS: KindSpec = KindSpec {
     diagnosis: None,
 };
 
-/// The defaults for faults that replace a process.
+/// The defaults for faults that terminate a process and restart it at the heal.
 const RESTARTS: KindSpec =
     KindSpec { outage: Outage::Restarted, millis: (50, 3_000), heal: Some("Restart {them}"), ..DEFAULTS };
 

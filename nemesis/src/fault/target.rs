@@ -99,8 +99,8 @@ pub trait Target {
     fn clear_up(&mut self, _links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
         unsupported("packets")
     }
-    /// Returns the fault's effects on connections, for targets that use them. Called immediately after
-    /// [`clear_up`](Target::clear_up).
+    /// Returns how a `packets` fault affected the TCP connections on these links, if the target uses TCP.
+    /// Called immediately after [`clear_up`](Target::clear_up).
     fn disturbed(&mut self, _links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, ConnectionCounts>> {
         Ok(BTreeMap::new())
     }
@@ -119,7 +119,7 @@ pub trait Target {
     fn trouble(&mut self, _nodes: &Nodes, _trouble: Trouble) -> io::Result<()> {
         unsupported("disk faults")
     }
-    /// Heals this disk fault, and returns its effects.
+    /// Heals this disk fault, and returns counts of the disk operations that it affected on each node.
     fn relieve(&mut self, _nodes: &Nodes, _trouble: Trouble) -> io::Result<BTreeMap<NodeId, DiskCounts>> {
         unsupported("disk faults")
     }

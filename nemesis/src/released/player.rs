@@ -41,7 +41,8 @@ pub enum GivenUp {
     Clash(Fault),
     /// The fault's end time passed before it could start.
     Late,
-    /// The caller was still [holding the fault back](Nemesis::next_if) at its deadline.
+    /// The fault's start deadline passed while the caller was still [delaying it](Nemesis::next_if) to let
+    /// the cluster recover.
     NotRecovered,
 }
 

@@ -24,7 +24,7 @@ pub struct Targets {
     /// Maps a step's index to its scope and, for a user-defined fault, to the fault's name.
     scopes: BTreeMap<usize, (Scope, Option<String>)>,
     moments: BTreeMap<usize, Moment>,
-    /// The requested fault list. Only its targets are used.
+    /// The parsed `--nemesis` list, which supplies the target of each fault.
     list: Faults,
 }
 
@@ -43,8 +43,8 @@ impl Targets {
         self.moments.insert(step, moment);
     }
 
-    /// Returns the number of rounds needed to hit every target. User-defined faults share one placeholder
-    /// kind, so each needs a separate round.
+    /// Returns the number of rounds needed to hit every target, where a round injects each kind once.
+    /// User-defined faults share one placeholder kind, so each needs a separate round.
     pub fn rounds(&self) -> u32 {
         let own = u32::try_from(self.own_turns().count()).unwrap_or(u32::MAX);
         self.list.rounds().max(own)
@@ -79,7 +79,7 @@ impl Targets {
         own.into_iter().chain(built_in.as_slice().iter().map(|kind| kind.name())).join(",")
     }
 
-    /// Builds `Faults` from these targets and the fields of an old-style plan.
+    /// Combines these targets with `schedule`, or with `kinds` if there is no schedule, into `Faults`.
     pub fn faults_with(&self, kinds: &Kinds, schedule: Option<&Schedule>) -> Faults {
         let mut faults = self.list.clone();
         if let Some(Schedule { steps, random, until }) = schedule.cloned() {
@@ -124,7 +124,8 @@ impl Targets {
 }
 
 impl fmt::Display for Targets {
-    /// Writes a string that identifies the targets. It is empty if no fault names a role or a moment.
+    /// Writes a string that identifies the targets. It is empty if no fault names a target or a trigger
+    /// event.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scopes =
             self.scopes.iter().map(|(index, (Scope { role, isolated }, own))| match (own, isolated) {
@@ -156,9 +157,11 @@ impl Schedule {
 }
 
 impl Faults {
-    /// Returns a string that distinguishes different requests for the same fault kinds. The format must not
-    /// change, because its checksum is compared with checksums that earlier releases saved for a series of
-    /// runs.
+    /// Returns a string that identifies the requested targets or schedule. For example, it differs between
+    /// `kill:db` and `kill:app`.
+    ///
+    /// The format must not change, because its checksum is compared with checksums that earlier releases
+    /// saved.
     pub fn fingerprint(&self) -> String {
         let Some(schedule) = &self.schedule else { return self.text.clone().unwrap_or_default() };
         let has_cues = schedule.steps.iter().any(|step| step.start_cue.is_some() || step.heal_cue.is_some());

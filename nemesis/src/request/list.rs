@@ -25,7 +25,7 @@ pub struct FaultList {
 pub struct FaultEntry {
     /// The name of a fault, or a keyword such as `all`.
     pub name: String,
-    /// The nodes or links after the colon.
+    /// The part of the entry after the colon, such as `db.leader` or `app->db`.
     pub target: Option<String>,
 }
 
@@ -52,7 +52,7 @@ impl FaultEntry {
         self.name == name && self.target.is_none()
     }
 
-    /// Returns the kind with this name, if [`Kind`] has one.
+    /// Returns the [`Kind`] variant that the entry names, if any.
     pub fn kind(&self) -> Option<Kind> {
         self.name.parse().ok()
     }

@@ -26,7 +26,7 @@ pub struct LinkTraffic {
 }
 
 impl LinkTraffic {
-    /// Describes a link that has been used.
+    /// Creates the traffic summary of a link.
     pub fn new(is_call: bool, idle: Duration) -> LinkTraffic {
         LinkTraffic { is_call, idle }
     }
@@ -38,7 +38,7 @@ pub struct CallGraph {
     roles: Vec<Nodes>,
     /// The indexes of the roles that clients use.
     entries: BTreeSet<usize>,
-    /// The indexes of the calling role and the called role.
+    /// The observed calls, as (caller, callee) indexes into `roles`.
     calls: BTreeSet<(usize, usize)>,
 }
 
@@ -56,7 +56,8 @@ impl CallGraph {
         CallGraph { roles, entries, calls }
     }
 
-    /// Returns the nodes of the roles that have no clients and talk to no other role.
+    /// Returns the nodes of the roles that have no clients and talk to no other role. Returns no nodes if no
+    /// calls between roles were observed at all.
     pub fn bystanders(&self) -> Nodes {
         let between_roles = self.calls.iter().filter(|(from, to)| from != to);
         let mut involved: BTreeSet<usize> = between_roles.flat_map(|&(from, to)| [from, to]).collect();
@@ -112,7 +113,7 @@ mod tests {
     use crate::fault::{Grudge, Sever};
 
     /// The API (n1) calls a service (n2), which calls a replicated store (n3 to n5). A worker (n6) calls the
-    /// store and a provider (n7). n8 is a bystander.
+    /// store and a provider (n7). n8 talks to no other node.
     const CALLS: &str = "n1->n2 n2->n3 n3->n4 n6->n3 n6->n7";
 
     fn nodes(text: &str) -> Nodes {

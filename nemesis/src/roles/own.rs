@@ -46,8 +46,8 @@ impl Roles {
         Ok(())
     }
 
-    /// The names of the faults that the system file adds: the user's own, and `maintenance` if there are
-    /// commands for it.
+    /// Returns the names of the faults that the system file defines: the user-defined faults, plus
+    /// `maintenance` if any role has maintenance commands.
     pub fn own_faults(&self) -> impl Iterator<Item = &str> {
         let has_maintenance = !self.maintenance.is_empty() && self.is_maintenance(MAINTENANCE);
         self.own.iter().map(|fault| fault.name.as_str()).chain(has_maintenance.then_some(MAINTENANCE))

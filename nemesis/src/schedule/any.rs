@@ -34,7 +34,8 @@ pub struct AnyStep {
     pub end: End,
     /// The fault and its target.
     pub aim: AnyAim,
-    /// The event inside a node that the step waits for once it is due.
+    /// An event inside a node, such as an fsync. If set, a step whose start condition holds also waits for
+    /// this event.
     pub moment: Option<Moment>,
     /// For a lost request or response: whether the connection is reset immediately, or is silent until the
     /// heal.

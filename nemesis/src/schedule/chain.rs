@@ -77,7 +77,8 @@ impl Faults {
         let mut steps = Vec::new();
         let mut untried = pool.clone();
         for _ in 0..length {
-            // Each kind comes once before any is repeated, so that a short chain doesn't miss one.
+            // Use every kind of fault once before repeating any, so that a short chain covers as many kinds
+            // as possible.
             let choices = if untried.is_empty() { &pool } else { &untried };
             let Some(aim) = choices.choose(rng).cloned() else { break };
             untried.retain(|other| *other != aim);
@@ -85,8 +86,9 @@ impl Faults {
             let aim = aim.kind().map_or(aim, |kind| probabilities.aim(kind, nodes, rng).into());
             steps.push(AnyStep::once(Start::After(0), lasting(1), aim));
         }
-        // After a power failure, only another restart reads back what the recovery wrote. So replace the last
-        // step with a power failure on all nodes, unless that step is the only one of its kind.
+        // Try to end with a power failure on all nodes if there was an earlier one, because only a second
+        // restart reads back what the first recovery wrote to disk. Don't replace the last step if it is the
+        // only one of its kind.
         if let [earlier @ .., last] = &mut steps[..]
             && earlier.iter().any(|step| step.aim.kind() == Some(Kind::Power))
             && earlier.iter().any(|step| step.aim.name() == last.aim.name())
@@ -148,8 +150,8 @@ impl Faults {
         }
         let patterns = interruptions::Patterns { faults: self, roles };
         steps = patterns.add_crashes(steps, rng);
-        // Sometimes add steps that keep one node down while the others restart. Skip them in a short chain,
-        // and if a long fault already makes a node fall behind.
+        // Sometimes add steps that keep one node down while the others restart. Skip these steps if the chain
+        // is short, or if a long fault already makes a node fall behind.
         if length >= 3 && long_step.is_none() && !self.style.omits_recovery_crashes && rng.random() {
             patterns.add_absence(&mut steps, rng);
         }

@@ -5,11 +5,11 @@ use std::time::Duration;
 /// Fault durations are tuned for a system that fails over within this time, and are scaled up for slower
 /// systems.
 const FAST_FAILOVER: Duration = Duration::from_secs(1);
-/// The minimum time that a fault waits for a failover.
+/// The lower bound of the timeout for a failover during a fault.
 const MIN_FAILOVER_WAIT: Duration = Duration::from_secs(4);
-/// The minimum time that a step waits for the system to recover from earlier faults.
+/// The lower bound of the timeout for the system to recover from earlier faults.
 const MIN_RECOVERY_WAIT: Duration = Duration::from_secs(10);
-/// The upper limit for a fault that was stretched to match a slow failover.
+/// The maximum duration of a fault after scaling it up for a system with slow failovers.
 const MAX_STRETCHED: Duration = Duration::from_mins(1);
 /// The time added to a chain's estimated duration if `steers_elections` is set. It covers the extra steps and
 /// stalled elections.

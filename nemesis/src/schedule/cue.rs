@@ -13,7 +13,7 @@ use crate::span::Span;
 #[strum(serialize_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Trigger {
-    /// The previous step has begun, so the two overlap.
+    /// The previous step's fault was injected. This lets a step overlap that fault.
     PreviousBegan,
     /// The previous fault has caused the failover that it was waiting for. This lets a step hit the new
     /// leader while the old leader is still unavailable.

@@ -50,7 +50,7 @@
 //! With `when = "serving"` and `heal-when = "failover"`, a step starts and ends on [events](crate::StartCue)
 //! instead of at fixed times.
 //!
-//! In a cluster with [roles](Roles), `nodes`, `shape` and `links` can name one: `"etcd.majority"`,
+//! In a cluster with [roles](Roles), `nodes`, `shape` and `links` can name a role: `"etcd.majority"`,
 //! `"etcd.halves"`, `["app->db"]`. In lists, a role stands for all of its nodes, and `"db.2"` for its second
 //! node.
 //!
@@ -163,10 +163,10 @@ struct Entry {
     command: Option<Spanned<String>>,
 }
 
-/// The value of `nodes` for the node that the previous fault hit.
+/// The keyword in `nodes = "previous"`, which targets the node that the previous fault hit.
 const PREVIOUS: &str = "previous";
 
-/// Names that fields had in earlier versions. They are still read.
+/// Old field names that schedule files may still use as aliases.
 const FORMER_NAMES: [&str; 3] = ["day", "night", "weather"];
 
 /// The minimum repeat interval, and the minimum length of a calm or fault phase. A shorter value is probably
@@ -206,7 +206,7 @@ impl Schedule {
 }
 
 impl AnySchedule {
-    /// Parses a schedule whose steps may name roles, moments and user-defined faults.
+    /// Parses a TOML schedule whose steps may use roles, trigger events and user-defined faults.
     pub fn parse(text: &str, roles: &Roles) -> Result<AnySchedule, BadSchedule> {
         AnySchedule::read(text, roles, true)
     }

@@ -1,4 +1,4 @@
-//! Moments inside a node at which a fault can begin.
+//! *Moments*: events inside a node, such as an fsync or a log line, that can trigger a fault.
 //!
 //! Most recovery bugs need a failure between two specific system calls, and a randomly timed fault almost
 //! never hits that window. A step that is due can therefore wait for such a call. The node is held at the
@@ -12,8 +12,8 @@ use rand::{Rng, RngExt as _};
 use crate::aim::random::magnitude;
 use crate::ids::NodeId;
 
-/// How long a fault waits for a randomly chosen call before it is injected anyway. A program may never make
-/// that call.
+/// How long a fault waits for a randomly chosen trigger, such as the node's next rename, before it is
+/// injected anyway. The trigger may never occur.
 const RANDOM_WAIT: Duration = Duration::from_secs(1);
 
 /// The escape sequence for a literal `*` in a request's name, as in `SELECT \* FROM orders`.
@@ -32,8 +32,8 @@ pub enum Activity {
     Write,
     /// The node prints a line.
     Output,
-    /// The node performs a kind of sync, rename or write that has been rare in this run, and that no earlier
-    /// `Rare` moment has matched. Each kind counts once.
+    /// The node performs a kind of sync, rename or write that has been rare in this run, such as renaming a
+    /// snapshot. A kind that an earlier `Rare` trigger has matched doesn't count again.
     Rare,
     /// The node sends a request to a node of another role.
     Request,
@@ -62,7 +62,7 @@ pub struct Moment {
 }
 
 impl Moment {
-    /// Picks one of the next few syncs, writes or renames of any file.
+    /// Returns a random trigger: the node's next rename, or one of its next 16 syncs or writes.
     pub fn random(rng: &mut impl Rng) -> Moment {
         let (activity, nth) = match rng.random_range(0..4) {
             0 => (Activity::Rename, 1),
@@ -72,7 +72,7 @@ impl Moment {
         Moment { activity, pattern: "*".to_owned(), nth, node: None, peer: None, max_wait: Some(RANDOM_WAIT) }
     }
 
-    /// Picks one of the next few syncs of any file.
+    /// Returns a random trigger: one of the node's next four syncs of any file.
     pub(crate) fn random_sync(rng: &mut impl Rng) -> Moment {
         Moment { activity: Activity::Sync, nth: rng.random_range(1..=4), ..Moment::random(rng) }
     }
@@ -107,7 +107,7 @@ impl Moment {
         matches_whole(&self.pattern, text) || matches_whole(&self.pattern, name)
     }
 
-    /// The value of the field `on` in a schedule.
+    /// Formats this trigger as the value of a step's `on` field, such as `{ sync = "*.wal", nth = 3 }`.
     pub(crate) fn to_toml(&self, name_of: impl Fn(NodeId) -> String) -> String {
         let pattern = toml::Value::String(self.pattern.clone());
         let node = self.node.map(name_of).map(|node| format!(", node = \"{node}\"")).unwrap_or_default();

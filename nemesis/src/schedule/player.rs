@@ -38,7 +38,8 @@ use crate::span::Span;
 
 /// The polling interval while a step waits for an event whose time is unknown.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The minimum time that a step without a fixed end waits before it is skipped.
+/// The minimum time that a blocked step waits to start before it is skipped. Doesn't apply to steps with a
+/// fixed end time.
 const MIN_WAIT: Duration = Duration::from_secs(1);
 /// The number of attempts to pick random nodes that no other fault has claimed, before the step has to wait.
 const RESOLVE_ATTEMPTS: usize = 8;
@@ -84,7 +85,7 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// A schedule in progress.
+/// Plays a schedule, telling its caller when to inject and heal each fault.
 #[derive(Clone, Debug)]
 pub struct Nemesis {
     roles: Roles,
@@ -109,7 +110,7 @@ pub struct Nemesis {
     pub(crate) active: Vec<usize>,
     /// Maps each resource that an active fault has claimed to the fault's index in `applied`.
     claimed: BTreeMap<AnyClaim, usize>,
-    /// The step that began or was skipped last.
+    /// The step that most recently began or was skipped.
     latest: Option<Due>,
     /// The number of successful writes so far.
     writes: u64,
@@ -130,7 +131,7 @@ pub struct Nemesis {
 pub(crate) struct Planned {
     pub(crate) step: AnyStep,
     rng: ChaCha8Rng,
-    /// True if the step has been due at least once.
+    /// True if the step's start condition has been met at least once.
     started: bool,
     /// Set once the step has begun or been skipped, to the run's number of leader changes at that time. The
     /// next step's start condition depends on it.
@@ -171,7 +172,8 @@ struct Due {
     why: Obstacle,
     /// True if the deadline was extended to let the system recover.
     is_extended: bool,
-    /// The state in which the step last failed to begin.
+    /// The nemesis's state at the last failed attempt to start this step. The step isn't retried until that
+    /// state changes.
     failed_in: Option<State>,
     /// Set while the step is ready and only waits for its [`Moment`], an event inside a node.
     watch: Option<Watch>,
@@ -299,7 +301,7 @@ impl Nemesis {
         self.steps[step].step.aim.clone()
     }
 
-    /// Records that an [awaited moment](Nemesis::awaited_moments) has occurred.
+    /// Records that the [trigger event](Nemesis::awaited_moments) of the step with this index has occurred.
     pub fn moment_has_come(&mut self, step: usize) {
         if let Some(moment) = self.steps.get(step).and_then(|planned| planned.step.moment.clone()) {
             self.moment_has_come_as(step, moment);
@@ -475,7 +477,7 @@ impl Nemesis {
         AnySchedule::from(steps).into_toml(begins, &comments, None)
     }
 
-    /// Sets a time for each start and heal that was waiting for an event, if that event has now occurred.
+    /// Schedules the step starts and heals whose awaited event, such as a failover, has now occurred.
     fn follow_cues(&mut self, now: Time, seen: &Seen) {
         for index in &self.active {
             let applied = &mut self.applied[*index];
@@ -531,8 +533,8 @@ impl Nemesis {
                 }
             };
             let earlier = self.due.iter().position(|due| due.index == index);
-            // A step that is still waiting for its request keeps waiting, and only its repetition is
-            // scheduled.
+            // If the step's previous occurrence is still waiting for a matching request, let it wait, and
+            // only schedule the next repetition.
             if earlier.is_some() && self.is_request_step(index) {
                 self.repeat(index, at, now);
                 continue;
@@ -604,7 +606,8 @@ impl Nemesis {
         }
     }
 
-    /// Begins a due step if possible, or skips it if its deadline has passed.
+    /// Starts the step at position `turn` of the `due` queue if possible. Skips the step if its deadline has
+    /// passed or it can never start. Returns `None` if it has to keep waiting.
     fn try_begin(
         &mut self,
         turn: usize,
@@ -662,7 +665,7 @@ impl Nemesis {
         }
     }
 
-    /// Records that a due step begins with this fault.
+    /// Records `fault` as active, for the step at position `turn` of the `due` queue.
     fn begin(&mut self, turn: usize, at: Time, until: Time, fault: AnyFault, seen: &Seen) {
         let due = &self.due[turn];
         let step = &self.steps[due.index].step;

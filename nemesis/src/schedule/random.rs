@@ -49,9 +49,9 @@ pub struct RandomFaults {
     pub kinds: Kinds,
     /// Fixed weights; a kind with weight 0 does not occur.
     pub weights: Weights,
-    /// The duration of calm phases; random for each schedule if not given.
+    /// The duration of the fault-free phases. If `None`, each schedule picks a random mean.
     pub day: Option<Wait>,
-    /// The duration of fault phases; random for each schedule if not given.
+    /// The duration of the phases with faults. If `None`, each schedule picks a random mean.
     pub night: Option<Wait>,
 }
 
@@ -88,7 +88,7 @@ struct Generator {
     outages: Vec<Outage>,
 }
 
-/// Nodes that are unavailable for some time.
+/// An interval during which a planned fault makes up to `count` nodes unavailable.
 struct Outage {
     from: Time,
     until: Time,
@@ -181,7 +181,7 @@ impl Generator {
     }
 
     /// True if this kind may start at `now`. A bit flip can disable a node permanently, so it must wait for
-    /// the second half.
+    /// the second half of the schedule.
     fn is_allowed(&self, kind: Kind, now: Time) -> bool {
         kind != Kind::BitFlip || now.0 >= self.limit.0 / 2
     }

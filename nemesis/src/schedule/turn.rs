@@ -141,7 +141,8 @@ impl fmt::Display for AnyFault {
     }
 }
 
-/// The fault of a step, before its nodes are chosen.
+/// A built-in or user-defined fault with a target such as "the leader", before that target is resolved to
+/// specific nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AnyAim(pub(crate) Aimed);
 
@@ -166,7 +167,8 @@ impl AnyAim {
         })
     }
 
-    /// Returns the aim's fault, if it doesn't depend on the state of the cluster.
+    /// Returns the concrete fault if the target is a fixed set of nodes or links, rather than a selector such
+    /// as `leader`.
     pub(crate) fn exact_fault(&self) -> Option<AnyFault> {
         match &self.0 {
             Aimed::BuiltIn(Aim::Exactly(fault)) => Some(fault.clone().into()),

@@ -1,8 +1,8 @@
 //! Tracks the distinct requests of a run, and the faults that were injected at each.
 //!
-//! A name can still contain a value that looks like a word, as in `GET /users/alice`. Once too many different
-//! words have followed the same prefix, they are merged into `GET /users/*`, so that they don't crowd out
-//! other requests.
+//! IDs are already stripped from request names, but a name can still contain other values, as in
+//! `GET /users/alice`. Once too many different words have followed the same prefix, they are merged into
+//! `GET /users/*`, so that they don't crowd out other requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -22,7 +22,8 @@ const MAX_NAMES: usize = 256;
 const MAX_VARIANTS: usize = 40;
 const SEPARATORS: [char; 3] = [' ', '/', ':'];
 
-/// One distinct request, and the faults that were injected at it.
+/// Statistics for all requests with the same sender role, peer role and name, including the faults injected
+/// into them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RequestCounts {
@@ -60,7 +61,7 @@ impl Key {
 pub(super) struct Row {
     pub(super) seen: u64,
     pub(super) last_seen: Time,
-    /// True if some response was not empty.
+    /// True if this request has had a non-empty response.
     pub(super) has_content: bool,
     has_response: bool,
     /// The faults that the planner should inject, each with its count in earlier runs.
@@ -131,7 +132,8 @@ impl Catalog {
         Catalog { wanted, earlier: earlier.to_vec(), ..Catalog::default() }
     }
 
-    /// Returns the key for a pattern, with `*` for each word that is known to be a value.
+    /// Returns the catalog key for a request. Words that are known to vary are replaced by `*`, so
+    /// `GET /users/alice` may become `GET /users/*`.
     pub(super) fn key(&self, from: &str, to: &str, pattern: &str) -> Key {
         let mut key = Key { from: from.to_owned(), to: to.to_owned(), pattern: String::new() };
         for word in pattern.split_inclusive(SEPARATORS) {

@@ -28,14 +28,15 @@ const NETWORK_GAP: Duration = Duration::from_millis(200);
 /// The maximum number of connections that faults hold concurrently, so that a small connection pool isn't
 /// exhausted. The limit is doubled for rare requests.
 const MAX_HELD: usize = 4;
-/// The calm periods before successive kills. The long one lets the timers of a restarted process fire.
+/// The fault-free gaps before successive kills, used in rotation. The long gap lets the timers of a restarted
+/// process fire.
 const KILL_GAPS_MS: [u64; 4] = [1_200, 1_200, 1_200, 3_000];
 const RARE_KILL_GAP: Duration = Duration::from_millis(500);
 /// The time that an application gets to react to a fault, for example with a retry.
 const REACTION: Duration = Duration::from_secs(1);
 /// The maximum time spent on one class of faults (network faults or kills) before the class is chosen again.
 const MAX_TURN: Duration = Duration::from_mins(1);
-/// The calm period at the end of a run.
+/// The maximum length of the fault-free period at the end of a run.
 const COOL_DOWN: Duration = Duration::from_secs(3);
 /// Requests that haven't been seen for this long are ignored when counting the completed rounds.
 const RECENT: Duration = Duration::from_secs(6);
@@ -90,7 +91,7 @@ impl Class {
         (self == Class::Kills) == (fault == RequestFault::Kill)
     }
 
-    /// Returns how long no fault must be active for a round of this class to end.
+    /// Returns the idle time, without any active fault, after which a round of this class ends.
     fn idle_timeout(self) -> Duration {
         Duration::from_secs(if self == Class::Kills { 5 } else { 2 })
     }
@@ -118,7 +119,7 @@ pub(super) struct Planner {
     /// The class of faults that is currently being injected, or `None` during the warm-up.
     class: Option<Class>,
     turn_began: Time,
-    /// The current round of each class.
+    /// The current round numbers for network faults and for kills, indexed by `Class`.
     rounds: [u64; 2],
     recent: Vec<RecentFault>,
     /// The last time at which a connection was held or a node was down.
@@ -179,7 +180,8 @@ impl Planner {
         }
     }
 
-    /// Records which faults preceded a request.
+    /// Scores the recent faults as possible causes of the request in `row`, which may come from an error
+    /// handler.
     pub(super) fn note_causes(&self, row: &mut Row, sender: NodeId) {
         let causes = &mut row.causes;
         causes.is_spontaneous |= self.class.is_none() || self.now.since(self.last_busy) > 2 * REACTION;
@@ -242,8 +244,8 @@ impl Planner {
         if self.provoked.is_none() && !self.is_ready(is_rare) {
             return None;
         }
-        // Skip unnamed requests at random. Otherwise, the fault would mostly hit the first request of a
-        // transaction.
+        // Randomly skip requests that couldn't be parsed, such as TLS traffic. Otherwise, the fault would
+        // mostly hit the first request of a transaction.
         if key.pattern == RequestCounts::UNNAMED && !self.rng.random_ratio(1, UNNAMED_WEIGHT) {
             return None;
         }
@@ -348,7 +350,7 @@ impl Planner {
             if is_round_over && self.class == Some(class) {
                 *round += 1;
             }
-            // Skip the rounds that earlier runs have done.
+            // Skip the rounds whose faults have all been injected already, for example by earlier runs.
             *round = (*round).max(completed + 1);
             candidates.push(class);
         }

@@ -1,4 +1,5 @@
-//! Tests of steps that start or end on events, and of generated chains of such steps.
+//! Tests of schedule steps that start or end on events such as a failover, and of the generator for such
+//! schedules.
 
 use std::time::Duration;
 

@@ -114,8 +114,8 @@ fn because(bite: &Effect) -> &str {
     because
 }
 
-/// Asserts that the fault had an effect, and returns the reason. Also checks whether the effect requires
-/// client ops.
+/// Asserts that the fault had an effect, and returns the reason. Also asserts that without client ops, only
+/// faults that restart a process have an effect.
 fn bit(fault: &Fault, injected: &Evidence, healed: &Evidence) -> String {
     let effect = effect_of(fault, injected, healed, met(5));
     assert!(effect.is_observed(), "{fault}: {}", because(&effect));
@@ -299,7 +299,7 @@ fn clock_must_have_moved_and_been_used() {
     missed(&jump, &read(mono(0), mono(-300), 0), &healed(3, 9)); // the wrong clock
     missed(&jump, &none, &none);
 
-    // Ten percent slower for five seconds: half a second behind.
+    // A clock that runs 10% slow for five seconds should end up about 500 ms behind.
     let drift = clock(Skew::Drift { percent: -10 });
     let begun = || read(mono(0), mono(0), 0);
     let ended = |millis, timers| used(3, timers, read(mono(millis), mono(millis), 0));

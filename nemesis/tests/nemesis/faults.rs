@@ -9,7 +9,8 @@ use nemesis::{
     Skew, Span, Target, Trouble, cluster,
 };
 
-/// The state that heals must restore. Data lost on a disk stays lost, so disks are separate.
+/// The part of the model cluster's state that healing a fault must restore. Disk damage is permanent, so it
+/// is tracked in `Disks`.
 #[derive(PartialEq, Default)]
 struct State {
     cut: BTreeSet<Link>,
@@ -157,7 +158,7 @@ fn links() -> BTreeSet<Link> {
     [Link::new(NodeId(1), NodeId(2))].into()
 }
 
-/// One or two faults of each kind, with their JSON in histories.
+/// Returns sample faults of each kind, each with the JSON that a history records for it.
 fn faults() -> Vec<(Fault, &'static str)> {
     let bridge = Grudge::Blocks(vec![[NodeId(1), NodeId(2)].into(), [NodeId(4), NodeId(5)].into()]);
     let weather = LinkConditions { delay: Span::millis(40), loss: 5, ..LinkConditions::default() };
@@ -301,7 +302,7 @@ fn membership_names_the_old_and_the_new_member() {
     let json = serde_json::to_value(&joining).unwrap();
     assert_eq!(json["joinings"]["n1"], serde_json::json!({ "member": "4", "took": "5ms", "votes": true }));
     assert_eq!(serde_json::from_value::<nemesis::Evidence>(json).unwrap(), joining);
-    // If no member was removed, none joins.
+    // Healing again adds no member, because the node has already rejoined.
     assert_eq!(membership.heal(&mut model).unwrap().joinings, [].into());
 }
 

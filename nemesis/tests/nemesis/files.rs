@@ -1,4 +1,4 @@
-//! Schedule files: they round-trip, and errors have a line number and name the problem.
+//! Tests that schedule files round-trip through TOML, and that parse errors give the line and the problem.
 
 use nemesis::{
     AppliedFault, Harm, Kind, Kinds, Nemesis, NodeId, RandomFaults, Rhythm, Schedule, Seen, Start, Step,
@@ -6,7 +6,7 @@ use nemesis::{
 };
 use proptest::prelude::*;
 
-/// Plays the schedule to its end in virtual time.
+/// Plays the schedule to its end in virtual time, and returns the injected faults as a new schedule.
 fn play(schedule: Schedule, nodes: u16, seed: u64) -> Schedule {
     let mut nemesis = Nemesis::new(schedule, cluster(nodes), seed, Time::seconds(200));
     let seen = Seen { leader: Some(NodeId(1)), ..Seen::default() };

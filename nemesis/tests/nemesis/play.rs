@@ -1,4 +1,4 @@
-//! Schedules played in virtual time.
+//! Tests when `Nemesis` injects, heals and skips faults, by playing schedules in virtual time.
 
 use nemesis::{
     Action, Aim, AppliedFault, End, Fault, GivenUp, Happening, Harm, Impossible, Kind, Kinds, Nemesis,

@@ -208,7 +208,8 @@ fn phases_have_the_given_length() {
     }
 }
 
-/// A power failure loses what is not synced, so it should come while a sync is in progress.
+/// A power failure only loses unsynced data, so schedules should usually cut the power while a disk is slow
+/// to sync.
 #[test]
 fn power_failures_usually_hit_slow_disks() {
     let (mut cuts, mut upon_slow) = (0, 0);

@@ -1,4 +1,4 @@
-//! Faults that hit a node while it recovers or runs maintenance.
+//! Tests of faults that hit a node while it recovers or runs maintenance.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Faults in a cluster with several kinds of nodes.
+//! Tests how faults are targeted in a cluster with several roles, such as a database and a proxy.
 #![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 use std::time::Duration;
@@ -7,7 +7,8 @@ use nemesis::{
     Action, AnySchedule, Faults, Kind, Kinds, Nemesis, NodeId, Rhythm, Role, Roles, Schedule, Seen, Time,
 };
 
-/// Databases n1 to n3, a store n4 to n6 without a known leader, and a proxy n7 without faults.
+/// Returns three roles: `db` (n1 to n3), `store` (n4 to n6, with no known leader), and `proxy` (n7, which
+/// allows no faults).
 fn roles() -> Roles {
     let nodes = |numbers: std::ops::RangeInclusive<u16>| numbers.map(NodeId).collect();
     let db = Role::new("db", nodes(1..=3), &Kind::ALL, true);

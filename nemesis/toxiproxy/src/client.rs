@@ -1,4 +1,4 @@
-//! A client for an external server, either this crate's or upstream Toxiproxy.
+//! A client for the Toxiproxy HTTP API. It works with both this crate's server and upstream Toxiproxy.
 //!
 //! It uses plain HTTP, never retries a request, and gives up after [`TIMEOUT`].
 
@@ -90,7 +90,7 @@ pub struct ProxyUpdate {
     pub upstream: Option<String>,
 }
 
-/// A client of one server.
+/// An HTTP client for one Toxiproxy server.
 #[derive(Clone, Debug)]
 pub struct Client {
     url: String,

@@ -1,4 +1,5 @@
-//! Converts between the API's toxics and the toxics that the TCP proxy applies.
+//! Converts toxics (network faults such as latency) between the Toxiproxy API's types and the types that our
+//! TCP proxy uses.
 
 use std::time::Duration;
 

@@ -28,7 +28,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a server without proxies. Port 0 means a free one.
+    /// Starts a Toxiproxy API server with no proxies. Port 0 selects a free port.
     pub async fn bind(address: impl ToSocketAddrs) -> io::Result<Server> {
         Server::bind_seeded(address, 0).await
     }
@@ -58,7 +58,7 @@ impl Server {
         failed.map_or(Ok(proxies), Err)
     }
 
-    /// Closes everything. All ports are free when this returns.
+    /// Stops the API server and closes all proxies. Waits for their ports to become free.
     pub async fn stop(self) {
         self.task.abort();
         // Wait for the task to stop, and ignore its cancellation error.

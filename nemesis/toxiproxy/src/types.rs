@@ -103,7 +103,7 @@ pub enum Attributes {
         #[serde(default)]
         rate: i64,
     },
-    /// Delays the end of the stream.
+    /// Delays closing the connection.
     SlowClose {
         /// The delay, in milliseconds.
         #[serde(default)]

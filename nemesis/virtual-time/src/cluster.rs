@@ -1,4 +1,5 @@
-//! Several hosts that share a virtual clock: one program, and the processes that it starts on other hosts.
+//! Sets up a cluster of simulated hosts that share a virtual clock. One program starts first, and launches
+//! the processes of the other hosts.
 //!
 //! A run is reproducible only if programs see the same process IDs, files and ports each time. A cluster
 //! therefore has its own namespaces, in which the tracer is PID 1. If the tracer exits for any reason, the
@@ -25,14 +26,15 @@ pub const FILES: &str = "/dev/shm";
 const UNPRIVILEGED: u32 = 65_534;
 const HOSTS: &str = "/etc/hosts";
 
-/// The hosts of a cluster.
+/// The configuration of a simulated cluster: its hosts, and the latency of its network and disks.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Cluster {
-    /// The host names. The first program runs on the host with the highest address.
+    /// The name of each host, by address. The program passed to `Process::start_cluster` runs on the host
+    /// with the highest address.
     pub names: BTreeMap<Ipv4Addr, String>,
-    /// The extra latency between hosts, on top of a base of 0.1 ms. It doesn't apply to the host of the first
-    /// program.
+    /// The extra latency between hosts, on top of a base of about 0.1 ms. It doesn't apply to the host with
+    /// the highest address, which runs the test's clients.
     pub delay: Duration,
     /// The duration of an `fsync`.
     pub sync_time: Duration,

@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use faulty_disk::{Mirror, Settings};
 
-/// The directories whose changes are [mirrored](Mirror) into a crash model. Each host can have one.
+/// The hosts' data directories, at most one per host. Each has a [`Mirror`] that tracks which data a power
+/// failure would lose.
 #[derive(Default)]
 pub struct Disks {
     mirrors: BTreeMap<Ipv4Addr, Mirror>,
     /// The hosts on which no sync can complete.
     held: BTreeSet<Ipv4Addr>,
-    /// The time since the Unix epoch.
+    /// The current virtual time, measured from the Unix epoch.
     now: Duration,
     failure: Option<String>,
 }
@@ -54,7 +55,7 @@ impl Disks {
         self.mirrors.values().any(|mirror| mirror.contains(file))
     }
 
-    /// Syncs everything on one host.
+    /// Marks all data in a host's data directory as durable.
     pub(crate) fn sync_all(&mut self, host: Ipv4Addr) {
         if let Some(Err(error)) = self.mirror(host).map(Mirror::sync_all) {
             self.failure.get_or_insert(error.to_string());

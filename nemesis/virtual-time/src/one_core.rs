@@ -14,7 +14,8 @@ const THIS_THREAD: Pid = Pid::from_raw(0);
 /// The maximum number of tracers pinned to one core. Any further tracers run unpinned.
 const MAX_CLAIMS: usize = 16;
 
-/// Binds this thread, and the programs that it starts, to one core until it is dropped.
+/// A guard that pins this thread, and the programs that it starts, to one CPU core. Dropping the guard unpins
+/// the thread.
 #[derive(Debug)]
 pub struct OneCore {
     /// An abstract socket whose name tells other tracers that the core is in use. The kernel releases the

@@ -47,7 +47,7 @@ pub enum Stream {
     Stderr,
 }
 
-/// The bytes of one write.
+/// The data from one write to the program's stdout or stderr.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Output {
@@ -159,7 +159,7 @@ impl Process {
         self.tracer.suspected_hang()
     }
 
-    /// The unsupported features that a cluster has tried to use, each with the names of the hosts.
+    /// Maps each unsupported feature, such as IPv6, to the names of the hosts whose programs tried to use it.
     pub fn gaps(&self) -> &BTreeMap<&'static str, BTreeSet<String>> {
         &self.tracer.record().gaps
     }
@@ -216,7 +216,7 @@ impl Process {
         &self.tracer.record().leaks
     }
 
-    /// The number of system calls at which the program was stopped.
+    /// Returns the number of system calls that the tracer has intercepted.
     pub fn calls(&self) -> u64 {
         self.tracer.record().calls
     }

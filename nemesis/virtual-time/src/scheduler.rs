@@ -24,15 +24,17 @@ pub(crate) type Time = u64;
 /// The kernel's id of a thread.
 pub(crate) type ThreadId = i32;
 
-/// The startup time. It varies so that programs that seed a generator from the clock get different seeds.
+/// The range of a program's startup delay, in nanoseconds. The delay is random, so that programs that seed a
+/// generator from the clock get different seeds.
 const START_COST: Range<Time> = 0..500_000;
 const CALL_COST: Range<Time> = 500..1_500;
 /// How late a timeout fires, in nanoseconds. Linux's default timer slack is 50 µs.
 const TIMER_SLACK: Range<Time> = 1_000..50_000;
-/// The number of calls after which another thread may run.
+/// The range of a thread's time slice, measured in system calls.
 const TURN_LENGTH: Range<u32> = 1..100;
 
-/// A thread counts as spinning once its calls reach this total weight without a wait or any input.
+/// The threshold for detecting a busy loop. Each system call adds to its thread's weight, and blocking or
+/// receiving input resets the weight.
 const SPIN_WEIGHT: u32 = 2_000;
 /// The weight of a poll that finds nothing. Other calls weigh 1. Event loops normally poll a few times before
 /// blocking.
@@ -61,9 +63,9 @@ pub(crate) struct Futex {
 }
 
 impl Futex {
-    /// A word that several processes may share. Each can map it at a different address, so only its offset
-    /// within the page identifies it. Unrelated words can have the same offset, but a waiter must expect
-    /// spurious wakeups anyway.
+    /// Identifies a futex in shared memory. Each process can map it at a different address, so only its
+    /// offset within the page identifies it. Unrelated words can have the same offset, but a waiter must
+    /// expect spurious wakeups anyway.
     pub(crate) fn shared(address: u64) -> Futex {
         Futex { process: None, address: address % PAGE_SIZE }
     }
@@ -102,7 +104,7 @@ pub(crate) struct Scheduler {
     /// The sorted indexes of the runnable threads. Together with `deadlines`, this avoids scanning idle
     /// threads.
     runnable: Vec<usize>,
-    /// The sorted deadlines of the waiting threads, each with the thread's position.
+    /// The sorted deadlines of the waiting threads, each with the thread's index in `threads`.
     deadlines: Vec<(Time, usize)>,
     /// The threads that wait on a futex, the longest waiting first.
     futex_queue: Vec<(Futex, ThreadId)>,
@@ -226,7 +228,8 @@ impl Scheduler {
         self.add_load(INTERRUPTION_LOAD);
     }
 
-    /// Whether the program takes too much real time for the virtual time that passes.
+    /// True if the load counter exceeds `MAX_LOAD`, meaning that the program does too much work per virtual
+    /// second to simulate.
     pub(crate) fn is_overloaded(&self) -> bool {
         self.loaded_until.saturating_sub(self.now) > MAX_LOAD
     }
@@ -289,7 +292,7 @@ impl Scheduler {
         self.thread(id).is_in_futex_queue = true;
     }
 
-    /// Ends the wait of a thread. Nothing happens if it does not wait.
+    /// Makes a waiting thread runnable. Does nothing if the thread isn't waiting.
     pub(crate) fn wake(&mut self, id: ThreadId) {
         self.end_wait(self.position(id), Wakeup::Ready);
     }

@@ -16,7 +16,8 @@ use nix::unistd::{ForkResult, Pid, fork};
 /// The offset of `si_pid` in a `siginfo_t`.
 pub(crate) const SENDER_OFFSET: usize = 16;
 
-/// Makes the child of this command a tracee with this seccomp filter, which stops after its `exec`.
+/// Configures `command` so that its child process is traced and runs under this seccomp filter. The child
+/// stops after its `exec`.
 pub(crate) fn trace_child(command: &mut Command, mut filter: Vec<libc::sock_filter>) {
     let parent = Pid::this();
     let length = u16::try_from(filter.len()).expect("the filter is short");
@@ -137,7 +138,7 @@ pub(crate) fn configure_interface(
     Errno::result(unsafe { libc::ioctl(file.as_raw_fd(), request, argument.as_mut_ptr()) }).map(drop)
 }
 
-/// Replaces the sender of the signal at which a traced thread has stopped.
+/// Overwrites the sender PID (`si_pid`) of the signal that a stopped tracee is about to receive.
 pub(crate) fn set_sender(thread: i32, sender: i32) -> Result<(), Errno> {
     let thread = Pid::from_raw(thread);
     let mut information = ptrace::getsiginfo(thread)?;

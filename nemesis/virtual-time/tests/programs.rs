@@ -1,4 +1,4 @@
-//! Real programs in virtual time: shell scripts, Python and C.
+//! Tests that run real shell, Python and C programs in virtual time.
 #![cfg(target_arch = "x86_64")]
 #![expect(clippy::unwrap_used, clippy::print_stderr, reason = "a test may panic, and shows why")]
 
@@ -194,7 +194,7 @@ fn program_inherits_no_other_descriptors() {
         return;
     }
     let _inheritable = nix::unistd::dup(tempfile::tempfile().unwrap()).unwrap();
-    // The last descriptor is the directory that `ls` reads.
+    // Expect only the three standard streams, plus descriptor 3, which `ls` opens to list the directory.
     assert_eq!(Run::whole(&shell("ls /proc/self/fd"), 0).stdout, "0\n1\n2\n3\n");
 }
 

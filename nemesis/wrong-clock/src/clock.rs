@@ -20,7 +20,7 @@ pub(crate) struct Shared {
     pub(crate) last_offset: AtomicI64,
 }
 
-/// A wall clock for any number of processes.
+/// A wall clock with an adjustable offset, which processes share through a memory-mapped file.
 #[derive(Debug)]
 pub struct Clock {
     path: PathBuf,
@@ -55,7 +55,7 @@ impl Clock {
         self.shared.get().offset.store(offset, Ordering::SeqCst);
     }
 
-    /// Returns the read statistics.
+    /// Returns how often programs have read this clock, and the offset of the last read.
     pub fn readings(&self) -> Readings {
         let Shared { count, last_offset, .. } = self.shared.get();
         // Load the count first. Programs store the offset before the count, so the offset is then at least as

@@ -59,7 +59,8 @@ impl Scope {
     }
 }
 
-/// Runs as a helper and returns the exit code, if `arguments` are a helper's command line.
+/// Runs the helper that starts a program with a skewed clock, if `arguments` request it, and returns its exit
+/// code. Returns `None` for any other command line. Call this at the start of `main`.
 #[expect(clippy::print_stderr, reason = "the parent of a helper reads its standard error")]
 pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     HAS_HELPER.store(true, Ordering::Relaxed);
@@ -103,7 +104,7 @@ pub fn check_machine() -> io::Result<()> {
 
 /// Re-executes this program with its clock fixed at the Unix epoch.
 fn trial() -> io::Result<ExitCode> {
-    // This file stays open across `exec`, and leaves nothing behind.
+    // Keep the clock in a memfd, which stays open across `exec` and leaves no file to clean up.
     let file = memfd_create(c"wrong-clock", MFdFlags::empty())?;
     let path = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
     Clock::open(&path)?.set_offset(i64::MIN);

@@ -113,7 +113,8 @@ impl Reader {
         line
     }
 
-    /// Asserts that all wall clocks have this offset, and returns the monotonic time.
+    /// Asserts that each wall clock that the program reads is `offset` nanoseconds ahead. Returns the
+    /// program's monotonic time.
     fn assert_ahead(&mut self, offset: i64) -> i64 {
         let now = || i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_nanos()).unwrap();
         let (earliest, line, latest) = (now() + offset, self.ask(), now() + offset);

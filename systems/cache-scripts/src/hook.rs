@@ -1,4 +1,4 @@
-//! Decides how often the interpreter asks its host whether a script may continue.
+//! Decides how often a running Lua script is checked against its time limit.
 //!
 //! Lua calls a hook every few instructions. Most instructions take nanoseconds, but copying or comparing huge
 //! strings can take a second. After a slow interval, the hook therefore runs on every instruction for a

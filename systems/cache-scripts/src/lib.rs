@@ -68,7 +68,7 @@ pub struct Script {
     function: RegistryKey,
 }
 
-/// The flags of a script.
+/// The flags from a script's shebang line, such as `#!lua flags=no-writes`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Flags {
     /// The script may not run write commands (`no-writes`).
@@ -83,7 +83,7 @@ pub struct Flags {
 pub struct Scripts {
     lua: Lua,
     globals: Table,
-    /// Calls a script with its keys and arguments.
+    /// The Lua function that runs a script with its `KEYS` and `ARGV`.
     enter: Function,
     by_sha: HashMap<Box<[u8]>, Arc<Script>>,
     /// Scripts by source code. This lookup is much faster than computing the SHA-1.

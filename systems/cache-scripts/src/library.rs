@@ -215,7 +215,7 @@ fn failed(lua: &Lua, error: Value) -> Value {
     error
 }
 
-/// The reply for an error that a script has raised.
+/// Converts an uncaught Lua error into the message of the client's error reply.
 pub(crate) fn reply_to(error: &Value) -> String {
     match error {
         Value::Error(error) if is_reply(error) => message(error),

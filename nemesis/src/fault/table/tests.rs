@@ -32,7 +32,8 @@ fn generate(list: &str) -> AnySchedule {
     schedule
 }
 
-/// Returns the faults that are injected while n2 leads, and the schedule that repeats them.
+/// Plays the schedule with n2 as the leader. Returns the injected faults, and a TOML schedule that replays
+/// them.
 fn play(schedule: AnySchedule) -> (Vec<AnyFault>, String) {
     let seen = Seen { leader: Some(NodeId(2)), ..Seen::default() };
     let mut nemesis = Nemesis::playing(schedule, roles(), 1, LIMIT);

@@ -1,4 +1,4 @@
-//! Patterns that bring a deposed leader back before it has caught up.
+//! Fault sequences that bring a deposed leader back before it has caught up.
 //!
 //! After an ordinary heal, the new leader corrects the old leader within milliseconds, so its stale state
 //! does no harm. These patterns prevent that. Either the new leader is cut off at the moment of the heal, so

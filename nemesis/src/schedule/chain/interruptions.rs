@@ -161,9 +161,9 @@ impl Patterns<'_> {
             return Some(steps);
         }
 
-        // This crash becomes due before the absent node returns, so keep it only if it waits for an event in
-        // that node. For an isolated node, the event must be a rare file operation, because the node also
-        // prints output while it is cut off.
+        // The absent node is still away when this crash step starts, so add the step only if it waits for an
+        // event in that node. An isolated node keeps printing output, so in that case only a rare file
+        // operation shows that it has returned.
         let mut crash = self.interruption(Aim::Exactly(harm.on(absent)), Trigger::PreviousHealed, rng);
         if let Some(moment) = &mut crash.moment
             && (!is_cut_off || moment.activity == Activity::Rare)

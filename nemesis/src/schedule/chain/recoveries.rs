@@ -1,4 +1,4 @@
-//! Patterns that test how a node catches up after a fault.
+//! Fault sequences that test how a node catches up after a fault.
 //!
 //! A returning node truncates its log or installs a snapshot within milliseconds, so a crash at a random time
 //! almost never interrupts it. A node may also fail to rejoin at all. Clients hardly notice that, and the
@@ -143,7 +143,7 @@ fn isolate_leader(duration: Duration, rng: &mut impl Rng) -> AnyStep {
     AnyStep { start_cue: Some(cue), ..AnyStep::once(Start::After(0), lasting_for(duration), aim) }
 }
 
-/// True if a correct node may stay out of service after this step, until the end of the run repairs it.
+/// True if a correct node may stay down after this step is healed, for example because its disk is corrupt.
 fn may_need_repair(step: &AnyStep) -> bool {
     step.aim.spec().is_none_or(|spec| spec.may_need_repair)
 }

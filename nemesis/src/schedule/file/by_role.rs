@@ -22,8 +22,8 @@ use crate::schedule::any::{AnySchedule, AnyStep};
 use crate::schedule::turn::{Aimed, AnyFault};
 
 impl AnySchedule {
-    /// Writes a schedule that was parsed for these roles, and names its targets by role. A system without
-    /// roles keeps its node numbers.
+    /// Serializes the schedule as TOML, naming targets by role (`db.2`) instead of by node number (`n3`). The
+    /// schedule must have been parsed with `roles`. A system without roles usually keeps its node numbers.
     pub fn to_toml_by_role(&self, roles: &Roles) -> String {
         let has_roles = roles.as_slice().iter().any(|role| role.name() != Roles::ONLY);
         let needs_names = has_roles || self.steps.iter().any(|step| isolated(step).is_some());
@@ -38,8 +38,9 @@ impl AnySchedule {
         }
         let mut schedule = AnySchedule::parse(&self.into_toml(Time::default(), &[], Some(old)), new)?;
 
-        // Add each new node to the largest suitable block of each partition. A node that is in no block can
-        // reach both sides, and would bridge the partition.
+        // Add each new node to the largest block that has nodes of its role, or to the largest block overall
+        // if the role is new. A node that is in no block can reach both sides, and would bridge the
+        // partition.
         let old_size = |role: &Role| old.get(role.name()).map_or(0, |role| role.nodes().len());
         for aim in schedule.aims_mut() {
             let Aim::Exactly(Fault::Partition { grudge: Grudge::Blocks(blocks), .. }) = aim else { continue };

@@ -1,4 +1,4 @@
-//! Helpers to parse schedules: errors with line numbers, nodes and links.
+//! Parses the fields of a schedule step that select nodes and links, and reports errors with line numbers.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -262,7 +262,8 @@ impl Reader<'_> {
         Ok(nodes)
     }
 
-    /// The role that a step names in `nodes`, `links` or `shape`.
+    /// Parses the target that a step's `nodes`, `links` or `shape` field gives by role, such as `db.leader`
+    /// or `app->db`. Returns `None` if the step has no such target.
     pub(super) fn target(&self, entry: &Spanned<Entry>, kind: Kind) -> Result<Option<Target>, BadSchedule> {
         let Entry { nodes, links, shape, .. } = entry.get_ref();
         if let Some(shape) = shape
@@ -285,7 +286,8 @@ impl Reader<'_> {
         Ok(None)
     }
 
-    /// Parses the target of a step with a user-defined fault.
+    /// Parses the target of a step whose fault has no `Kind` variant, such as a user-defined fault or
+    /// `maintenance`.
     pub(super) fn own_target(&self, entry: &Spanned<Entry>, fault: &OwnFault) -> Result<Target, BadSchedule> {
         let is_loss = RequestFault::find(&fault.name).is_some_and(RequestFault::is_loss);
         let fields: &[Field] = if self.roles.is_maintenance(&fault.name) {

@@ -1,4 +1,4 @@
-//! Plays the steps that wait for a request.
+//! Plays the schedule steps whose fault is triggered by a request between two nodes.
 //!
 //! `Nemesis::next_turn` never starts such a step. It stays due until [`RequestTraps`](crate::RequestTraps)
 //! intercepts a matching request, and then affects only the node that sent the request.

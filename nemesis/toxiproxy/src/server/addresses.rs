@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::error::Refusal;
 
-/// How long the system may take to free a port that was closed.
+/// The maximum time to wait for a closed port to become free.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Resolves a listen address. An empty host means all IPv4 addresses, and an empty string means a free

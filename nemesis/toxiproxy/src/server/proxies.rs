@@ -16,7 +16,7 @@ const MAX_PROXIES: usize = 1000;
 /// The longest name or address, in bytes.
 const MAX_STRING: usize = 1000;
 
-/// The proxies. One request at a time reads or changes them.
+/// The server's proxies, by name. A mutex serializes the API requests that access them.
 #[derive(Debug)]
 pub(super) struct Proxies {
     seed: u64,
@@ -142,7 +142,8 @@ impl Proxies {
     }
 }
 
-/// Returns a new closed proxy, and whether to open it. `place` identifies it in error messages.
+/// Builds a proxy from a request, without listening yet. The returned flag is true if the proxy should be
+/// enabled. `place` is a suffix for error messages, such as ` at proxy 2`.
 fn new_proxy(seed: u64, fields: ProxyFields, place: &str) -> Result<(LiveProxy, bool), Refusal> {
     let required = |field: Option<String>, name: &str| match field {
         Some(text) if !text.is_empty() => check_length(text),

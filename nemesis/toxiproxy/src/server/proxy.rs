@@ -10,7 +10,8 @@ use crate::types::{Proxy, Toxic, ToxicFields};
 /// The maximum number of toxics per proxy. Each uses memory on every connection.
 const MAX_TOXICS: usize = 32;
 
-/// A proxy, open or closed. Dropping it closes it.
+/// A proxy's settings and toxics, and its listener while it is enabled. Dropping the proxy closes the
+/// listener.
 #[derive(Debug)]
 pub(super) struct LiveProxy {
     name: String,

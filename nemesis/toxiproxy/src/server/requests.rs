@@ -16,7 +16,8 @@ pub(super) struct ProxyFields {
     pub(super) listen: Option<String>,
     pub(super) upstream: Option<String>,
     pub(super) enabled: Option<bool>,
-    /// Parsed lazily, because an update ignores toxics even if they are invalid.
+    /// The toxics as raw JSON. They are parsed later, because an update must ignore them even if they are
+    /// invalid.
     pub(super) toxics: Option<Value>,
 }
 

@@ -53,7 +53,7 @@ pub(super) fn routes(proxies: Arc<Proxies>) -> Router {
         .with_state(proxies)
 }
 
-/// The body of an error.
+/// The JSON body of an error response.
 #[derive(Serialize)]
 struct Problem {
     error: String,

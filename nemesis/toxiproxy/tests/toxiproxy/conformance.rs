@@ -43,7 +43,8 @@ fn refusal<T: std::fmt::Debug>(result: Result<T, Error>) -> (u16, String) {
 
 async fn proxies_and_toxics_are_controlled(client: &Client) {
     assert!(client.version().await.unwrap().starts_with("2."));
-    // No other test uses this address, so none can take the port while the proxy is disabled.
+    // Listen on an IP address that no other test uses, so that the port stays free while the proxy is
+    // disabled.
     let wanted = Proxy::new("conformance a/b", "127.0.0.2:0", &echo().await.to_string());
     let name = wanted.name.as_str();
     // Delete the proxy in case an earlier, failed test left it behind.

@@ -159,7 +159,8 @@ async fn metrics_count_bytes() {
 
 #[tokio::test]
 async fn stopped_server_has_freed_all_ports() {
-    // No other test uses this address, so none can take a port that has become free.
+    // Listen on an IP address that no other test uses, so that the freed ports can't be taken before they are
+    // checked.
     let listen = "127.0.0.3:0";
     let server = Server::bind(listen).await.unwrap();
     let list = ["a", "b"].map(|name| json!({ "name": name, "listen": listen, "upstream": "x" }));

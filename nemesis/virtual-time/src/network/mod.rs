@@ -320,7 +320,7 @@ impl Network {
             State::Listening(_) | State::Connected(_) => return Err(Errno::EISCONN),
         }
 
-        // Find the two hosts and addresses.
+        // Resolve the destination host, and choose the client's source address.
         let (remote_host, to) = destination(host, to);
         if !self.hosts.contains(&remote_host) {
             return Err(Errno::ENETUNREACH);

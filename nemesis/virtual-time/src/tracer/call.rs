@@ -1,4 +1,5 @@
-//! A stopped thread: the arguments of its system call, its memory, and the result that it gets.
+//! Gives access to a thread that is stopped at a system call: reads the arguments, reads and writes its
+//! memory, and sets the result.
 
 use std::ffi::OsString;
 use std::io::{IoSlice, IoSliceMut};

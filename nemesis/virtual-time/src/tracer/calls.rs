@@ -96,7 +96,7 @@ pub(super) const UNSUPPORTED: &[(c_long, &str)] = &[
     (libc::SYS_splice, "splice"),
 ];
 
-/// Names a call that has blocked in the kernel.
+/// Returns a system call's name, for the error that says that a program blocked in it.
 pub(super) fn blocking_name(number: c_long) -> &'static str {
     match number {
         libc::SYS_write | libc::SYS_writev => "`write`",

@@ -1,4 +1,4 @@
-//! Clocks and sleeping.
+//! Emulates the system calls that read clocks or sleep.
 #![expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
 
 use nix::errno::Errno;
@@ -78,7 +78,8 @@ impl Tracer {
         self.origin_for(process, clock) + self.scheduler.now()
     }
 
-    /// Advances the time by the cost of a call. Only calls count as CPU time.
+    /// Advances the virtual clock by the cost of one system call, and adds that cost to the process's CPU
+    /// time.
     pub(super) fn charge(&mut self, call: &Call) {
         let before = self.scheduler.now();
         self.scheduler.charge(call.thread);

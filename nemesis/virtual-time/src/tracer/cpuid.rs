@@ -20,7 +20,7 @@ use super::returns::Return;
 use crate::scheduler::ThreadId;
 
 const CPUID: [u8; 2] = [0x0f, 0xa2];
-/// See `arch_prctl(2)`.
+/// The `arch_prctl(2)` operation that enables or disables the `cpuid` instruction.
 const ARCH_SET_CPUID: u64 = 0x1012;
 const FREE_QUERIES: u64 = 5_000;
 
@@ -80,7 +80,7 @@ fn masked_cpuid(leaf: u32, subleaf: u32) -> CpuidResult {
             result.ebx &= !(RDSEED | TRANSACTIONS);
             result.ecx &= !RDPID;
         }
-        // The topology leaves contain the ID of the core too.
+        // Hide the core's ID in the CPU topology leaves.
         (0xb | 0x1f, _) => result.edx = 0,
         _ => {}
     }

@@ -158,7 +158,7 @@ impl Tracer {
     /// Captures a write to stdout or stderr directly from the program's memory. This never blocks, and
     /// preserves the order between the two streams.
     fn capture(&mut self, call: &Call, stream: Stream) -> Answer {
-        // Callers of `sendfile` fall back to `write` on this error.
+        // Reject `sendfile` with `EINVAL`, which makes programs fall back to `write`.
         if call.number() == libc::SYS_sendfile {
             return Err(Errno::EINVAL);
         }

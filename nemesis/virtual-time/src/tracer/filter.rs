@@ -12,8 +12,8 @@ use super::storage::LOCK_COMMANDS;
 /// Calls that fail as on an old kernel. libc probes them in every program and always falls back, so they
 /// aren't reported.
 const PROBES: &[c_long] = &[libc::SYS_clone3, libc::SYS_rseq];
-/// Calls that report success without doing anything, so that the program stays on its core. Outside a
-/// cluster, the process group calls below are ignored too.
+/// System calls that report success without doing anything. Ignoring `sched_setaffinity` keeps the program on
+/// the tracer's core. Outside a cluster, `PROCESS_GROUP_CALLS` are ignored too.
 const IGNORED: &[c_long] = &[libc::SYS_sched_setaffinity];
 const PROCESS_GROUP_CALLS: &[c_long] = &[libc::SYS_setpgid, libc::SYS_setsid];
 /// The offset of the first argument in the filter's input.
@@ -23,7 +23,8 @@ const GO_POLL_EVENTS: u32 = 128;
 const MISSING: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned();
 
 pub(super) fn program(is_cluster: bool) -> Vec<sock_filter> {
-    // The number of the call is the first word of the filter's input. The first rule that matches it applies.
+    // Load the system call number, which is the first word of the filter's input. The first matching rule
+    // wins.
     let mut program = vec![load(0)];
     if is_cluster {
         program.extend(rules_on_arguments());
@@ -52,7 +53,7 @@ pub(super) fn program(is_cluster: bool) -> Vec<sock_filter> {
     program
 }
 
-/// Returns the rules for frequent calls that only matter with certain arguments.
+/// Returns seccomp rules for frequent system calls that only need tracing for certain arguments.
 fn rules_on_arguments() -> Vec<sock_filter> {
     let changes_file = [(libc::O_CREAT | libc::O_TRUNC).cast_unsigned()];
     [
@@ -98,7 +99,7 @@ fn for_call(call: c_long, mut block: Vec<sock_filter>) -> Vec<sock_filter> {
     block
 }
 
-/// Ends the filter with this action if comparing the loaded word with the value succeeds.
+/// Returns the BPF instructions for `if accumulator <comparison> value { return action }`.
 fn rule(comparison: u32, value: u32, action: u32) -> [sock_filter; 2] {
     [
         sock_filter { jf: 1, ..instruction(libc::BPF_JMP | comparison, value) },

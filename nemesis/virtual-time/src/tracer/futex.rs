@@ -1,4 +1,5 @@
-//! Futexes, on which all locks and condition variables are built. The queue of waiters is in the scheduler.
+//! Emulates the `futex` system call, which underlies mutexes and condition variables. The scheduler holds the
+//! queue of waiters.
 
 use nix::errno::Errno;
 use nix::libc;
@@ -55,8 +56,8 @@ impl Tracer {
         Ok(Reply::Wait(Wait::Futex))
     }
 
-    /// Wakes the waiters of robust mutexes whose owner has just exited. The kernel has changed their words,
-    /// but it doesn't know about the waiters.
+    /// Wakes the waiters of robust mutexes whose owner has just exited. The kernel sets `FUTEX_OWNER_DIED`,
+    /// but can't wake the waiters, because their waits are emulated.
     pub(super) fn wake_for_dead_owner(&mut self) {
         for thread in &self.threads {
             if let Some((call, Wait::Futex)) = &thread.stopped_in

@@ -152,8 +152,8 @@ impl Tracer {
         self.hosts.as_mut().expect("only a cluster traces this call")
     }
 
-    /// True if a process belongs to a node under test, meaning any host of a cluster except the one that runs
-    /// the first program.
+    /// True if a process belongs to a node under test. Every host of a cluster is a node, except the host
+    /// that runs the test harness.
     pub(super) fn is_on_node(&self, process: ThreadId) -> bool {
         self.hosts.as_ref().is_some_and(|hosts| hosts.first() != self.member(process).host)
     }

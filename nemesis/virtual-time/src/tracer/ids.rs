@@ -22,7 +22,7 @@ use crate::sys::SENDER_OFFSET;
 /// can't reach an unrelated process. Virtual thread IDs start after this range.
 const PROCESS_IDS: Range<i32> = 5_000_000..9_999_999;
 
-/// The calls that are traced only because they take or return an id.
+/// The system calls that are traced only because they take or return a process or thread ID.
 pub(super) const ID_CALLS: &[(c_long, Handler)] = &[
     (libc::SYS_gettid, Tracer::gettid),
     (libc::SYS_getpgid, Tracer::pass_with_real_id),

@@ -171,8 +171,8 @@ impl Tracer {
         Ok(!suspends)
     }
 
-    /// Handles a thread that has executed a program. It is now the only thread of its process, and has the
-    /// process's id.
+    /// Handles a successful `exec`. The calling thread is now the only thread of its process, and its thread
+    /// ID equals the PID.
     pub(super) fn on_exec(&mut self, thread: ThreadId) -> Result<(), Errno> {
         let process = self.thread(thread).process;
         self.forget_threads(process);
@@ -232,8 +232,8 @@ impl Tracer {
         }
     }
 
-    /// Handles the signals that the kernel has sent to the children of a process, if they set
-    /// `PR_SET_PDEATHSIG`.
+    /// Handles the parent-death signals (`PR_SET_PDEATHSIG`) that the kernel sent to the children of an
+    /// exited process.
     fn notify_orphans(&mut self, parent: ThreadId) {
         let children = self.members.iter().filter(|member| member.parent == Some(parent));
         for child in children.map(|member| member.id).collect::<Vec<_>>() {

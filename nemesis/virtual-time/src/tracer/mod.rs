@@ -69,7 +69,8 @@ const MAX_LEAD: Time = 1_000_000;
 /// How long a cluster's thread sleeps, in virtual time, after the watchdog has interrupted it. This gives a
 /// short timeout the chance to kill a runaway process.
 const CLUSTER_INTERRUPTION: Time = 100_000_000;
-/// A program that has written this many bytes stops until the caller has taken them.
+/// The limit on buffered stdout and stderr bytes. Beyond it, `run` returns so that the caller can collect the
+/// output.
 const MAX_OUTPUT: usize = 1 << 20;
 /// The number of [`ID_CALLS`] per thread that take no virtual time. Charging for them would change how saved
 /// test cases replay. Only a spinning thread exceeds the limit.
@@ -125,7 +126,7 @@ pub(crate) struct Tracer {
     dying: Vec<ThreadId>,
     timers: Vec<Timer>,
     signal_files: Vec<SignalFile>,
-    /// The file that the current call reads, if it has been inspected already.
+    /// A cached duplicate and `fstat` result of the descriptor that the current system call reads.
     inspected: Option<(OwnedFd, FileStat)>,
     /// True if a thread has run or a timer has fired since the files were last polled.
     may_be_ready: bool,
@@ -201,7 +202,8 @@ impl Tracer {
             hosts.disks.advance_to(Duration::from_nanos(wall_time));
         }
 
-        // Polling costs the tracer a system call, so poll again only when no thread can run.
+        // Poll the files that threads are waiting on once, and again only when no thread can run. Each poll
+        // costs the tracer a system call.
         let mut look_at_files = true;
         while self.record.end.is_none() {
             self.may_be_ready |= self.fire_timers();
@@ -291,7 +293,8 @@ impl Tracer {
         }
     }
 
-    /// Resumes a thread, and returns its wait status when it stops again. None if it has ended.
+    /// Resumes a thread, and returns its wait status when it stops again. Returns `None` if the thread exits
+    /// instead.
     fn run_to_next_stop(&mut self, id: ThreadId, signal: i32) -> Result<Option<i32>, Errno> {
         let process = self.thread(id).process;
         if std::mem::take(&mut self.is_clock_stale) {
@@ -306,13 +309,14 @@ impl Tracer {
         self.await_stop(id)
     }
 
-    /// Returns the wait status of the running thread when it stops. None if it has ended.
+    /// Waits for the running thread to stop, and returns its wait status. Returns `None` if the thread exits
+    /// instead.
     fn await_stop(&mut self, id: ThreadId) -> Result<Option<i32>, Errno> {
         let process = self.thread(id).process;
         loop {
             let (reported, status) = sys::wait(self.group)?;
             if libc::WIFSTOPPED(status) {
-                // At `exec`, a thread takes the id of its process.
+                // Accept an `exec` event under any ID, because `exec` changes the thread's ID to the PID.
                 if reported == id || status >> 16 == libc::PTRACE_EVENT_EXEC {
                     return Ok(Some(status));
                 }
@@ -376,8 +380,8 @@ impl Tracer {
         Ok(true)
     }
 
-    /// Handles a thread that the watchdog has stopped. It may be waiting for a resource that another thread
-    /// holds.
+    /// Handles a thread that the watchdog stopped for running or blocking too long. Puts it to sleep so that
+    /// other threads can run, because it may be waiting for one of them.
     fn on_interruption(&mut self, id: ThreadId) -> Result<(), Errno> {
         let call = ptrace::getregs(Pid::from_raw(id))?.orig_rax.cast_signed();
         let (leak, end) = if call < 0 {

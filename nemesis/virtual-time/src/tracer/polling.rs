@@ -164,7 +164,8 @@ impl Tracer {
             entry[6..].fill(0);
             if descriptor >= 0 {
                 let file = match self.copy_descriptor(call, descriptor) {
-                    // The kernel reports a closed descriptor without waiting.
+                    // Let the kernel run the `poll`. With a closed descriptor, the call returns without
+                    // blocking.
                     Err(Errno::EBADF) => return Ok(Reply::Kernel),
                     copy => copy?,
                 };

@@ -50,7 +50,7 @@ impl Tracer {
             return self.follow(call, registers, Return::SignalFile(signals));
         }
 
-        // The program changes the signals of an existing file.
+        // The call names an existing `signalfd`, so replace its signal mask.
         let id = FileId::of(self.copy_descriptor(call, int(descriptor))?)?;
         let file = self.signal_files.iter_mut().find(|file| file.id == id).ok_or(Errno::EINVAL)?;
         file.signals = signals;
@@ -132,8 +132,8 @@ impl Tracer {
         }
         let file = self.signal_files.iter().find(|file| file.id == id).ok_or(Errno::EBADF)?;
 
-        // The kernel reads the set and the zero timeout before it writes the result, so all three can share
-        // the buffer.
+        // Pass the signal set and a zero timeout in the program's read buffer. The kernel reads both before
+        // it writes the result to the same buffer.
         call.write_words(buffer, &[file.signals, 0, 0])?;
         let registers = user_regs_struct {
             orig_rax: libc::SYS_rt_sigtimedwait.cast_unsigned(),

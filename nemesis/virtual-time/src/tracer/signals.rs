@@ -1,4 +1,4 @@
-//! Signals within the program.
+//! Handles the signals that traced processes send and wait for.
 //!
 //! A signal for a stopped thread stays pending until the thread is resumed, so delivery depends only on the
 //! scheduler. The tracer only has to end any wait that the signal would have interrupted.
@@ -24,7 +24,7 @@ const HARMLESS: u64 = bit(libc::SIGCHLD) | bit(libc::SIGURG) | bit(libc::SIGWINC
 /// The internal signals that libc uses for `pthread_cancel`, and to apply `setuid` to all threads.
 const LIBC_SIGNALS: [i32; 2] = [32, 33];
 
-/// The signal that only asks whether its target exists.
+/// The null signal. Sending it only checks whether the target process exists.
 const PROBE: i32 = 0;
 
 pub(super) const fn bit(signal: i32) -> u64 {
@@ -54,8 +54,8 @@ pub(super) fn pending_signals(thread: ThreadId) -> u64 {
     Status::of(thread).pending()
 }
 
-/// Whether a signal is pending that would end a wait of this thread. `blocked` replaces the thread's own
-/// mask.
+/// True if the thread has a pending signal that would interrupt a blocking call. If `blocked` is set, it is
+/// used instead of the thread's signal mask.
 pub(super) fn has_signal(thread: ThreadId, blocked: Option<u64>) -> bool {
     let status = Status::of(thread);
     let ignored = status.set("SigIgn:") | (HARMLESS & !status.set("SigCgt:"));
@@ -64,7 +64,7 @@ pub(super) fn has_signal(thread: ThreadId, blocked: Option<u64>) -> bool {
 
 /// True if a pending signal ends this wait.
 fn is_interrupted(thread: ThreadId, wait: &Wait) -> bool {
-    // A thread can wait for a signal that it would otherwise ignore.
+    // Check the awaited set separately, because `sigtimedwait` also accepts signals that the thread ignores.
     let is_awaited = matches!(wait, Wait::Signal { awaited, .. } if pending_signals(thread) & awaited != 0);
     is_awaited || has_signal(thread, wait.blocked_signals())
 }
@@ -83,7 +83,8 @@ impl Tracer {
             return if is_zombie { SUCCESS } else { Ok(Reply::Kernel) };
         }
 
-        // Processes can't create real groups here, so treat a process and its descendants as its group.
+        // Outside a cluster, programs can't create process groups. So treat a process and its descendants as
+        // a group.
         let processes = if target > 0 { vec![named] } else { self.with_descendants(named) };
         for process in processes {
             if self.is_traced(process) {

@@ -19,7 +19,7 @@ use crate::scheduler::Time;
 /// and rare stalls avoid triggering timeouts.
 const CALLS_PER_STALL: [u32; 3] = [60, 300, 2000];
 const MIN_STALL: Time = 100 * MICROSECOND;
-/// A stall is up to this many times as long as the shortest.
+/// The maximum duration of a stall, as a multiple of `MIN_STALL`.
 const MAX_FACTOR: Time = 200;
 
 const TRANSFERS: &[c_long] = &[
@@ -62,7 +62,7 @@ impl Stalls {
 }
 
 impl Tracer {
-    /// Decides whether a thread is delayed before this call, and puts it to sleep if so.
+    /// Randomly puts the calling thread to sleep before this system call. Returns true if it did.
     pub(super) fn stalls(&mut self, call: &Call) -> bool {
         // Only stall the I/O calls of nodes. The test harness is traced too, but its timing should stay
         // exact.

@@ -1,4 +1,4 @@
-//! Starts the first process, and prepares each program that is executed.
+//! Starts the first traced process, and sets up each program's clocks and random bytes after `exec`.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
@@ -53,7 +53,8 @@ impl Tracer {
         // tracer would handle the calls that report the error.
         fs::metadata(SHELL).map_err(|error| io::Error::other(format!("cannot use {SHELL}: {error}")))?;
         let mut command = Command::new(SHELL);
-        // A cluster's behavior must not depend on the working directory.
+        // In a cluster, unset `PWD` and `OLDPWD`, so that the run doesn't depend on the working directory's
+        // path.
         let unset_directory = if cluster.is_some() { "unset PWD OLDPWD; " } else { "" };
         command
             .args(["-c", &format!(r#"{unset_directory}exec "$0" "$@""#)])
@@ -100,8 +101,8 @@ impl Tracer {
     }
 
     fn attach(&mut self, first: ThreadId, fork_guard: ForkGuard) -> Result<(), Errno> {
-        // `spawn` can return while `exec` is still closing the inherited files. At the first stop, all are
-        // closed.
+        // Hold the fork lock until the child's first ptrace stop. `spawn` can return earlier, while `exec` is
+        // still closing inherited descriptors.
         sys::wait(self.group)?;
         drop(fork_guard);
 

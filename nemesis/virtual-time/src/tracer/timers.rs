@@ -14,7 +14,8 @@ use super::signals::{bit, pending_signals};
 use crate::scheduler::{ThreadId, Time};
 use crate::sys;
 
-/// The size of a `timespec` or `timeval`. The setting of a timer is two of them: interval and first expiry.
+/// The size of a `timespec` or `timeval`, in bytes. An `itimerspec` or `itimerval` holds two: the interval,
+/// then the first expiry.
 const TIME_SIZE: u64 = 16;
 
 /// Identifies a timer within its process.

@@ -81,7 +81,7 @@ impl Tracer {
     }
 
     /// Checks whether an unsupported feature, such as IPv6, explains why an exiting process failed or hung.
-    /// Records an obstacle if the whole node failed or hung for that reason.
+    /// If the whole node was affected, records this as a limitation of virtual time.
     pub(super) fn check_missing_features(&mut self, process: ThreadId, status: ExitStatus) {
         if !self.is_on_node(process) {
             return;
@@ -101,8 +101,8 @@ impl Tracer {
             }
         }
 
-        // A start script may ignore that one of its commands has failed, so only the node's first process
-        // counts.
+        // Only treat the node as failed if its top-level process failed, because a start script may ignore a
+        // failed command.
         let parent = self.member(process).parent.filter(|parent| self.is_traced(*parent));
         let is_first = parent.is_some_and(|parent| !self.is_on_node(parent));
         if let Some(feature) = self.hosts().fatal_features.get(&host).copied()

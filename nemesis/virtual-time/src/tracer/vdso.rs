@@ -80,7 +80,8 @@ fn image(word: u64) -> Vec<u8> {
     put(SEGMENTS, &segment(libc::PT_LOAD, libc::PF_R | libc::PF_X, 0, END));
     put(SEGMENTS + 56, &segment(libc::PT_DYNAMIC, libc::PF_R, DYNAMIC, HASH - DYNAMIC));
 
-    // DT_HASH, DT_STRTAB, DT_SYMTAB, DT_STRSZ and DT_SYMENT, then DT_VERDEF and DT_VERSYM.
+    // Write the dynamic section: `DT_HASH`, `DT_STRTAB`, `DT_SYMTAB`, `DT_STRSZ` and `DT_SYMENT`, then
+    // `DT_VERDEF` and `DT_VERSYM`.
     put(DYNAMIC, &words(&[4, HASH, 5, NAMES, 6, SYMBOLS, 10, CODE - NAMES, 11, 24]));
     put(DYNAMIC + 80, &words(&[0x6fff_fffc, VERSION, 0x6fff_fff0, SYMBOL_VERSIONS]));
     // The hash table has one bucket, which chains both symbols.

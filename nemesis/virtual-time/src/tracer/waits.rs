@@ -24,7 +24,7 @@ pub(super) enum Wait {
     /// program may close its own in the meantime.
     Sync(Option<OwnedFd>),
     Files(FileWait),
-    /// The end of a child process.
+    /// The exit of a child process.
     Child,
     /// A signal. `blocked` is the signal mask during the wait, and `awaited` is the set that
     /// `rt_sigtimedwait` accepts.

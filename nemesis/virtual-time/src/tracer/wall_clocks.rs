@@ -50,7 +50,8 @@ impl Tracer {
         readings
     }
 
-    /// Moves the waits and timers that end at a certain time of day, as Linux does when its clock is set.
+    /// Adjusts a host's waits and timers that have absolute wall-clock deadlines, after its clock has jumped
+    /// by `jump` nanoseconds.
     fn move_deadlines(&mut self, host: Ipv4Addr, jump: i64) {
         let on_host = self.members.iter().filter(|member| member.host == host);
         let processes: Vec<ThreadId> = on_host.map(|member| member.id).collect();
@@ -75,7 +76,7 @@ impl Tracer {
     }
 }
 
-/// Returns the time of day until which a call waits, if it has such a deadline.
+/// Returns the absolute wall-clock deadline of a `futex` or `clock_nanosleep` call, if it has one.
 fn wall_deadline(call: &Call) -> Option<Time> {
     let [first, second, third, fourth, ..] = call.arguments();
     let is_absolute_futex = int(second) & libc::FUTEX_CMD_MASK == libc::FUTEX_WAIT_BITSET;

@@ -1,7 +1,7 @@
 //! Interrupts a thread that doesn't return to the tracer, because it is CPU-bound or blocked in an untraced
 //! call.
 //!
-//! Only this module depends on real time. Computation is measured in CPU time, so machine load has no effect.
+//! The watchdog runs in real time. Computation is measured in CPU time, so machine load has no effect.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -78,7 +78,7 @@ fn patrol(current: &Current, dropped: &mpsc::Receiver<()>) {
         }
         sleeping_checks += u32::from(is_sleeping);
         if ticks.saturating_sub(first_ticks) >= MAX_CPU_TICKS || sleeping_checks >= MAX_SLEEPING_CHECKS {
-            // This fails only if the thread has just ended.
+            // Stop the thread. Ignore errors, which mean that it has just exited.
             let _ = sys::signal(stretch.process, Some(stretch.thread), libc::SIGSTOP);
         }
     }

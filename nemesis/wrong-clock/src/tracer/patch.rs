@@ -23,11 +23,12 @@ use super::vdso::Vdso;
 use crate::cannot;
 use crate::sys::stubs;
 
-/// Each function that is replaced, and the position of its stub.
+/// The vDSO functions to replace, each with the offset of its replacement in the injected code.
 const REPLACED: [(&str, u64); 3] =
     [("clock_gettime", stubs::CLOCK_GETTIME), ("gettimeofday", stubs::GETTIMEOFDAY), ("time", stubs::TIME)];
 
-/// Each function that the stubs call, and the position at which they expect its address.
+/// The kernel's functions that the injected code calls, each with the offset of the slot that holds its
+/// address.
 const CALLED: [(&str, u64); 2] =
     [("clock_gettime", stubs::REAL_CLOCK_GETTIME), ("gettimeofday", stubs::REAL_GETTIMEOFDAY)];
 

@@ -161,7 +161,8 @@ impl Tracer {
         let address = read_address(call)?;
         let never_waits = fcntl(&file, FcntlArg::F_GETFL)? & libc::O_NONBLOCK != 0;
 
-        // A program can learn the result of a nonblocking `connect` by calling it again.
+        // Report success if the program repeats a nonblocking `connect` that has since completed, as Linux
+        // does.
         let socket = self.tcp_socket(id).expect("it was just found");
         if matches!(socket.state, State::Connected(_)) && std::mem::take(&mut socket.has_unreported_connect) {
             return SUCCESS;
@@ -196,7 +197,7 @@ impl Tracer {
         );
         let is_tcp = self.tcp_socket(id).is_some();
         if let Some(socket) = self.tcp_socket(id).filter(|socket| socket.error.is_some())
-            // Deliver data that arrived before a reset first.
+            // Report a connection reset to a reader only after it has read all earlier data.
             && (!is_read || arrived(&file, 1) == 0)
         {
             return Err(take_error(socket, &file).expect("there is an error"));
@@ -248,7 +249,8 @@ impl Tracer {
         }
         let never_waits = fcntl(file, FcntlArg::F_GETFL)? & libc::O_NONBLOCK != 0;
         let is_stream = getsockopt(file, sockopt::SockType)? == SockType::Stream;
-        // With a signal pending, the kernel returns the bytes that it has.
+        // The receive can't block in these cases. For example, with a signal pending, the kernel returns the
+        // bytes that have arrived.
         if never_waits || !is_stream || has_ended(file)? || has_signal(call.thread, None) {
             return Ok(false);
         }
@@ -309,7 +311,7 @@ impl Tracer {
         let never_waits = match call.number() {
             libc::SYS_sendto => fourth & libc::MSG_DONTWAIT != 0,
             libc::SYS_sendmsg => third & libc::MSG_DONTWAIT != 0,
-            // Callers of `sendfile` expect partial writes.
+            // Treat `sendfile` as nonblocking, because its callers expect partial writes.
             libc::SYS_sendfile => true,
             _ => false,
         };

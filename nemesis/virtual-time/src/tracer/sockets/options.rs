@@ -1,4 +1,4 @@
-//! The options of TCP sockets. Most are only remembered, and have no effect.
+//! Emulates `setsockopt` and `getsockopt` for TCP sockets. Most options are stored but have no effect.
 
 use std::mem::offset_of;
 

@@ -14,7 +14,7 @@ use crate::tracer::Tracer;
 use crate::tracer::call::{Answer, Call, Reply, int};
 use crate::tracer::returns::Return;
 
-/// The positions of a call's arguments that name a file.
+/// Describes how a system call names its file. The number is the index of the argument.
 #[derive(Clone, Copy)]
 enum Argument {
     Path(usize),
@@ -116,7 +116,8 @@ impl Tracer {
         Some((self.own_file(path.parent()?)?, path.file_name()?.to_owned()))
     }
 
-    /// Records the effect of a call that has succeeded.
+    /// Updates the virtual timestamps and the crash model after a system call has successfully changed a
+    /// file.
     pub(in crate::tracer) fn record_file_change(&mut self, call: &Call, result: i32) {
         let [_, mode, offset, length, flags, _] = call.arguments();
         let locate = |argument| locate(call, argument).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! The regular files of a cluster: their times, their locks, and the changes that a power failure can undo.
+//! Handles system calls on a cluster's regular files: emulates timestamps and locks, and tracks the changes
+//! that a power failure can undo.
 
 mod changes;
 mod locks;

@@ -22,7 +22,7 @@ use crate::tracer::clocks::{SECOND, TICK, origin};
 const RESIDENT_PAGES: &str = "4096";
 const RESIDENT_KB: &str = "16384";
 
-/// Rewrites the contents of a file.
+/// A function that maps the real contents of a `/proc` file to deterministic contents.
 type Rewrite = fn(&str) -> String;
 
 /// Caches the inode and rewritten contents of the last `/proc` file that was read, because programs read a
@@ -49,7 +49,7 @@ impl Tracer {
 
 impl Statistics {
     fn read(&mut self, call: &Call, file: &OwnedFd, inode: ino_t, now: Time) -> Answer {
-        // The copy of the descriptor shares its position with the program's own.
+        // Get the program's file offset from our duplicate descriptor, which shares that offset.
         let Ok(position) = lseek(file, 0, Whence::SeekCur) else { return Ok(Reply::Kernel) };
         if position == 0 || self.0.as_ref().is_none_or(|(latest, _)| *latest != inode) {
             self.0 = fixed_contents(file, now).map(|contents| (inode, contents));
@@ -159,7 +159,7 @@ fn process_stat(text: &str) -> String {
     // Split after the second field, the program's name, which may contain spaces and parentheses.
     let Some((start, from_third)) = text.rsplit_once(") ") else { return text.to_owned() };
     let fields = replace_fields(from_third, " ", |field| match field + 2 {
-        // Page faults, CPU time, the start time, the core, and I/O delays.
+        // Zero the page faults, CPU times, start time, last CPU and I/O delays.
         10..=17 | 22 | 39 | 42 => Some("0"),
         24 => Some(RESIDENT_PAGES),
         _ => None,

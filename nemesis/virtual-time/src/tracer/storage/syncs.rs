@@ -71,14 +71,14 @@ impl Tracer {
         if !is_mirrored {
             return Ok(Reply::Kernel);
         }
-        // A synchronous write waits first, and is then written and synced in one step.
+        // Delay an `O_DSYNC` write by the disk's sync latency. It is then written and synced in one step.
         if write_flags(call, &file)? & libc::O_DSYNC != 0 {
             return self.await_disk(call, Some(file));
         }
         self.follow(call, call.registers(), Return::FileWrite(file))
     }
 
-    /// Records a write of `count` bytes that has just ended.
+    /// Records a completed write of `count` bytes, so that a simulated power failure can undo it.
     pub(in crate::tracer) fn record_write(
         &mut self,
         call: &Call,

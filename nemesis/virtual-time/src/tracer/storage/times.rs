@@ -36,7 +36,7 @@ impl Tracer {
         self.follow(call, call.registers(), Return::Status)
     }
 
-    /// Sets the modification time of a file to the current time of this process.
+    /// Sets a file's virtual modification time to the wall-clock time that `process` sees.
     pub(super) fn touch(&mut self, process: ThreadId, file: &FileStat) {
         let now = self.wall_time(process);
         if let Some(hosts) = self.hosts.as_mut().filter(|hosts| hosts.device == file.st_dev) {
