@@ -132,13 +132,13 @@ pub struct Interval {
 /// The resource limits of a check. A check that can't decide within them returns [`Verdict::Unknown`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Budget {
-    /// Wall-clock time.
+    /// The limit on wall-clock time.
     pub time: Duration,
-    /// Bytes of memory, for all keys together.
+    /// The memory limit in bytes, shared by all keys.
     pub memory: usize,
-    /// Search steps, for all keys together. A search may overshoot by a few hundred. Unlike time, step counts
-    /// are the same on every machine. A check with a step limit runs on one thread, so that its verdict is
-    /// reproducible.
+    /// The limit on search steps, shared by all keys. A search may overshoot it by a few hundred steps.
+    /// Unlike time, step counts are the same on every machine. A check with a step limit runs on one thread,
+    /// so that its verdict is reproducible.
     pub steps: u64,
 }
 
@@ -178,7 +178,7 @@ pub enum TimeUse {
     Required,
 }
 
-/// Checks histories of one kind.
+/// A checker for the histories of one data type, such as a register or a set.
 pub trait Checker<Op, Ret>: Send + Sync {
     /// The name of the data type, for reports.
     fn name(&self) -> &'static str;

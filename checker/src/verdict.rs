@@ -25,18 +25,18 @@ pub enum Verdict {
     },
     /// The check stopped before reaching a decision.
     Unknown {
-        /// The reason.
+        /// The limit that the check reached: time or memory.
         why: Why,
     },
     /// The history is not linearizable.
     Invalid {
-        /// The evidence.
+        /// The ops that contradict each other, with an explanation.
         witness: Box<Witness>,
     },
 }
 
 impl Verdict {
-    /// `valid`, `unknown` or `invalid`.
+    /// Returns the verdict's name: `valid`, `unknown` or `invalid`.
     pub fn word(&self) -> &'static str {
         match self {
             Verdict::Valid { .. } => "valid",
@@ -99,7 +99,7 @@ pub struct Linearization {
     pub keys: Vec<KeyOrder>,
 }
 
-/// Which rule or engine decided, and why it was chosen.
+/// The algorithm that reached a verdict, and the reason why it applied.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct By {
     /// The name of the rule or engine.
@@ -150,14 +150,15 @@ pub struct Witness {
     /// The last line of a non-linearizable prefix. This line has the invalid response, unless the budget ran
     /// out before that response was located. In that case, the sentence names no op.
     pub prefix_ends: u64,
-    /// True if no shorter prefix is invalid. False if the budget ran out while searching for a shorter one.
+    /// True if it is known that no shorter prefix is invalid. False if the checker didn't look for a shorter
+    /// prefix, or ran out of budget while looking.
     pub shortest: bool,
     /// The ops that contradict each other ([`WitnessOp::needed`]) and the ops that `sentence` mentions, in
     /// invocation order. If the budget ran out before reduction, this holds the last ops of the prefix
     /// instead, and none is marked as needed.
     pub ops: Vec<WitnessOp>,
     /// True if the needed ops are minimal: ignoring the result of any one of them removes the contradiction.
-    /// False if the budget ran out during reduction.
+    /// False if the checker didn't reduce them, or ran out of budget during reduction.
     #[serde(default)]
     pub minimal: bool,
     /// The line before which the history is irrelevant to the contradiction, if any. Ops that completed
@@ -212,7 +213,7 @@ impl Witness {
 /// An op of a witness, with its lines in the history.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WitnessOp {
-    /// The client process that invoked it.
+    /// The client process that invoked the op.
     pub process: Process,
     /// The node that the request was sent to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -224,7 +225,7 @@ pub struct WitnessOp {
     /// The op's result, if that is separate from `value`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<Value>,
-    /// The line of its invocation.
+    /// The index of the history line that invokes the op.
     pub invoked: u64,
     /// The op's completion line, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -66,7 +66,8 @@ const TEST_SHARE: u32 = 4;
 /// would be unreadable.
 pub(crate) const MAX_NEEDED: usize = 64;
 
-/// The state of one reduction. It holds only the ops' intervals, and reaches the model through `tests`.
+/// The state of reducing one non-linearizable prefix to a few ops. It holds only the ops' intervals, and
+/// calls the model through `tests`.
 pub(crate) struct Shrink<'s> {
     lines: Vec<Lines>,
     /// The op whose acknowledgement ends the prefix.
@@ -74,7 +75,8 @@ pub(crate) struct Shrink<'s> {
     tests: &'s dyn Tests,
     setup: Setup,
     meter: Meter,
-    /// True if a test was abandoned since the last call to [`Shrink::reduced`].
+    /// True if a linearizability test was skipped or ran out of budget since the last call to
+    /// [`Shrink::reduced`]. The result may then not be minimal.
     gave_up: Cell<bool>,
     /// The number of ops found so far that the contradiction needs.
     known_needed: Cell<usize>,
@@ -106,7 +108,7 @@ trait Tests {
     /// True if the model can list the possible states at line `since`.
     fn can_begin(&self, since: u64) -> bool;
 
-    /// Returns the ops that can affect the outcome of a test.
+    /// Returns the indexes of `ops`, without the unanswered ops that can't affect linearizability.
     fn thinned(&self, ops: &[Weakened]) -> Vec<usize>;
 
     /// Tests whether these ops have no linearization. Returns `None` if the budget runs out.

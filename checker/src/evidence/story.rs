@@ -1,17 +1,17 @@
-//! The timeline of one ID that violates an invariant, such as an order's ID: its operations, its log lines,
-//! and the faults around them.
+//! The timeline of one entity, such as an order, that violates a user-defined invariant: the operations and
+//! log lines that mention its ID, and the faults around them.
 
 use serde::{Deserialize, Serialize};
 
-/// The timeline of one ID that violates an invariant. All strings are plain text, and may come from the
-/// system under test.
+/// The timeline of one entity, such as an order, that violates an invariant. All strings are plain text, and
+/// may come from the system under test.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Story {
     /// The argument or result field that holds the ID, such as `order_id`.
     pub name: String,
-    /// The ID.
+    /// The entity's ID, such as the value of `order_id`.
     pub value: String,
     /// The number of violating IDs whose events were traced, including this ID.
     pub ids: usize,
@@ -20,7 +20,7 @@ pub struct Story {
     pub fault_ids: Vec<usize>,
     /// The events in chronological order.
     pub events: Vec<StoryEvent>,
-    /// Sentences that say what is missing from the events.
+    /// Notes for the user about events that the timeline doesn't include.
     pub notes: Vec<String>,
 }
 

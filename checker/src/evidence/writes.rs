@@ -39,7 +39,8 @@ impl Writes {
         )
     }
 
-    /// Counts the writes of a long run. `history` has only the keys that `totals` has not omitted.
+    /// Measures the writes of a long run that kept only some keys in memory. `history` has the ops of those
+    /// keys, and `totals` has the counts for the rest.
     pub fn with_totals<O: Operation>(
         history: &History<O, O::Ret>,
         is_invalid: bool,
@@ -80,7 +81,8 @@ impl Writes {
         self.lost
     }
 
-    /// Whether each write is known to be kept or lost. Otherwise, more may be lost.
+    /// True if every acknowledged write is known to be either kept or lost. Otherwise, `lost` is only a lower
+    /// bound.
     pub fn is_exact(&self) -> bool {
         self.lost_is_exact
     }

@@ -9,7 +9,8 @@
 use super::key::{Clue, Decision, Refutation};
 use crate::engine::meter::Stop;
 
-/// The state of a bisection.
+/// The state of a binary search for the shortest prefix of a history that is not linearizable (a *bad*
+/// prefix).
 pub(super) struct Bisection<S> {
     /// The initial candidates for the last line of the shortest bad prefix, in ascending order.
     ends: Vec<u64>,
@@ -75,7 +76,7 @@ impl<S> Bisection<S> {
         }
     }
 
-    /// The known contradiction that ends at the [cut](Bisection::cut).
+    /// Returns the known contradiction if it ends on the line that [`Bisection::cut`] returns.
     pub(super) fn clue(&self) -> Option<&Clue> {
         self.refutation.clue.as_ref().filter(|clue| clue.bad == self.cut())
     }

@@ -5,8 +5,9 @@
 //! two clients each run two ops within one millisecond. However we arrange their lines, one client's first op
 //! ends before the other client's second op begins.
 //!
-//! This is a plain depth-first search that remembers where it has been. Each client has at most one op that
-//! can take effect next, so the search stays narrow even if hundreds of ops share a timestamp.
+//! This is a plain depth-first search that skips configurations it has already visited. Each client has at
+//! most one op that can take effect next, so the search stays narrow even if hundreds of ops share a
+//! timestamp.
 
 use history::Process;
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -143,7 +144,7 @@ struct Order {
 /// A set of ops that have taken effect, represented by the ops that can follow.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Position {
-    /// The ops that can take effect next, sorted by their ends.
+    /// The ops that can take effect next, sorted by completion time.
     ready: Vec<usize>,
     /// The number of ops that began no later than the [deadline](Order::deadline).
     begun: usize,

@@ -1,4 +1,4 @@
-//! The checkers of our data types, compiled here once.
+//! Converts the built-in linearizability checkers to trait objects, to save compile time.
 //!
 //! [`Linearizable`] is generic, so every crate that calls it for a data type would compile the whole search
 //! again. Behind a `Box<dyn Checker>` it is compiled in this crate only.

@@ -23,7 +23,7 @@ pub(super) enum KeyOutcome {
     Valid(KeyOrder),
     Invalid(Box<Witness>),
     Unknown(Why),
-    /// The linear-time methods couldn't decide, so the key needs a search.
+    /// The specialized algorithms and the precheck couldn't decide, so the key needs a search.
     NeedsSearch {
         passed_precheck: bool,
     },
@@ -31,7 +31,8 @@ pub(super) enum KeyOutcome {
     Cancelled,
 }
 
-/// The check of one key.
+/// The inputs for checking one key's ops for linearizability. `turn` is the key's position in the checking
+/// order.
 pub(super) struct KeyCheck<'a, M: Model + 'static> {
     pub checker: &'a Linearizable<M>,
     pub key: Option<&'a Key>,
@@ -58,8 +59,8 @@ pub(super) struct Refutation<S> {
     pub clue: Option<Clue>,
 }
 
-/// A specific contradiction. The general search doesn't produce one, because it only shows that no
-/// linearization exists.
+/// The location of a contradiction, and the ops that form it if they are known. The general search doesn't
+/// produce a `Clue`, because it only shows that no linearization exists.
 pub(super) struct Clue {
     /// The line of the last response in the contradiction.
     pub bad: u64,
@@ -115,7 +116,7 @@ enum Linear<S> {
 }
 
 impl<'a, M: Model> KeyCheck<'a, M> {
-    /// Tries the methods that take linear time.
+    /// Tries to decide the key without a search, using the specialized algorithms (rules) and the precheck.
     pub(super) fn run_linear(&self) -> KeyOutcome {
         let spans = self.spans(u64::MAX);
         match self.decide_linearly(&spans, self.meter) {

@@ -1,6 +1,6 @@
 //! Checks all keys of a history, and combines their outcomes.
 //!
-//! The linear methods run on every key before any search starts. Otherwise one hard key could use up the
+//! The linear-time checks run on every key before any search starts. Otherwise one hard key could use up the
 //! budget, and hide a simple contradiction in another key.
 //!
 //! Both phases run in parallel and start with the longest key, which dominates the total time. A key's

@@ -1,7 +1,8 @@
-//! The checker for data types that have a [`Model`].
+//! The linearizability checker for data types that have a [`Model`].
 //!
 //! Each key is checked separately ([`key`]), and [`keys`] combines the outcomes. If a key is invalid,
-//! [`bisect`] and [`witness`] make the evidence.
+//! [`bisect`] finds its shortest invalid prefix, and [`witness`] reduces that prefix to a few contradicting
+//! ops.
 
 mod bisect;
 mod by_time;
@@ -86,18 +87,18 @@ impl<M: Model> Linearizable<M> {
         if self.setup.engine == Choice::Auto { self.precheck } else { None }
     }
 
-    /// The model.
+    /// Returns the model that histories are checked against.
     pub fn model(&self) -> &M {
         &self.model
     }
 
-    /// Sets the engine and its reductions.
+    /// Selects the search algorithm and its optimizations.
     #[must_use]
     pub fn with(self, setup: Setup) -> Linearizable<M> {
         Linearizable { setup, ..self }
     }
 
-    /// Sets the rules to try, in order, before searching.
+    /// Sets the rules (fast algorithms for special cases) to try, in order, before searching.
     #[must_use]
     pub(crate) fn ruled_by(self, rules: &'static [Rule<M>]) -> Linearizable<M> {
         Linearizable { rules, ..self }

@@ -38,7 +38,8 @@ use crate::verdict::{By, Verdict, Why, Witness, WitnessOp};
 /// The number of 64-bit words in the bitset of open ops. This allows 256 concurrent ops per key.
 const WORDS: usize = 4;
 
-/// The frontier size above which a key is abandoned, because its check would fall too far behind.
+/// The number of search configurations above which the online check abandons a key, because it would fall too
+/// far behind the running test.
 const MAX_CONFIGS: usize = 1 << 16;
 
 /// The approximate bookkeeping cost of a buffered op, in bytes.
@@ -70,12 +71,12 @@ struct OnlineCheck<'s, 'a> {
     unknown: Option<Why>,
 }
 
-/// The check of one key so far.
+/// The state of the online check of one key.
 enum KeyState<'a> {
     /// No op is open, so only the key's possible states are kept.
     AtRest,
     Followed(Box<Followed<'a>>),
-    /// The budget ran out.
+    /// The key exceeded the budget and is no longer checked.
     GivenUp,
 }
 

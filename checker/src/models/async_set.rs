@@ -1,5 +1,5 @@
-//! Checks sets under asynchronous replication, where recent acknowledged adds may be lost but must be
-//! counted.
+//! Checks sets under asynchronous replication, where the system may lose recently acknowledged adds but must
+//! report how many it lost.
 //!
 //! Such a system is not linearizable, but still gives guarantees. A set is an append-only list that a
 //! failover may truncate, so any two versions share a prefix and nothing else. The last read of each set
@@ -43,7 +43,7 @@ use crate::verdict::{By, Verdict, Witness};
 /// An op on a set, or on the whole system.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Op {
-    /// Adds an element. Each is added once.
+    /// Adds an element. A history must add each element only once.
     Add(u64),
     /// Returns all elements.
     Read,
@@ -58,7 +58,7 @@ pub enum Ret {
     Added,
     /// The elements, in the order in which they were added.
     Elements(Arc<[u64]>),
-    /// The lost writes.
+    /// The system's own count of the writes that it lost.
     Losses(Losses),
 }
 
@@ -147,7 +147,8 @@ impl Operation for Op {
 
 type Attempted = Attempt<Op, Ret>;
 
-/// Checks that only the latest adds were lost, and that they were counted.
+/// A checker for asynchronously replicated sets. Only recent adds may be lost, and the system must report
+/// their number correctly.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AsyncSet;
 
@@ -346,7 +347,8 @@ fn check_set<'a>(
     Ok(())
 }
 
-/// Compares the missing adds with those that the system has counted.
+/// Checks the number of lost writes that the system reported against the adds that are missing from the last
+/// reads.
 fn check_count<'a>(
     history: &'a History<Op, Ret>,
     missing: &Missing<'a>,

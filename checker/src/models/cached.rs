@@ -127,7 +127,7 @@ struct Ended {
     latest: (u64, usize),
 }
 
-/// Checks the reads of one key.
+/// Checks that each read of one key returned a written value that was at most `most` nanoseconds out of date.
 fn outdated(spans: &[Span<'_, Op>], ops: &[usize], clock: &Clock, most: u64) -> Result<(), Clash> {
     let mut writes: HashMap<u64, usize> = HashMap::new();
     let mut ended: Vec<Ended> = Vec::new();

@@ -49,7 +49,7 @@ pub(super) fn same_argument<O: Operation + PartialEq>(op: &O, answered: &Answere
     Err(bad_value(&repeated.f, "the same as in its invocation, or null", &answered.value))
 }
 
-/// Whether an object lacks one of the `known` fields, and has an unknown one that resembles it.
+/// True if `object` has an unknown field that looks like a misspelling of a `known` field that it lacks.
 pub(super) fn is_misspelt(object: &Value, known: &[&str]) -> bool {
     let Some(fields) = object.as_object() else { return false };
     let mut unknown = fields.keys().filter(|name| !known.contains(&name.as_str()));

@@ -31,7 +31,7 @@ pub enum Op {
     Append(u64),
     /// Returns the values from an offset to the end.
     Read {
-        /// The offset.
+        /// The offset of the first value to return, counted from 0.
         from: u64,
     },
 }
@@ -154,10 +154,10 @@ impl Model for Log {
     }
 }
 
-/// How many values of a log are shown.
+/// The number of values at the end of a log that an explanation lists.
 const SHOWN: usize = 8;
 
-/// Checks logs.
+/// Creates a linearizability checker for append-only logs.
 pub fn log() -> Linearizable<Log> {
     Linearizable::new("log", Log)
         .read_as(|state| state.iter().copied().map(interned::value).collect())

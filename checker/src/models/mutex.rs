@@ -1,6 +1,6 @@
-//! A mutex. Between two successful acquires there is a release.
+//! The model of a mutex: there must be a release between any two successful acquires.
 //!
-//! It does not matter which process releases it. For the format of the ops, see [`MutexOp`].
+//! Any process may release the mutex, not only its holder. For the format of the ops, see [`MutexOp`].
 
 pub use history::{MutexDone, MutexOp};
 
@@ -30,7 +30,7 @@ impl Model for Mutex {
     }
 }
 
-/// Checks mutexes.
+/// Creates a linearizability checker for mutexes.
 pub fn mutex() -> Linearizable<Mutex> {
     Linearizable::new("mutex", Mutex)
 }

@@ -38,7 +38,7 @@ pub struct Transfer {
     pub from: Key,
     /// The account that receives.
     pub to: Key,
-    /// The amount.
+    /// The amount of money to move.
     pub amount: u32,
 }
 
@@ -62,14 +62,14 @@ pub enum Ret {
         /// The position of the transfer's event.
         position: u64,
     },
-    /// A balance.
+    /// The result of querying one account.
     Balance {
-        /// The balance.
+        /// The account's balance after all events up to `position`.
         balance: i64,
         /// The position of the last event that the balance includes.
         position: u64,
     },
-    /// All transfers, by position.
+    /// The result of querying `$all`: every transfer with its position, in ascending order of position.
     Transfers(Arc<Vec<(u64, Transfer)>>),
 }
 
@@ -311,7 +311,7 @@ fn order<'a>(spans: &[Span<'a, Op>]) -> Result<Order<'a>, Clash> {
     Ok(positions.into_iter().map(known).collect())
 }
 
-/// A read of `$all`.
+/// A query of `$all`, which lists every transfer. `by` is the index of its op.
 struct Whole {
     by: usize,
     /// The last position that the read returned. `from` is its invocation line.

@@ -104,7 +104,7 @@ impl Model for UniqueIds {
     }
 }
 
-/// Checks that no ID was issued twice.
+/// Creates a checker which verifies that no ID was issued twice for the same key.
 pub fn unique_ids() -> Once {
     Once(linearizable())
 }

@@ -65,7 +65,7 @@ fn effect(op: &Attempted, content: Content, cut: u64) -> Option<Content> {
 
 // --- random histories -----------------------------------------------------------------------------
 
-/// A step of one process.
+/// A randomly generated simulation step, in which one process invokes an op or advances its pending op.
 #[derive(Clone, Debug)]
 struct Step {
     process: usize,
@@ -115,7 +115,7 @@ fn fate() -> impl Strategy<Value = Fate> {
     ]
 }
 
-/// The values that are written.
+/// Whether a generated history reuses a few values or writes a new value each time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Values {
     /// Writes and compare-and-sets reuse three values.

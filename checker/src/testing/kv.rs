@@ -17,7 +17,7 @@ use crate::linearizable::Linearizable;
 use crate::testing::brute_force::without_stall;
 use crate::verdict::Verdict;
 
-/// A step of one process.
+/// A randomly generated simulation step, in which one process invokes an op or advances its pending op.
 #[derive(Clone, Debug)]
 pub(crate) struct Step {
     process: usize,

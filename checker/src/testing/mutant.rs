@@ -7,7 +7,7 @@ use history::Operation;
 
 use crate::span::Span;
 
-/// A bug that can be switched on.
+/// A deliberate bug in the checker, which tests enable to verify that they would catch it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Mutant {
     /// No bug.
@@ -19,9 +19,9 @@ pub(crate) enum Mutant {
     TakesInfoAsOk,
     /// A failed op is required to have happened.
     TakesFailAsOk,
-    /// The memo of the plain search ignores the state.
+    /// The WGL search's set of visited configurations ignores the model state.
     MemoIgnoresState,
-    /// The memo of the plain search ignores which open ops took effect.
+    /// The WGL search's set of visited configurations ignores which ops with unknown outcomes took effect.
     MemoIgnoresOpenOps,
     /// The frontier engine prunes the dominating configurations instead of the dominated ones.
     DominanceInverted,

@@ -12,7 +12,7 @@ use crate::testing::Mutant;
 use crate::testing::brute_force::{Values, explainable, histories, runner};
 use crate::verdict::Verdict;
 
-/// The lines of a history.
+/// Converts a history's ops back to invocation and completion lines, in index order.
 pub(crate) fn lines(history: &History<Op, Ret>) -> Vec<Line<Op, Ret>> {
     let mut lines = BTreeMap::new();
     for Attempt { process, node, key, op, invoked, completed, outcome } in &history.attempts {
@@ -110,8 +110,8 @@ fn memory_does_not_grow_with_length() {
     assert_eq!(memory_for(2_000), memory_for(500));
 }
 
-/// An op that never ends delays the lines of its key, but not those of others. The memory for waiting lines
-/// is bounded.
+/// An op that never completes makes the online checker buffer all later lines of its key. At the memory
+/// limit, the checker must abandon that key and keep checking the other key.
 #[test]
 fn lines_waiting_for_an_endless_op_are_bounded() {
     let line = |index, process, key: &str, kind| {

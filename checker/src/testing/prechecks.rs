@@ -1,4 +1,5 @@
-//! Compares each precheck with the plain search, on random histories and from several initial states.
+//! Compares each precheck (a linear-time scan for simple violations) with the reference WGL search, on random
+//! histories and from several initial states.
 //!
 //! The responses that a precheck reports must be non-linearizable even if all other results are ignored. It
 //! follows that a precheck never rejects a valid history.

@@ -1,4 +1,5 @@
-//! Small random histories of any data type, for comparing a checker with the plain search.
+//! Small random histories of any data type, for comparing a checker with the reference WGL search (the
+//! *plain* search).
 //!
 //! A few processes run ops that return a correct result, return a corrupted result, fail or time out. The
 //! comparison is meaningful only with enough valid and enough invalid histories, so it asserts that too.
@@ -31,7 +32,7 @@ pub(crate) trait Subject {
     fn lie(&self, ret: <Self::Op as Operation>::Ret, number: u64) -> <Self::Op as Operation>::Ret;
 }
 
-/// A step of one process.
+/// A randomly generated simulation step, in which one client invokes an op or advances its pending op.
 #[derive(Clone, Debug)]
 pub(crate) struct Step<O> {
     client: usize,

@@ -36,7 +36,7 @@ fn cases() -> u64 {
 
 // --- histories ------------------------------------------------------------------------------------
 
-/// A random small plan.
+/// Returns random generator settings for a history of at most 11 ops.
 fn plan(rng: &mut ChaCha8Rng) -> Plan {
     Plan {
         ops: rng.random_range(1..12),
@@ -142,7 +142,7 @@ fn logs(seed: u64) -> Of<Log> {
 
 // --- agreement ------------------------------------------------------------------------------------
 
-/// Whether the plain search finds an order.
+/// True if the reference WGL search finds a linearization of `spans`.
 fn has_order<M: Model>(model: &M, spans: &[Span<'_, M::Op>]) -> bool {
     let meter = Meter::new(&Budget::default());
     let setup = Setup { engine: Choice::Wgl, ..Setup::default() };
@@ -150,7 +150,7 @@ fn has_order<M: Model>(model: &M, spans: &[Span<'_, M::Op>]) -> bool {
     matches!(engine::search(&task).expect("small histories fit the budget"), Found::Order(_))
 }
 
-/// How often a rule came to each result.
+/// The number of histories that a rule declined, found linearizable, and found contradictory.
 #[derive(Clone, Copy, Default, Debug)]
 struct Tally {
     declined: u64,
@@ -171,7 +171,7 @@ impl<M: Model> Trial<M> {
         let mut tally = Tally::default();
         for seed in 0..cases() {
             let history = (self.histories)(seed);
-            // For every third history, only the lines up to some cut are known.
+            // Truncate every third history, to test the rule on prefixes with ops still in flight.
             let cut = if seed.is_multiple_of(3) { history.lines * (seed % 7) / 7 } else { u64::MAX };
             self.one(&history, cut, mutant, &mut tally).map_err(|wrong| format!("seed {seed}: {wrong}"))?;
         }

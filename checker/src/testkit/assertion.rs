@@ -1,4 +1,5 @@
-//! Fails a test, and saves its HTML report.
+//! The assertion that fails a test if its history isn't linearizable, and saves an HTML report of the
+//! violation.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};

@@ -1,4 +1,5 @@
-//! Describes a contradiction in the user's own operations, without guessing what they mean.
+//! Explains a violation using the `Debug` output of the user's operations and results. It assumes nothing
+//! about what those operations mean.
 
 use std::fmt::Debug;
 

@@ -1,4 +1,5 @@
-//! The constructors and settings of a model.
+//! The sequential model that tests check their histories against, with its constructors, limits and check
+//! methods.
 
 use std::fmt::{self, Debug};
 use std::hash::Hash;

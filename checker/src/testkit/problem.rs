@@ -1,4 +1,5 @@
-//! Runs one engine on the operations of one key, and verifies the order that it finds.
+//! Runs one linearizability search on the operations of one key, and verifies any linearization that it
+//! finds.
 
 use history::Attempt;
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -10,7 +11,7 @@ use crate::engine::setup::Setup;
 use crate::engine::{Problem, Solution};
 use crate::evidence::certificate::small;
 
-/// The constraint on an operation's behavior.
+/// The result that the search requires of an operation: the recorded result, or any result.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Expect {
     RecordedResult,
@@ -56,7 +57,8 @@ pub(super) struct Class {
 pub(super) trait Partition {
     fn class(&self, position: usize, expect: Expect) -> Class;
 
-    /// Creates a table that contains only the initial state, with the ID 0.
+    /// Creates the table of model states for a new search. It contains only the initial state, which has
+    /// ID 0.
     fn begin<'m>(&'m self, classes: &[Class], meter: &'m Meter) -> Result<Box<dyn StateTable + 'm>, Stop>;
 }
 

@@ -47,9 +47,9 @@ pub(super) struct KeyOps<'a, State, Op, Ret, F> {
     initial: &'a State,
     step: &'a F,
     pub attempts: Vec<&'a Attempt<Op, Ret>>,
-    /// For each operation, the position of the first with the same arguments.
+    /// For each operation, the position of the first operation with the same arguments.
     same_arguments: Vec<usize>,
-    /// For each operation, the position of the first with the same arguments and result.
+    /// For each operation, the position of the first operation with the same arguments and result.
     same_result: Vec<usize>,
 }
 

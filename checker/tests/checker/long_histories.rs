@@ -1,4 +1,5 @@
-//! Long histories with timeouts: one impossible response is found and blamed, and correct counters are valid.
+//! Tests the checker on long histories with timeouts. It must find and blame a single planted impossible
+//! response, and must accept correct counter histories.
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
 use std::sync::atomic::{AtomicBool, Ordering};

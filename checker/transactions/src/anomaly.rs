@@ -56,7 +56,7 @@ pub enum Cycle {
     G2Item,
 }
 
-/// An anomaly that was found.
+/// An isolation anomaly found in a history: its kind, and the transactions that prove it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Anomaly {
     pub(crate) kind: Kind,
@@ -73,7 +73,8 @@ pub(crate) enum Evidence {
     Cases(Vec<Argument>),
     /// A read contains `element`, but not preceded by the writer's previous append to the same list.
     Partial { key: u32, element: i64, reader: Node, writer: Node },
-    /// Transactions that accessed this key. The first one made the invalid read.
+    /// An invalid read of `key`. The first of the `transactions` made the read, and the rest accessed the
+    /// same key.
     Reads {
         key: u32,
         /// The offending value or list element, if the explanation mentions one.

@@ -143,7 +143,8 @@ impl Check {
         (findings, violations)
     }
 
-    /// Checks each database separately, and merges the results into `findings`.
+    /// Groups the transactions by their top-level `key`, checks each group as a separate database, and merges
+    /// the results into `findings`.
     fn decide_each_database(
         &self,
         history: &History<Txn, TxnRead>,

@@ -1,5 +1,5 @@
-//! Checks one database's transactions against an isolation level, by choosing which searches run and for how
-//! long.
+//! Checks one database's transactions against an isolation level. This module chooses the levels for which to
+//! search for a commit order, and divides the budget among them.
 //!
 //! Stronger levels are searched first, for two reasons: the report names the strongest level that is not
 //! refuted, and a stronger level has more dependencies, which narrow its search. Only the requested level may

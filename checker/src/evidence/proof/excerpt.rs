@@ -1,4 +1,5 @@
-//! Supports `unproven` for histories that are checked as a stream and not kept in memory.
+//! Keeps a small excerpt of a streamed history, from which `unproven` can decide whether too few ops
+//! succeeded for a meaningful verdict.
 //!
 //! `unproven` doesn't count ops. It depends only on their kinds, outcomes and nodes, and on where they begin
 //! and end relative to the nemesis lines. So an excerpt with one op for each such combination gives the same
@@ -91,7 +92,8 @@ impl<O: Operation> Excerpt<O> {
         self.kept.attempts.push(Attempt { completed: Some(at), outcome, ..attempt });
     }
 
-    /// The ops that were kept, those that are still open, and all lines of the nemesis.
+    /// Returns the excerpt as a history: the ops that were kept, the ops still in flight, and all nemesis
+    /// lines.
     pub fn finish(mut self) -> History<O, O::Ret> {
         self.kept.attempts.extend(self.open.into_values().map(|(attempt, _)| attempt));
         self.kept.attempts.shared_sort_by_key(|attempt| attempt.invoked.index);

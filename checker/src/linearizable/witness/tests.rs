@@ -16,7 +16,7 @@ use crate::testing::brute_force::cases;
 use crate::testing::shrink::{small, weakened};
 use crate::verdict::Verdict;
 
-/// A budget that is enough for about this many short searches.
+/// Returns a step budget that allows about `searches` short linearizability searches.
 fn budget(searches: u64) -> Budget {
     Budget { steps: searches * u64::from(STRIDE), ..Budget::default() }
 }

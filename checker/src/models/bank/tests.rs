@@ -9,7 +9,7 @@ use crate::verdict::Verdict;
 
 const SMALL: Bank = Bank { accounts: 3, opening: 2, overdraft: false };
 
-/// An implementation that shares no code with the model.
+/// A reference implementation of a bank, which shares no code with the model under test.
 struct Reference;
 
 impl Subject for Reference {

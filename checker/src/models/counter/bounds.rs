@@ -64,7 +64,7 @@ impl OutOfBounds {
     }
 }
 
-/// The sums of the negative and of the positive numbers among some adds.
+/// The totals of a set of adds, with negative and positive deltas summed separately.
 #[derive(Clone, Copy, Default)]
 struct Sums {
     negative: i128,

@@ -137,7 +137,7 @@ impl Model for Counter {
     }
 }
 
-/// Checks a counter.
+/// Creates a linearizability checker for a counter.
 pub fn counter() -> Linearizable<Counter> {
     let by = By {
         engine: "subset sums".into(),

@@ -178,7 +178,7 @@ fn explains_exactly(facts: &Facts<'_>, state: &State, op: &Op, ret: &Ret) -> boo
         }
         (Op::Append { expected, .. } | Op::Delete { expected, .. }, Ret::Gone) => state.is_gone(*expected),
         (Op::SetMetadata { .. }, Ret::Gone) => state.is_over,
-        // The stream was already deleted.
+        // A soft delete succeeds without writing an event only if the stream was already deleted.
         (Op::Delete { expected, is_final: false, .. }, Ret::Changed { .. }) => {
             state.is_deleted && state.allows(*expected)
         }

@@ -43,7 +43,7 @@ pub(super) struct Facts<'a> {
     pub(super) changed: FxHashSet<&'a str>,
     /// Maps the position of each store-generated event to its stream. These events all have ID 0.
     pub(super) own: FxHashMap<u64, Name<'a>>,
-    /// The event with each revision.
+    /// Maps each (stream, revision) pair to the ID of the event observed there.
     revisions: FxHashMap<(Name<'a>, u64), Known<u64>>,
     /// The revision of each event in its own stream, from 0.
     pub(super) revision: FxHashMap<u64, Known<u64>>,
@@ -265,7 +265,7 @@ impl<'a> Facts<'a> {
         self.own.get(&position).copied().or_else(asked)
     }
 
-    /// How many attempts there were to add an event.
+    /// Returns the number of ops that tried to append this event, including retries.
     pub(super) fn attempts(&self, event: u64) -> usize {
         self.of.get(&event).map_or(0, |(append, _)| self.appends[*append].attempts.len())
     }
@@ -275,7 +275,7 @@ impl<'a> Facts<'a> {
         self.of.get(&event).is_none_or(|(append, place)| place + 1 == self.appends[*append].events.len())
     }
 
-    /// All known positions, in order.
+    /// Returns every observed global position with the ID of its event, in ascending order.
     pub(super) fn all_positions(&self) -> Vec<(u64, Known<u64>)> {
         let mut all: Vec<(u64, Known<u64>)> =
             self.positions.iter().map(|(at, known)| (*at, *known)).collect();

@@ -55,7 +55,7 @@ use crate::verdict::Verdict;
 
 pub(crate) use crate::models::ordered::Clash;
 
-/// The stream with all events.
+/// The name of the stream that contains the events of all streams, in commit order.
 pub const ALL: &str = "$all";
 
 /// An op on a stream.
@@ -63,9 +63,9 @@ pub const ALL: &str = "$all";
 pub enum Op {
     /// Appends events if the precondition holds. Only a retry of this append may use the same events.
     Append {
-        /// The condition on the stream.
+        /// The precondition that the stream must satisfy, such as its expected revision.
         expected: Expected,
-        /// The events.
+        /// The IDs of the events to append.
         events: Arc<[u64]>,
     },
     /// Reads the whole stream forwards, or its latest events backwards.
@@ -84,16 +84,16 @@ pub enum Op {
     Delete {
         /// The ID of the event that records the deletion.
         event: u64,
-        /// The condition on the stream.
+        /// The precondition that the stream must satisfy, such as its expected revision.
         expected: Expected,
         /// Whether the stream can never be written again.
         is_final: bool,
     },
     /// Replaces the metadata of the stream, which decides what events are visible.
     SetMetadata {
-        /// The id of the event with the metadata.
+        /// The ID of the event that records the metadata change.
         event: u64,
-        /// The metadata.
+        /// The stream's new metadata.
         metadata: Metadata,
     },
 }
@@ -173,7 +173,7 @@ pub enum Ret {
         /// The revision of the stream's last event, if it has any.
         last: Option<u64>,
     },
-    /// The stream was deleted.
+    /// A `Delete` op succeeded.
     Changed {
         /// The position of the last event of the store.
         position: u64,
@@ -184,7 +184,7 @@ pub enum Ret {
     Events(Arc<Vec<Seen>>),
     /// The events that a subscription sent.
     Followed {
-        /// The events.
+        /// The events, in the order in which they were received.
         events: Arc<Vec<Seen>>,
         /// The revision (or position in `$all`) up to which all matching events were sent, if any.
         upto: Option<u64>,

@@ -147,7 +147,8 @@ fn appends(spans: &[Span<'_, Op>], facts: &Facts<'_>) -> Result<(), Clash> {
     Ok(())
 }
 
-/// Checks that the events of an append do not come before anything that was seen before it was invoked.
+/// Checks real-time order for an append: its events must come after `seen`, the highest position that any op
+/// had observed when the append was invoked.
 fn appended_in_time(
     spans: &[Span<'_, Op>],
     facts: &Facts<'_>,
@@ -173,7 +174,7 @@ fn appended_in_time(
     Err(Clash { sentence, ops: vec![asked.attempts[0], first.by, seen.by] })
 }
 
-/// Returns the range of states in which the op's response is possible.
+/// Returns the range of global store positions at which the op could have returned its response.
 fn states(
     spans: &[Span<'_, Op>],
     facts: &Facts<'_>,

@@ -76,7 +76,7 @@ impl State {
 }
 
 impl Stream {
-    /// The state at a position, and all later ones.
+    /// Iterates over the stream's states, starting with its state at the global `position`.
     pub(super) fn states_from(&self, position: u64) -> impl Iterator<Item = State> {
         let later = self.0.partition_point(|state| state.position <= position);
         let first = later.checked_sub(1).map(|last| self.0[last]).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Compares the checker with a search that tries every order.
+//! Compares the event store checker with a brute-force search that tries every order of the ops.
 
 use std::collections::BTreeSet;
 

@@ -84,8 +84,8 @@ fn swapped(refuted: Prefix<'_, '_>, text: &str, puts: &Puts) -> Option<Explanati
     let from = refuted.culprit().from();
     let places = refuted.spans.iter().enumerate().filter(|(_, span)| span.end() < from);
     let places: Vec<Place<'_, '_>> = places.filter_map(|all| Place::of(all, text)).collect();
-    // `places` is in invocation order. For each of its suffixes, find the append with the lowest
-    // `last_start`.
+    // `places` is in invocation order. For each of its suffixes, find the append whose last occurrence in the
+    // result comes first.
     let mut earliest: Vec<usize> = (0..places.len()).collect();
     for number in (1..places.len()).rev() {
         if places[earliest[number]].last_start < places[earliest[number - 1]].last_start {

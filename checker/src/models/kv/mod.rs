@@ -35,7 +35,7 @@ use crate::verdict::Verdict;
 /// An op on a key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Op {
-    /// Returns the value.
+    /// Returns the key's string, which is empty if the key is missing.
     Get,
     /// Replaces the value.
     Put(Arc<str>),
@@ -267,7 +267,7 @@ pub fn kv() -> KvChecker {
 }
 
 impl KvChecker {
-    /// Sets the engine and the reductions to use.
+    /// Selects the search algorithm and its optimizations.
     #[must_use]
     pub fn with(self, setup: Setup) -> KvChecker {
         KvChecker { setup }

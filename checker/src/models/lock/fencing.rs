@@ -12,11 +12,12 @@ pub(super) struct Tokens {
     given: u64,
     /// A lower bound on the highest token written. Writes from before the history began are unknown.
     seen: u64,
-    /// Whether `seen` is exact.
+    /// True if `seen` is exactly the highest token written, which holds once a write has been accepted.
     is_known: bool,
 }
 
-/// The acquires and writes of a lock with fencing.
+/// The sequential model of a lock with fencing tokens. It covers acquires and writes to the protected
+/// resource.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fencing;
 

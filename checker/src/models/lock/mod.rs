@@ -86,7 +86,8 @@ impl Operation for Op {
     }
 
     fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
-        // A string, such as a request ID, is ignored. But the value of a write must be its fencing token.
+        // Ignore a string value, such as a request ID, on an acquire or release. A write rejects strings,
+        // because its value is its fencing token.
         let is_ignored = asked.value.is_null() || (asked.value.is_string() && asked.f != "write");
         let hold = if is_ignored { Some(0) } else { asked.value.as_u64() };
         let hold = hold.ok_or_else(|| bad_value(&asked.f, "the number of the hold, or null", &asked.value));
@@ -342,7 +343,8 @@ mod tests {
             "process 1's write with the number 1 (index 7) was accepted, though process 2 had written with 2 (index 5)"
         );
         assert!(is_invalid(&["2 write 2", "2 ok", "2 write 2", "2 refused"]));
-        // Only the pending write explains the rejection, so it must have taken effect.
+        // Only the pending write with token 5 explains the rejection of token 2. It must have taken effect,
+        // so accepting token 2 afterwards is a violation.
         assert!(is_invalid(&[
             "1 write 1",
             "1 ok",

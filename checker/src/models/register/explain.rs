@@ -111,7 +111,7 @@ fn emptied(refuted: Prefix<'_, '_>) -> Option<Explanation> {
     })
 }
 
-/// Detects that the culprit observed a value that no op wrote.
+/// Detects that the op being explained (the culprit) observed a value that no op can have written.
 fn never_written(refuted: Prefix<'_, '_>, value: u64) -> Option<Explanation> {
     if !producers(refuted, value).is_empty() {
         return None;
@@ -167,7 +167,8 @@ impl Cluster {
         Some(Cluster { producer, first_end, last_start })
     }
 
-    /// All clusters, by their values.
+    /// Returns the cluster of each value that has a single possible writer, sorted by value. Excludes the
+    /// initial value.
     fn all(refuted: Prefix<'_, '_>) -> Vec<(u64, Cluster)> {
         let mut members: Vec<(u64, usize)> = Vec::new();
         for (number, span) in refuted.spans.iter().enumerate().filter(|(_, span)| !failed(span)) {

@@ -49,7 +49,7 @@ pub enum Op {
 /// The result of a register op.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Ret {
-    /// The value that was read.
+    /// The value that was read, or `None` if the register was empty.
     Value(Option<u64>),
     /// The write was applied.
     Written,
@@ -199,13 +199,13 @@ impl Model for Register {
     }
 }
 
-/// Checks registers that are read and written.
+/// Creates a linearizability checker for read/write registers.
 pub fn register() -> Linearizable<Register> {
     named("register")
 }
 
-/// Checks registers with compare-and-set. It differs from `register` only in its name, which matches the
-/// workload.
+/// Creates a linearizability checker for registers with compare-and-set. It differs from `register` only in
+/// its name, which matches the workload.
 pub fn cas_register() -> Linearizable<Register> {
     named("cas-register")
 }

@@ -1,4 +1,5 @@
-//! Finds responses of a register that no write can explain, in one pass and for any values.
+//! Finds register responses that no write can explain. This takes one pass, and doesn't require unique
+//! values.
 //!
 //! An acknowledged op *shows* what the register held at some moment after the op began. Suppose that such an
 //! op shows 2, and ends before a read of 4 begins. Then a write of 4 took effect in between, so it must have
@@ -207,7 +208,8 @@ impl Pass<'_, '_> {
         Ok(())
     }
 
-    /// Checks the response of an op when it arrives.
+    /// Checks the response of `op` against the writes invoked so far. Returns a violation if neither they nor
+    /// the initial value can explain it.
     fn check(&mut self, op: u32) -> Option<Violation> {
         let need = Need::from_span(&self.spans[op as usize])?;
         let rival = self.rivals.remove(&op);

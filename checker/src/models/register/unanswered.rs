@@ -50,7 +50,8 @@ impl Distinguished {
         distinguished
     }
 
-    /// Returns the value if it is distinguished, and `None` otherwise.
+    /// Returns `value` if some op's result depends on it, and `None` if it is interchangeable with other
+    /// unobserved values.
     fn content(&self, value: u64) -> Option<u64> {
         self.values.get(&value).copied()
     }

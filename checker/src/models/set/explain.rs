@@ -156,7 +156,7 @@ fn op_name(span: &Span<'_, Op>) -> String {
     }
 }
 
-/// How many values of a set are shown.
+/// The maximum number of a set's elements that an explanation lists.
 const SHOWN: usize = 8;
 
 /// Formats a set for display. Lists only the largest values, because they are usually the newest.

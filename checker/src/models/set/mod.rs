@@ -188,7 +188,7 @@ impl Model for Set {
     }
 }
 
-/// Checks sets.
+/// Creates a linearizability checker for grow-only sets.
 pub fn set() -> Linearizable<Set> {
     Linearizable::new("set", Set)
         .read_as(|state| state.iter().copied().map(interned::value).collect())
@@ -226,17 +226,18 @@ type Culprits = Vec<u32>;
 
 struct Inclusion<'s, 'a> {
     spans: &'s [Span<'a, Op>],
-    /// The span that added each value.
+    /// Maps each value to the index of the op that added it.
     adds: FxHashMap<u64, u32>,
     /// The acknowledged reads, sorted by size and then by invocation.
     reads: Vec<(u32, &'a BTreeSet<u64>)>,
 }
 
-/// An op in the order, and the read that determines its place.
+/// An op in the candidate linearization, and the read that determines its position.
 #[derive(Clone, Copy)]
 struct Item {
     span: u32,
-    /// For a read, the read itself; for an add, the first read with its value. `None` if there is none.
+    /// The read that fixes this op's position: the op itself if it is a read, or the first read that contains
+    /// an add's value. `None` for an add that no read observed.
     shown_by: Option<u32>,
 }
 
@@ -367,7 +368,7 @@ mod tests {
         }
     }
 
-    /// Adds of five different values, and reads.
+    /// Generates reads, and adds of values from 0 to 4.
     fn few() -> impl Strategy<Value = Op> {
         prop_oneof![(0_u64..5).prop_map(Op::Add), Just(Op::Read)]
     }

@@ -126,8 +126,8 @@ pub(super) fn check(spans: &[Span<'_, Op>], only: Option<Rule>) -> Result<(), Cl
         .try_for_each(|(op, stream, from, received)| claims.is_complete(op, stream, from, received))
 }
 
-/// Maps the index of each resumed watch to the revisions that its stream may still owe: from just after the
-/// last received event through the last progress notification.
+/// Maps the index of each resumed watch to the revisions whose events could still arrive late. They range
+/// from just after the client's last received event through its last progress notification.
 fn backlogs(spans: &[Span<'_, Op>]) -> HashMap<usize, Range<u64>> {
     let mut by_op = HashMap::new();
     let mut by_stream: HashMap<_, Range<u64>> = HashMap::new();

@@ -49,11 +49,11 @@ pub struct Change {
 /// An op on a group of keys.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Op {
-    /// Changes keys.
+    /// Puts one key and optionally deletes another, in a single revision.
     Change(Change),
-    /// Receives the events from this revision on, or from the present.
+    /// Watches for events from the given revision on, or from the current revision if `None`.
     Watch(Option<u64>),
-    /// Removes the history of all groups before this revision.
+    /// Compacts the whole store, so that revisions before the given revision can no longer be watched.
     Compact(u64),
 }
 

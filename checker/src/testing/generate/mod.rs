@@ -28,7 +28,7 @@ pub struct Plan {
     pub clients: usize,
     /// The number of keys, `k0`, `k1`, …
     pub keys: usize,
-    /// The values that are written.
+    /// Whether writes use unique values or reuse a few.
     pub values: Values,
     /// The percentage of ops that end with `info`.
     pub info: f64,
@@ -104,7 +104,7 @@ impl Default for Plan {
 }
 
 impl Plan {
-    /// A history of a register that is read and written.
+    /// Generates a history of reads and writes on registers.
     pub fn register(&self) -> History<register::Op, register::Ret> {
         play(self, &Registers { cas: false, values: self.values })
     }
@@ -120,7 +120,8 @@ impl Plan {
         play(self, &Strings { values: self.values })
     }
 
-    /// A history of a log. Reads begin near its end.
+    /// Generates a history of appends and reads on logs. Each read starts at an offset near the end of its
+    /// log.
     pub fn log(&self) -> History<log::Op, log::Ret> {
         play(self, &Logs { values: self.values })
     }

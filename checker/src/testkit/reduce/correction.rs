@@ -1,9 +1,9 @@
 //! Finds what the culprit (the operation with the impossible result) should have returned, and why.
 //!
 //! We replay a legal order up to the culprit, and keep the last few operations that changed the model's
-//! state. The reader also needs the state before those, but states needn't implement `Debug`. We therefore
-//! describe it by a few operations that produce an equal state. For example, thousands of pushes and pops may
-//! leave the same queue as `Push(7)` alone.
+//! state. The user also needs the state before those operations, but states needn't implement `Debug`. We
+//! therefore describe that state by a few operations that produce an equal state. For example, thousands of
+//! pushes and pops may leave the same queue as `Push(7)` alone.
 
 use std::collections::BTreeMap;
 

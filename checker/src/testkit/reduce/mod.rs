@@ -33,7 +33,8 @@ const MAX_RELATED: usize = 3;
 pub(super) struct Contradiction {
     /// The last history index of the non-linearizable prefix.
     pub end: u64,
-    /// The details, unless the budget ran out before the shortest prefix was found.
+    /// The operations that contradict the prefix's last result. `None` if the budget ran out before the
+    /// shortest prefix was found.
     pub blame: Option<Blame>,
 }
 
@@ -60,7 +61,8 @@ pub(super) fn reduce(
     Contradiction { end, blame: is_shortest.then(|| reducer.blame(&prefix(calls, end))) }
 }
 
-/// Returns the calls as they were known at the index `end`.
+/// Truncates the history at index `end`. Later calls are removed, and calls still in flight get an unknown
+/// outcome.
 fn prefix(calls: &[Call], end: u64) -> Vec<Call> {
     let invoked = calls.iter().take_while(|call| call.invoked < end);
     invoked.map(|&call| if call.deadline > Some(end) { call.with_unknown_outcome() } else { call }).collect()
@@ -122,8 +124,8 @@ impl Reducer<'_> {
         let culprit = earlier.pop().expect("the prefix ends with a result");
         let correction = match self.probe(ignoring_results(calls, &[culprit])) {
             Some(Decision::Order(order)) => {
-                // Give the correction only a quarter of the remaining time. It is slow for large states, and
-                // the reduction below matters more.
+                // Give only a quarter of the remaining time to deriving what the culprit should have
+                // returned. That is slow for large states, and the reduction below matters more.
                 let budget = Budget { time: self.clock.left() / 4, memory: self.memory, ..Budget::default() };
                 correction::derive(self.partition, calls, &order, culprit, &Meter::new(&budget))
             }

@@ -18,7 +18,7 @@ pub(super) enum Cause<Ret> {
     NotLinearizable(Vec<Call<Ret>>),
     Panic(Activity, String),
     Hang(Vec<Activity>, Duration),
-    /// The model gave no verdict.
+    /// The linearizability check gave no verdict, for example because it ran out of time.
     Unchecked(CheckError),
 }
 

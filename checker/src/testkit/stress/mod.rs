@@ -28,7 +28,8 @@ use self::scenario::Scenario;
 use self::worker::Subject;
 use super::Model;
 
-/// If time allows, a test tries this many scenarios even after it has enough overlaps.
+/// The minimum number of scenarios that a test runs, time permitting, even if it reaches `min_overlaps`
+/// sooner.
 const MIN_SCENARIOS: u64 = 100;
 const MAX_THREADS: usize = 8;
 

@@ -26,8 +26,8 @@ const MIN_POLL: Duration = Duration::from_micros(1);
 /// suspended or starved process isn't reported as hung.
 const MAX_POLL: Duration = Duration::from_millis(20);
 
-/// The worker threads of one test. They are never joined, because one may hang. The others exit when this is
-/// dropped.
+/// The worker threads of one stress test. They are never joined, because a worker may hang. Workers that
+/// aren't hung exit when the pool is dropped.
 pub(super) struct Pool<T, Op, Ret> {
     shared: Arc<Shared<T, Op, Ret>>,
     jobs: Vec<SyncSender<Arc<Scenario<Op>>>>,

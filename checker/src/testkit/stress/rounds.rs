@@ -24,7 +24,8 @@ const MAX_START_GAP: Duration = Duration::from_nanos(250);
 pub(super) struct Log<Ret> {
     /// The calls of all rounds, concatenated. Every round has the same number of calls.
     pub calls: Vec<Call<Ret>>,
-    /// The first concurrent call of each round, if the thread has one.
+    /// For each round, the timing of this thread's first call in the concurrent part of the scenario. `None`
+    /// if it made no such call.
     pub starts: Vec<Option<Start>>,
 }
 

@@ -1,4 +1,5 @@
-//! Generates scenarios, and lists their simpler variants.
+//! Generates stress test scenarios (the operations that each thread runs), and the simpler variants used to
+//! reduce a failing scenario.
 
 use rand::RngExt;
 use rand::seq::SliceRandom;

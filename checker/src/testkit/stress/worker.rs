@@ -47,7 +47,8 @@ pub(super) struct Padded<T>(pub T);
 
 pub(super) struct Shared<T, Op, Ret> {
     subject: Subject<T, Op, Ret>,
-    /// The object of the current round. `None` ends the batch.
+    /// The instance of the type under test that the current round uses. `None` tells the workers that the
+    /// batch is over.
     object: Mutex<Option<Arc<T>>>,
     clock: Padded<AtomicU64>,
     pub barrier: Barrier,
@@ -117,7 +118,8 @@ impl<T, Op, Ret> Worker<T, Op, Ret> {
         }
     }
 
-    /// Creates an object and runs the prefix. Returns `None` if anything in this batch has panicked.
+    /// Creates a new object under test, and runs the scenario's sequential prefix on it. Returns `None` if
+    /// anything in this batch has panicked.
     fn set_up(&self, prefix: &[(usize, &Op)], log: &mut Log<Ret>) -> Option<Arc<T>> {
         if self.has_panicked() {
             return None;

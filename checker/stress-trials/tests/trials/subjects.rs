@@ -1,4 +1,5 @@
-//! One stress test for each type under trial.
+//! Stress tests of concurrent data structures, some correct and some with known races. `main.rs` runs each
+//! test repeatedly.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;

@@ -12,7 +12,8 @@ use std::ops::ControlFlow;
 
 use crate::engine::meter::{Meter, STRIDE, Stop};
 
-/// Transfers with the same accounts and amount. The accounts differ, and the amount is not 0.
+/// A group of identical transfers, with the same accounts and amount. `from` and `to` differ, and `amount` is
+/// not 0.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Class {
     pub(super) from: usize,
@@ -97,7 +98,7 @@ pub(super) type Accept<'a> = &'a mut dyn FnMut(&[usize]) -> bool;
 const IN: usize = 0;
 const OUT: usize = 1;
 
-/// The state of the search.
+/// The state of the search for a subset of transfers that brings every account to its target.
 pub(super) struct Choice<'a> {
     /// The classes of identical transfers. If two classes get equally close to the targets, the earlier one
     /// is tried first.

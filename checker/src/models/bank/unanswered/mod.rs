@@ -31,13 +31,13 @@ use crate::span::Span;
 /// search is fast enough.
 const MIN_UNANSWERED: usize = 10;
 
-/// The number of steps that each search may take without progress, per round. Repeating a limit is useful
-/// because each round tries the transfers in a different order.
+/// The step limit of each round of `in_rounds`: a search gives up after this many steps without progress.
+/// Some limits repeat, because each round tries the transfers in a different order.
 const EFFORTS: [u64; 9] =
     [20_000, 20_000, 20_000, 200_000, 200_000, 200_000, 2_000_000, 2_000_000, 20_000_000];
 
-/// Runs both searches with half of the remaining budget. Declines if few transfers are unanswered, or if
-/// neither search succeeds.
+/// Searches alternately for a linearization and for a contradiction, with half of the remaining budget.
+/// Declines if few transfers are unanswered, or if neither search succeeds.
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "all specialized searches have this signature")]
 pub(super) fn decide(bank: &Bank, initial: &Balances, spans: &[Span<'_, Op>], meter: &Meter) -> Ruling {
     if !has_many_unanswered(spans) {

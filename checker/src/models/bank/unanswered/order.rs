@@ -65,7 +65,7 @@ struct Place {
 /// A partial linearization.
 struct Node {
     place: Place,
-    /// The number of unanswered transfers used from each class.
+    /// The number of unanswered transfers applied so far, for each class of identical transfers.
     used: Rc<Vec<u32>>,
     /// The penalty for inserting unanswered transfers: the sum of the repair levels (see [`LEVELS`]) since
     /// this path last got further than all others.
@@ -84,7 +84,7 @@ struct Search<'s, 'a> {
     spans: &'s [Span<'a, Op>],
     /// The acknowledged ops, in invocation order.
     answered: Vec<u32>,
-    /// The classes of unanswered transfers, and their ops in the order of the invocations.
+    /// The distinct unanswered transfers. `members[i]` lists the ops of `classes[i]` in invocation order.
     classes: Vec<Class>,
     members: Vec<Vec<u32>>,
     /// The invocation lines of all unanswered transfers, in ascending order.
@@ -344,7 +344,8 @@ struct Goal {
     funds: Funds,
 }
 
-/// The balances used to check a repair for overdrafts.
+/// The balances used to check that a sequence of inserted unanswered transfers (a *repair*) overdraws no
+/// account.
 enum Funds {
     /// The balances before the repair.
     Before(Vec<i128>),

@@ -14,7 +14,8 @@ use crate::evidence::certificate::small;
 use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 
-/// The smallest step limit with which a read is still tested.
+/// The minimum step limit for the subset search of one read. `first_after` skips reads whose share of the
+/// steps would be smaller.
 const MIN_EFFORT: u64 = 1000;
 /// The number of preceding reads that a read is compared with. The nearest one may overlap too many transfers
 /// to be conclusive.
@@ -75,7 +76,8 @@ fn shown<'a>(span: &Span<'a, Op>) -> Option<&'a [i64]> {
     if let Some(Ret::Balances(balances)) = span.ret() { Some(balances) } else { None }
 }
 
-/// The transfers between two reads.
+/// The transfers that definitely (`certain`) or possibly (`possible`, with counts) took effect between two
+/// reads.
 struct Between {
     certain: Vec<Class>,
     possible: BTreeMap<Class, u32>,

@@ -1,5 +1,5 @@
-//! Compares both searches with brute force, and checks that histories with many unanswered transfers are
-//! decided.
+//! Compares the specialized bank searches (`order` and `refute`) with brute force, and checks that histories
+//! with many unanswered transfers get a definite verdict.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! Finds an order for a counter, even if many adds timed out.
+//! Finds a linearization of a counter's history, even if many adds timed out.
 //!
 //! Adds commute, so only the reads need an order, and each read needs a set of adds that leads from the
 //! previous sum to its own. The general search tries all subsets of the timed-out adds instead, and there are
@@ -86,7 +86,7 @@ struct Trail {
 
 struct Search<'a> {
     ops: &'a Ops,
-    /// The initial step, and one step for each read that is explained so far.
+    /// The linearization so far: the initial state, followed by one step for each read that has been placed.
     path: Vec<Step>,
     meter: &'a Meter,
     /// The number of steps whose successors were computed.

@@ -16,7 +16,8 @@ pub(super) struct Ops {
     pub adds: ByEnd,
     /// The acknowledged reads.
     pub reads: ByEnd,
-    /// The adds with an unknown outcome, with the greatest absolute value first.
+    /// The adds with an unknown outcome, grouped by delta. The delta with the greatest absolute value comes
+    /// first.
     pub timeouts: Vec<Class>,
     /// 1 if the sum never falls, -1 if it never rises, and 0 otherwise.
     pub direction: i64,
@@ -38,7 +39,8 @@ pub(super) struct Class {
 }
 
 impl Ops {
-    /// Returns `None` if a sum could overflow, or a response doesn't fit its op.
+    /// Indexes the ops. Returns `None` if a sum could overflow, a read exceeds what all adds together could
+    /// produce, or a result has the wrong type for its op.
     pub(super) fn new(initial: i64, spans: &[Span<'_, Op>]) -> Option<Ops> {
         let mut adds = Vec::new();
         let mut reads = Vec::new();

@@ -19,7 +19,7 @@ const TIMEOUT_LIMITS: [u32; 5] = [0, 1, 2, 4, u32::MAX];
 /// lower limit has produced results.
 const THOROUGH: usize = 8;
 
-/// A set of positions in a [`ByEnd`].
+/// A set of ops, identified by their positions in completion order (see [`ByEnd`]).
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 struct Positions {
     /// The first position that is not in the set.
@@ -68,7 +68,7 @@ pub(super) struct Applied {
     timeouts: Rc<[u32]>,
 }
 
-/// The state after a read.
+/// The state of the search just after a read took effect: the ops applied so far, and the counter's sum.
 #[derive(Clone)]
 pub(super) struct Step {
     applied: Applied,

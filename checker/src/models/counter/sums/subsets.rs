@@ -1,7 +1,8 @@
 //! Finds subsets of adds that have a given sum.
 //!
 //! This is the subset sum problem, so the effort is capped and a subset may be missed. The depth-first search
-//! prefers the earlier groups, and moves toward the sum before it tries to move away from it.
+//! prefers adds that come earlier in its input. It tries adds that move toward the target sum before adds of
+//! the opposite sign.
 
 use smallvec::SmallVec;
 
@@ -80,7 +81,8 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Adds groups from `start` on to the chosen ones, until they make up the `missing` sum.
+    /// Searches `groups[start..]` for adds that sum to `missing`, using at most `timeouts` timed-out adds.
+    /// Each completed subset is pushed onto `found`.
     fn extend(&mut self, start: usize, missing: i64, timeouts: u32) {
         if missing == 0 {
             self.found.push(self.chosen.clone());
