@@ -69,8 +69,8 @@ pub trait Generator: Send {
     /// Receives the invocations and completions of this generator's ops, in history order.
     fn observe(&mut self, _seen: &Observation<Self::Op, Self::Ret>) {}
 
-    /// Switches to the final reads. Called once all faults are healed and no op is open. Calling it again
-    /// restarts the final reads.
+    /// Switches to the final reads. Called once all faults are healed and no op is open. If the workload's
+    /// `outlives_all_nodes` is true, a second call must restart the final reads.
     fn conclude(&mut self);
 
     /// Like `conclude`, but also passes the nodes that clients now connect to. Process `p` uses `nodes[p %

@@ -1,5 +1,5 @@
-//! The fixed enum of workloads that plans and the simulator use. The [registry] also contains the workloads
-//! that were added later.
+//! Defines `Name`, the enum of workloads that run plans and the simulator use. The enum is frozen for
+//! compatibility, so newer workloads are only in the [registry].
 
 use std::str::FromStr;
 
@@ -29,25 +29,26 @@ pub enum Name {
     Bank,
     /// [`ListAppend`]: transactions that append to lists and read them.
     ListAppend,
-    /// [`Locks`]. For all stores but the simulated cache.
+    /// [`Locks`]: acquires and releases of a few locks. Not supported by the simulated cache.
     Lock,
-    /// [`Events`]. Only for event stores.
+    /// [`Events`]: appends to event streams, and reads of them. Only for event stores.
     Events,
-    /// [`Events::subscription`]. Only for event stores.
+    /// [`Events::subscription`]: like `Events`, plus subscriptions to streams. Only for event stores.
     Subscription,
-    /// [`Transfers`]. Only for `event-store`.
+    /// [`Transfers`]: transfer events, and queries of the balances computed from them. Only for
+    /// `event-store`.
     Projection,
-    /// [`CachedReads`]. Only for the Redis protocol.
+    /// [`CachedReads`]: registers with client-side caching. Only for the Redis protocol.
     CachedReads,
-    /// [`AsyncSets`]. Only for `cache-server`.
+    /// [`AsyncSets`]: sets that may lose their most recent adds. Only for `cache-server`.
     AsyncSet,
     /// [`Banks`] with a key for each account. Only for the Redis protocol.
     CacheTransactions,
-    /// [`Watches`]. Only for the etcd protocol.
+    /// [`Watches`]: changes to keys, and watches on those keys. Only for the etcd protocol.
     Watch,
 }
 
-/// A workload with an implementation for every protocol.
+/// A workload that implements the traits for both the etcd and the Redis protocol.
 pub trait Askable: store::Asking + redis::Commands {}
 
 impl<W: store::Asking + redis::Commands> Askable for W {}

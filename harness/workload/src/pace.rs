@@ -102,7 +102,7 @@ impl<G: Generator> Generator for Stagger<G> {
     }
 }
 
-/// Ends the main phase at a certain time.
+/// A generator that stops issuing ops at a time limit. The limit doesn't apply to the final reads.
 #[derive(Clone, Debug)]
 pub struct Until<G> {
     inner: G,

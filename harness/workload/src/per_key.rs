@@ -14,7 +14,7 @@ use crate::final_reads::FinalReads;
 use crate::generator::{Generator, Next, Now};
 use crate::keys::Keys;
 
-/// The ops on one object.
+/// Generates the reads and writes for one kind of object, such as a register or a set.
 pub trait Subject: Send {
     /// The type of the ops.
     type Op: Clone + Send;

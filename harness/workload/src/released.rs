@@ -38,7 +38,8 @@ impl Choice {
         Choice::new(name.entry()).with_flags(progress.into_iter().chain(fencing.then_some(lock::FENCING)))
     }
 
-    /// Returns the old plan fields, keyed by their names in `run.json`.
+    /// Returns the two workload flags that older run plans stored as fields, keyed by their names in
+    /// `run.json`.
     pub fn plan_fields(&self) -> [(&'static str, bool); 2] {
         [("fencing", self.has(lock::FENCING)), ("requests_progress", !self.has(watch::NO_PROGRESS_REQUESTS))]
     }

@@ -1,8 +1,7 @@
 //! Manages a run's client processes: their availability, node assignment, backoff and replacement.
 //!
 //! A generator chooses the ops and a driver sends them. The driver is either the runner, for real nodes, or
-//! the simulator. Both follow the same rules for client processes, so that a bug found by one can be searched
-//! for with the other.
+//! the simulator. Both follow the same rules for client processes, so that their runs are comparable.
 //!
 //! * There is one *client slot* per concurrent op. A slot holds one process at a time, with at most one open
 //!   op.
@@ -42,7 +41,7 @@ pub const FIRST_REST: Duration = Duration::from_millis(50);
 /// The maximum backoff.
 pub const LONGEST_REST: Duration = Duration::from_millis(500);
 
-/// The driver's next action.
+/// The next action for the runner or the simulator, as returned by `ClientSlots::next`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Turn<Op> {
     /// Invoke this op now.
@@ -53,12 +52,12 @@ pub enum Turn<Op> {
         node: NodeId,
         /// The key or object that the op acts on.
         key: Option<Key>,
-        /// The op.
+        /// The operation to invoke.
         op: Op,
     },
     /// No op is ready. Call again when an op completes, or at `until` if it is set, whichever comes first.
     Wait {
-        /// Nanoseconds since the start of the run.
+        /// The time at which to call again, in nanoseconds since the start of the run.
         until: Option<u64>,
     },
     /// The phase is over: there is nothing more to invoke, and no op is open.
@@ -165,7 +164,8 @@ impl Slots {
         self.all.len()
     }
 
-    /// Cancels this process's backoff, because its op only failed due to a conflict with concurrent ops.
+    /// Cancels this process's backoff. Call this if its op failed only because of a conflict with concurrent
+    /// ops.
     pub fn conflicted(&mut self, process: Process) {
         let slot = self.slot(process);
         slot.failures = 0;
@@ -297,12 +297,12 @@ impl<G: Generator> ClientSlots<G> {
         self.generator.conclude_at(&self.slots.nodes);
     }
 
-    /// The generator.
+    /// Returns the generator that chooses the clients' ops.
     pub fn generator(&self) -> &G {
         &self.generator
     }
 
-    /// Lets another generator decide the next ops, and returns the previous one. No op may be open.
+    /// Replaces the generator, and returns the old generator. Panics if an op is in flight.
     pub fn replace_generator(&mut self, generator: G) -> G {
         assert!(self.idle(), "an op ends with the generator that invoked it");
         std::mem::replace(&mut self.generator, generator)

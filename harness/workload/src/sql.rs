@@ -11,7 +11,7 @@ pub struct Terms {
     pub table: Table,
     /// The isolation level to request for transactions.
     pub isolation: Isolation,
-    /// The number of other transactions that should commit while this one stays open.
+    /// The number of other transactions that should commit while the op's transaction stays open.
     pub stays_open: u32,
 }
 
@@ -26,7 +26,8 @@ pub enum Table {
     Counters,
     /// Rows with ids that the database chooses.
     Ids,
-    /// Balances of the accounts of these banks.
+    /// Account balances. The `Bank` gives the number of accounts, their opening balance and the overdraft
+    /// rule.
     Accounts(Bank),
     /// A list for each key, as text.
     Lists,

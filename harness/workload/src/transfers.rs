@@ -79,7 +79,7 @@ struct TransferOps {
     rng: ChaCha8Rng,
     /// The event ID of the most recently generated transfer.
     number: u64,
-    /// The highest position in any response so far.
+    /// The highest event log position in any response so far.
     last: u64,
     /// The nodes that serve the final queries. Process `p` connects to `nodes[p % nodes.len()]`.
     nodes: Vec<NodeId>,

@@ -1,4 +1,5 @@
-//! File system calls that can fail, or that translate to several ops of the model.
+//! Implements the file system calls that can fail, or that translate to several ops on the in-memory file
+//! system model.
 
 use std::ffi::OsString;
 use std::ops::Range;
@@ -69,7 +70,7 @@ pub(crate) fn claim_space_for_write(state: &mut State, inode: Inode, bytes: Rang
     state.claim_space(grows, new_pages * PAGE)
 }
 
-/// Records the pages of a mapped file that differ from the model.
+/// Handles a write-back from a memory-mapped file, by recording each page whose content has changed.
 pub(crate) fn store(state: &mut State, inode: Inode, offset: u64, data: &[u8]) -> Result<(), Errno> {
     state.note_mapped(inode);
     for page in pieces(offset..offset + data.len() as u64, PAGE) {

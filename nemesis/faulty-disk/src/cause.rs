@@ -80,7 +80,7 @@ const OLDER_CALLS: &[(libc::c_long, &str)] = &[];
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Cause {
-    /// The id and the name of the process.
+    /// The PID and the name of the process.
     pub process: Option<(u32, String)>,
     /// The system call, such as `fdatasync`.
     pub call: Option<&'static str>,
@@ -127,7 +127,7 @@ impl SystemCall {
     }
 }
 
-/// Finds the causes of consecutive ops.
+/// Finds the process and system call behind each file system op, and recognizes the pieces of a split write.
 pub(crate) struct Tracer {
     /// The disk's mount point, as programs see it.
     top: PathBuf,

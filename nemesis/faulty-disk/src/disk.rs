@@ -21,9 +21,9 @@ use crate::trap::{Call, Trap};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Settings {
-    /// The crash model.
+    /// The rules that determine which unsynced changes a power failure can lose.
     pub rules: Rules,
-    /// How long a sync takes. Without a delay, hardly anything is ever unsynced.
+    /// The latency of each sync. Without it, a power failure would hardly ever find unsynced data.
     pub sync_delay: Duration,
     /// The capacity in bytes. All-zero pages don't count, and each file takes an extra 1 KiB.
     pub capacity: u64,
@@ -119,8 +119,8 @@ impl Disk {
         self.shared.lock().counts
     }
 
-    /// Returns the internal error that broke the file system, if any. Later misbehavior can't be blamed on
-    /// the programs.
+    /// Returns the internal error that broke the simulated file system, if any. After such an error, a
+    /// failure isn't evidence of a bug in the program under test.
     pub fn failure(&self) -> Option<String> {
         self.shared.lock().failure.clone()
     }
@@ -169,21 +169,21 @@ impl Disk {
         self.shared.lock().mapped.values().cloned().collect()
     }
 
-    /// Marks the end of the programs' startup. Bit flips prefer files that are written after it.
+    /// Marks the end of the programs' startup. `flip_bit` prefers files that are written after this call.
     pub fn end_startup(&self) {
         let mut state = self.shared.lock();
         state.startup.is_over = true;
         state.settled = state.now();
     }
 
-    /// The files that were written during the startup and never synced, but that a power failure would leave
-    /// intact.
+    /// Returns the files that were written during startup and never synced, but have become durable anyway. A
+    /// power failure can't expose their missing syncs.
     pub fn spared_startup_files(&self) -> Vec<String> {
         let state = self.shared.lock();
         state.startup.spared_files(&state.files)
     }
 
-    /// Makes everything durable.
+    /// Makes all pending changes durable, without counting that as a sync by the program.
     pub fn settle(&self) {
         let mut state = self.shared.lock();
         state.make_durable();
@@ -193,13 +193,13 @@ impl Disk {
         crate::sys::release_free_memory();
     }
 
-    /// Blocks all syncs. Other calls still complete.
+    /// Blocks all syncs until the guard is dropped. Other calls still complete.
     pub fn hold_syncs(&self) -> Guard {
         self.guard(|faults| &mut faults.holds)
     }
 
-    /// Completes all calls immediately while the guard exists, even if a fault would block them. Use this to
-    /// stop or kill a process, which can do neither while it waits for the disk.
+    /// Completes all calls immediately while the guard exists, even if a fault would block them. Use this
+    /// before pausing or killing a process, because those signals have no effect while it waits for the disk.
     pub fn pass_syncs(&self) -> Guard {
         self.guard(|faults| &mut faults.passes)
     }
@@ -222,7 +222,7 @@ impl Disk {
     }
 
     /// Simulates a power failure, which loses unsynced data according to `pattern`. The programs that use the
-    /// disk must have exited, because the kernel writes back their mapped pages on exit.
+    /// disk must have exited first, because the kernel writes back their mapped pages on exit.
     pub fn cut_power(&self, pattern: Pattern, rng: &mut impl Rng) -> Outcome {
         let mut state = self.shared.lock();
         state.disconnect();

@@ -57,8 +57,8 @@ struct Mount {
     id: MountId,
     owner: (u32, u32),
     processes: Arc<Processes>,
-    /// The bytes that each thread has just written with `O_DSYNC`. The kernel follows such a write with a
-    /// sync, but does not pass its range.
+    /// For each thread, the file handle and byte range of its latest `O_DSYNC` write. The kernel follows such
+    /// a write with a sync request, which doesn't include the range.
     syncing_writes: Mutex<BTreeMap<u32, (FileHandle, Range<u64>)>>,
     /// The entries of each open directory when it was first read, so that offsets stay valid while entries
     /// are removed.

@@ -39,8 +39,8 @@ pub(crate) struct Processes {
     proc: OwnedFd,
     /// The minor number of the mount's device. The major number is 0.
     device: u32,
-    /// A cache of the processes that can't see the mount. It stays valid because a process can only inherit
-    /// the mount. The mutex also serializes calls to `collect_stores`.
+    /// A cache of the processes that can't see the mount. A process only gets the mount from its parent, so
+    /// these processes will never see it. The mutex also serializes calls to `collect_stores`.
     unrelated: Mutex<BTreeSet<Process>>,
 }
 

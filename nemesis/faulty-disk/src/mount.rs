@@ -41,12 +41,13 @@ const DEVICE: &str = "/dev/fuse";
 /// The exit code if the program can't be started. This workspace also uses it for usage errors.
 const NOT_STARTED: u8 = 254;
 
-/// True once `helper` has been called. A program that doesn't call it would misread a helper's arguments as
-/// its own.
+/// True once `helper` has been called. An executable that never calls it can't be rerun as a mount helper,
+/// because it would treat the helper's arguments as a normal command line.
 static CAN_BE_HELPER: AtomicBool = AtomicBool::new(false);
 
-/// Runs a helper if the command line asks for one, and otherwise returns `None`. A helper is this executable,
-/// run again under another name, because only a single-threaded process can enter a user namespace.
+/// Acts as the mount helper if `argv[0]` requests that, and otherwise returns `None`. The helper is this
+/// executable, started again under another name, because only a single-threaded process can enter a user
+/// namespace.
 #[expect(clippy::print_stderr, reason = "the parent of a helper reads its standard error")]
 pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     CAN_BE_HELPER.store(true, Ordering::Relaxed);
@@ -93,8 +94,8 @@ pub fn check_machine() -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::Unsupported, format!("{message}; {hint}")))
 }
 
-/// Mounts the disk, and passes the mount to the server. If mounting fails, sends the error instead, so that
-/// the program isn't blamed.
+/// Mounts the disk, and sends the mount's descriptors to the FUSE server. If mounting fails, sends the error
+/// instead, so that it isn't mistaken for a failure of the program under test.
 fn connect(socket: &Path, directory: &Path, with_ranges: bool) -> io::Result<()> {
     let mut server = with_short_path(socket, UnixStream::connect).map_err(cannot("connect to the disk"))?;
     let mounted = mount_over(directory, with_ranges)

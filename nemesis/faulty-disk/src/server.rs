@@ -1,8 +1,8 @@
 //! Accepts the mounts of [helpers](crate::helper), and serves each on threads of this process.
 //!
 //! This process stays outside the helpers' mount namespaces, so it sees the underlying directory and can't
-//! deadlock on its own mount. However it exits, the kernel closes its FUSE devices and fails all calls, so no
-//! program hangs.
+//! deadlock on its own mount. No matter how this process exits, the kernel closes its FUSE devices and fails
+//! all calls, so no program hangs.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -22,7 +22,8 @@ use crate::state::{MountId, Shared};
 use crate::sys::ReportedCall;
 use crate::{cannot, fuse, sys};
 
-/// The size of a helper's message: its user, its group, and the number of its mount's device.
+/// The size in bytes of a mount helper's message: three `u32` values for the UID, the GID and the mount's
+/// minor device number.
 const MESSAGE: usize = 12;
 
 /// Accepts mounts from helper processes on a Unix socket, until it is dropped.
@@ -119,8 +120,8 @@ fn serve_global_syncs(
             }
             continue;
         };
-        // If the target is unknown, assume that it is this disk. That can hide a bug, but can't cause a false
-        // alarm.
+        // If `/proc` doesn't show which file system is being synced, assume that it is this disk. An extra
+        // sync can hide a bug, but can't cause a false alarm.
         let is_elsewhere = descriptor.and_then(|descriptor| is_on_disk(thread, descriptor)) == Some(false);
         if is_elsewhere || range.is_some() {
             if let Some((descriptor, range)) = descriptor.zip(range).filter(|_| !is_elsewhere) {

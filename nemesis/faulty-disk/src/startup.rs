@@ -10,12 +10,12 @@ use crate::model::{FileSystem, Inode, Op};
 #[derive(Default)]
 pub(crate) struct Startup {
     pub(crate) is_over: bool,
-    /// The files with a write from the startup that no program has synced.
+    /// The files that were written during startup, and that no program has synced since.
     unsynced: BTreeSet<Inode>,
 }
 
 impl Startup {
-    /// Records an op of a program.
+    /// Updates the set of unsynced startup files for an op that a program performed.
     pub(crate) fn observe(&mut self, op: &Op) {
         match op {
             Op::Write(inode, ..) | Op::Store(inode, ..) if !self.is_over => {

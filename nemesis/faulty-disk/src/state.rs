@@ -17,7 +17,7 @@ use crate::model::{FileSystem, Image, Inode, Op};
 use crate::startup::Startup;
 use crate::trap::Traps;
 
-/// How often old data is written back, and deleted files are freed.
+/// The interval at which old unsynced data is made durable and deleted files are freed.
 const HOUSEKEEPING: Duration = Duration::from_millis(250);
 /// Housekeeping also runs after this many written bytes, so that a fast writer can't exhaust memory.
 const HOUSEKEEPING_BYTES: u64 = 16 << 20;
@@ -70,7 +70,8 @@ pub(crate) struct State {
     /// The FUSE lookup count of each inode that the kernel still references.
     pub(crate) lookups: BTreeMap<Inode, u64>,
     pub(crate) startup: Startup,
-    /// When the startup ended, or everything was last declared durable.
+    /// The time of the last call to `Disk::end_startup` or `Disk::settle`. Bit flips prefer files that were
+    /// modified since then.
     pub(crate) settled: Duration,
     /// The internal error that broke the file system, if any.
     pub(crate) failure: Option<String>,
@@ -241,7 +242,7 @@ impl State {
         }
     }
 
-    /// Applies an op of a program.
+    /// Applies an op that the program under test performed, as opposed to the harness.
     pub(crate) fn apply(&mut self, op: &Op) {
         self.startup.observe(op);
         self.apply_to_files(op);
@@ -336,8 +337,8 @@ impl State {
         self.written_since_housekeeping = 0;
     }
 
-    /// Completes the calls that are due. Returns when the next is due, or `None` if there is none or it is
-    /// blocked.
+    /// Completes the calls that are due. Returns the time at which the next call is due, or `None` if no call
+    /// is waiting or calls are blocked.
     fn answer_due_calls(&mut self) -> Option<Instant> {
         if self.faults.abandons > 0 {
             self.fail_waiting_calls();

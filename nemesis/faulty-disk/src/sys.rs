@@ -105,7 +105,8 @@ pub(crate) enum ReportedCall {
     Interrupted,
 }
 
-/// Waits for the next reported call. None if all processes with the filter have ended.
+/// Waits for the next call that the seccomp filter intercepts. Returns `None` once all filtered processes
+/// have exited.
 pub(crate) fn next_reported_call(listener: BorrowedFd<'_>) -> Result<Option<ReportedCall>, Errno> {
     loop {
         // `poll` misses most interrupted calls, so only use it on kernels where the ioctl could block
@@ -157,7 +158,7 @@ pub(crate) fn answer_reported_call(listener: BorrowedFd<'_>, id: u64, result: Re
     send(listener, libc::seccomp_notif_resp { id, val: 0, error, flags: 0 });
 }
 
-/// Lets the kernel execute a reported call.
+/// Lets the kernel execute an intercepted call normally.
 #[expect(clippy::cast_possible_truncation, reason = "the constant is small")]
 pub(crate) fn pass_reported_call(listener: BorrowedFd<'_>, id: u64) {
     let flags = libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32;
@@ -169,7 +170,8 @@ fn send(listener: BorrowedFd<'_>, mut answer: libc::seccomp_notif_resp) {
     let _ = unsafe { ioctl::send(listener.as_raw_fd(), &raw mut answer) };
 }
 
-/// Writes the dirty pages of these bytes to the device and waits for them, but not for the journal.
+/// Writes the dirty pages in this byte range to the device and waits for them, without committing the
+/// journal.
 #[cfg(test)]
 pub(crate) fn write_range(file: &fs::File, bytes: &std::ops::Range<u64>) -> Result<(), Errno> {
     let [start, len] = [bytes.start, bytes.end - bytes.start].map(u64::cast_signed);

@@ -1,4 +1,4 @@
-//! Stops a program at a chosen call, so that a fault can hit it there.
+//! Blocks a program in a chosen file system call, so that a fault can be injected at exactly that point.
 //!
 //! A sync is blocked before it takes effect. A write or rename is blocked after it takes effect, but before
 //! it returns. These are the riskiest moments for a fault.

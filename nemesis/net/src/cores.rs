@@ -1,4 +1,4 @@
-//! The cores that threads and processes may use.
+//! Reads and sets the CPU affinity of threads and processes.
 //!
 //! A benchmark pins the server to its own core, so that it doesn't compete with the load generator.
 
@@ -36,7 +36,8 @@ impl Cores {
         self.numbers().count()
     }
 
-    /// Restricts the calling thread to these cores, and the threads and processes that it starts from now on.
+    /// Restricts the calling thread to these cores. Threads and processes that it starts later inherit the
+    /// restriction.
     pub fn restrict_thread(self) -> io::Result<()> {
         Ok(sched_setaffinity(THIS, &self.0)?)
     }

@@ -14,7 +14,8 @@ pub(crate) struct Running {
     pub(crate) group: u32,
 }
 
-/// Returns the running members of a group and their descendants, excluding the leader.
+/// Returns the running members of the process group that `leader` leads, and their descendants. Excludes the
+/// leader itself.
 pub(crate) fn followers(proc: &Path, leader: u32) -> Vec<Running> {
     let Ok(all) = fs::read_dir(proc) else { return Vec::new() };
     let numbers = all.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());

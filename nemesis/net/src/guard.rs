@@ -33,7 +33,8 @@ done
 for group in $groups $starting; do kill -s KILL -- \"-$group\" \"$group\" 2>/dev/null; done
 [ -z \"$1\" ] || exec find \"$1\" -xdev -type s -delete";
 
-/// A handle to the helper process that tracks the groups. Clones share one helper.
+/// A handle to the helper process that kills the nodes' process groups if the harness dies. Clones share one
+/// helper.
 #[derive(Clone, Debug)]
 pub(crate) struct Guard(Arc<Mutex<Watcher>>);
 
@@ -88,7 +89,7 @@ impl Guard {
         self.send("+\n");
     }
 
-    /// Adds a new group.
+    /// Registers a process group or a single process, which the helper kills if the harness dies.
     pub(crate) fn watch(&self, group: u32) {
         self.send(&format!("{group}\n"));
     }
@@ -122,7 +123,7 @@ impl Drop for Watcher {
 mod tests {
     use super::*;
 
-    /// The groups that the script would kill after these lines.
+    /// Feeds `lines` to the helper script, and returns the IDs of the process groups that it would kill.
     fn left(lines: &str) -> String {
         let script = SCRIPT.replace("kill -s KILL -- \"-$group\" \"$group\" 2>/dev/null", "echo $group");
         let mut child = Command::new("/bin/sh");

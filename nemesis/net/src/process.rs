@@ -62,7 +62,7 @@ pub struct Launch {
     pub program: PathBuf,
     /// Overrides `argv[0]`.
     pub name: Option<OsString>,
-    /// The arguments.
+    /// The command-line arguments, without `argv[0]`.
     pub arguments: Vec<OsString>,
     /// The working directory. By default, it is inherited from the harness.
     pub folder: Option<PathBuf>,
@@ -83,17 +83,17 @@ pub enum LaunchError {
     /// The file does not exist, or cannot be executed.
     #[error("cannot start {}: {source}", program.display())]
     Program {
-        /// The file.
+        /// The path of the executable.
         program: PathBuf,
-        /// The cause.
+        /// The error from spawning the process.
         source: io::Error,
     },
     /// The log file for standard output or standard error cannot be opened.
     #[error("cannot write {}: {source}", path.display())]
     Output {
-        /// The file.
+        /// The path of the log file.
         path: PathBuf,
-        /// The cause.
+        /// The error from opening the file.
         source: io::Error,
     },
     /// The processes cannot be restricted to the wanted cores.
@@ -269,8 +269,8 @@ fn appending(path: &Path) -> Result<File, LaunchError> {
 /// The user and group that a program sees in place of root.
 const UNPRIVILEGED: u32 = 1000;
 
-/// Runs the child as this user and group in a new user namespace. Its identity outside, and for file access,
-/// is unchanged.
+/// Makes the child enter a new user namespace, in which it has this UID and GID. Its identity outside the
+/// namespace, which determines file access, is unchanged.
 #[expect(unsafe_code, reason = "only code that runs between fork and exec can change the namespace")]
 fn enter_user_namespace(command: &mut Command, user: u32, group: u32) {
     let (users, groups) = (format!("{user} {} 1", geteuid()), format!("{group} {} 1", getegid()));
@@ -286,14 +286,14 @@ fn enter_user_namespace(command: &mut Command, user: u32, group: u32) {
         }
         Ok(())
     };
-    // SAFETY: as in `die_with_parent`. Here the calls are unshare, open, write and close.
+    // SAFETY: the closure runs between fork and exec, and only makes async-signal-safe system calls: unshare,
+    // open, write and close. It neither locks nor allocates.
     unsafe {
         command.pre_exec(enter);
     }
 }
 
-/// Gives the child its own shared memory of both kinds: System V and POSIX. It must have entered a user
-/// namespace.
+/// Gives the child private System V and POSIX shared memory. Call `enter_user_namespace` first.
 #[expect(unsafe_code, reason = "only code that runs between fork and exec can change the namespace")]
 fn separate_shared_memory(command: &mut Command, launch: &Launch) {
     // Don't mount over `/dev/shm` if the run keeps its files there.
@@ -306,7 +306,8 @@ fn separate_shared_memory(command: &mut Command, launch: &Launch) {
         }
         Ok(())
     };
-    // SAFETY: as in `die_with_parent`. Here the calls are unshare and mount.
+    // SAFETY: the closure runs between fork and exec, and only makes the system calls unshare and mount. It
+    // neither locks nor allocates.
     unsafe {
         command.pre_exec(separate);
     }
@@ -420,9 +421,9 @@ impl Process {
         Ok(self.ended)
     }
 
-    /// Like [`Process::finish`] with no grace period, when there are no known processes outside the group.
-    /// Scans `/proc` only if the group has other members, because a scan costs as much as running a short
-    /// program.
+    /// Kills the rest of the process group and reaps its leader. This is a faster [`Process::finish`], for
+    /// when no descendant is known to have left the group. It skips the costly scan of `/proc` if the group
+    /// is empty.
     fn finish_group(&mut self) -> io::Result<()> {
         let group = self.group()?;
         let _ = self.signal(Signal::SIGKILL); // the group may be empty
@@ -454,7 +455,7 @@ impl Process {
         }
     }
 
-    /// Sends SIGKILL and waits for the end. To kill several processes at the same time, call
+    /// Sends SIGKILL and waits for the process to exit. To kill several processes at the same time, call
     /// [`Process::strike`] for each of them first.
     pub fn kill(&mut self) -> io::Result<Ending> {
         let earlier = self.strike()?;
@@ -467,8 +468,8 @@ impl Process {
     /// many requests. SIGKILL can't be sent before the scan, because orphans outside the group could no
     /// longer be traced to the node.
     pub fn halt(&mut self) -> io::Result<()> {
-        // Skip this step in virtual time. The `/proc` scan takes almost no time there, and extra system calls
-        // would change how saved seeds replay.
+        // Do nothing under the virtual-time tracer. The `/proc` scan takes almost no virtual time, and extra
+        // system calls would change how saved seeds replay.
         if is_in_virtual_time() || self.ended()?.is_some() {
             return Ok(());
         }
@@ -508,7 +509,8 @@ impl Process {
         Ok(())
     }
 
-    /// Like [`Process::strike`], for a process that may be blocked in a FUSE call.
+    /// Sends SIGKILL like [`Process::strike`], but doesn't wait for the processes to stop first, because they
+    /// may be blocked in a FUSE call.
     pub fn strike_at_once(&mut self) -> io::Result<bool> {
         let earlier = self.ended()?.is_some();
         self.suspend()?;
@@ -553,8 +555,8 @@ impl Process {
         Ok(status)
     }
 
-    /// True if a descendant is still running. In virtual time, this includes daemons, which the tracer
-    /// tracks.
+    /// True if a descendant is still running. Under the virtual-time tracer, this includes descendants that
+    /// have become daemons.
     fn has_followers(&self) -> io::Result<bool> {
         let has_daemons = is_in_virtual_time() && killpg(self.group()?, None).is_ok();
         Ok(has_daemons || !followers(Path::new(PROC), self.pid()).is_empty())
@@ -703,7 +705,7 @@ impl Process {
         }
     }
 
-    /// The states of all threads of the group.
+    /// Returns the `/proc` state letter of every thread in the process group and its descendants.
     fn states(&self) -> io::Result<Vec<char>> {
         let mut all = states(self.pid())?;
         // Skips processes that have ended meanwhile.
@@ -737,7 +739,7 @@ impl Process {
 /// The environment variable that holds the address of a program's host in a virtual-time cluster.
 pub const VIRTUAL_HOST: &str = "VIRTUAL_TIME_HOST";
 
-/// Whether this process belongs to a cluster in virtual time.
+/// True if this process runs under the virtual-time tracer, which is detected by the `VIRTUAL_HOST` variable.
 pub fn is_in_virtual_time() -> bool {
     std::env::var_os(VIRTUAL_HOST).is_some()
 }

@@ -55,7 +55,7 @@ pub struct NetworkError {
     source: io::Error,
 }
 
-/// How much a link has been used.
+/// The connection and byte counters of a link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LinkUse {
     /// All connections so far.
@@ -79,10 +79,12 @@ pub struct Network {
     selves: BTreeMap<NodeId, LinkGate>,
     /// For each node, the dispatcher that assigns connections at its shared proxy address to links.
     dispatchers: BTreeMap<NodeId, Dispatcher>,
-    /// For each severed link, the number of connections from unknown processes to its target that had closed
-    /// before it was severed. All other such connections may have bypassed the partition.
+    /// For each severed link, the number of connections from unknown processes to the target node that had
+    /// already closed when the link was severed. `mend` uses it to count the connections that may have
+    /// bypassed the partition.
     ended_strangers: Mutex<BTreeMap<Link, u64>>,
-    /// The counters of each disturbed link when its conditions were applied.
+    /// A snapshot of each link's counters when `disturb` was called, so that `calm` can report the
+    /// difference.
     before: Mutex<BTreeMap<Link, ConnectionCounts>>,
     listeners: Vec<ProxyListener>,
 }
@@ -174,7 +176,7 @@ impl Network {
         self.owners.insert(node, pid);
     }
 
-    /// Delays all bytes on all links.
+    /// Sets the base latency of every link to `delay`.
     pub fn lengthen(&self, delay: Duration) {
         for gate in self.gates.values().chain(self.strangers.values()) {
             gate.lengthen(delay);
@@ -248,7 +250,7 @@ impl Network {
         self.gates.values().map(|gate| gate.ways().clone()).collect()
     }
 
-    /// How much this link has been used so far.
+    /// Returns the link's connection and byte counters.
     pub fn usage(&self, link: Link) -> io::Result<LinkUse> {
         let gate = self.gate(link)?;
         let (connections, open) = gate.connections();

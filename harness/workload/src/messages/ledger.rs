@@ -11,7 +11,7 @@ use super::values::{Message, Offset};
 /// The messages of one queue or log. Ops are identified by their positions in the history.
 pub(crate) struct Ledger<'a, O: Operation> {
     attempts: &'a [Attempt<O, O::Ret>],
-    /// One entry per message, in send order. Phantom messages come last.
+    /// One entry per message, in send order. Messages that were never sent come last.
     pub(crate) entries: Vec<Entry<'a>>,
     positions: FxHashMap<&'a Message, usize>,
     /// Maps each offset to the first message seen there, as an index into `entries`, and to the op that saw
@@ -210,8 +210,9 @@ impl<'a, O: Operation> Ledger<'a, O> {
         undelivered
     }
 
-    /// Counts an undelivered message as lost if `proof` names an op that proves the loss, and as unseen
-    /// otherwise. The result of `why` is appended to the description.
+    /// Reports a missing message. It counts as `Lost` if `proof` names an op that proves the loss, and
+    /// otherwise as `Unseen` (possibly still in the broker). The result of `why` is appended to the
+    /// description.
     pub(crate) fn missing(
         &self,
         (entry, send): (&Entry<'a>, usize),

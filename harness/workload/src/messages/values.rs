@@ -12,7 +12,8 @@ use serde_json::{Map, Value, json};
 pub(crate) enum Message {
     Number(i64),
     Text(Arc<str>),
-    /// Any other JSON value. Clients can't send such a value, so delivering it is a phantom anomaly.
+    /// Any other JSON value. Clients can't send such a value, so its delivery is reported as a message that
+    /// was never sent.
     Other(Arc<str>),
 }
 

@@ -1,4 +1,4 @@
-//! The queue checker.
+//! Checks a queue history: finds the anomalies in each queue, and decides which of them are violations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,8 +64,8 @@ impl Queue {
     }
 }
 
-/// Groups the ops by queue, with one queue per key. A close belongs to every queue that its process has
-/// consumed from.
+/// Groups the ops by queue, with one queue per key. A `close` op is added to every queue that its process has
+/// dequeued from.
 fn queues_of(attempts: &Attempts) -> BTreeMap<Option<&Key>, Vec<usize>> {
     let mut queues: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     let mut consumed: BTreeMap<Process, BTreeSet<Option<&Key>>> = BTreeMap::new();

@@ -5,8 +5,8 @@
 //! Every node that serves dequeues must therefore report "empty" for longer than the redelivery time. A
 //! timeout on any node restarts that period for all nodes.
 //!
-//! A node whose latest dequeue didn't succeed, such as a replica, is ignored. Its fast errors don't count as
-//! timeouts, even if the history records them as `info`.
+//! A node whose latest dequeue didn't succeed, such as a read-only replica, is ignored. Its fast errors don't
+//! count as timeouts, even if the history records them as `info`.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -39,7 +39,7 @@ const FLAGGED_REPEATS: Flag =
 const ALWAYS_ACK: Flag =
     Flag::new("always-ack", "Make consumers acknowledge every message; for a queue that never redelivers");
 
-/// The redelivery time. It is capped because a run's final reads must finish within a minute.
+/// The `--redelivery` flag. Its maximum is 40 s, because a run's final reads must finish within a minute.
 const REDELIVERY: Flag = Flag::seconds(
     "redelivery",
     "How long a queue may take to redeliver an unacknowledged message; only after that can the message \
@@ -95,7 +95,8 @@ impl Queue {
             is_exactly_once: choice.has(EXACTLY_ONCE),
             flags_repeats: choice.has(FLAGGED_REPEATS),
             redelivery: choice.duration(REDELIVERY),
-            // An exactly-once queue might never redeliver, so don't abandon its messages.
+            // Always ack with `exactly-once`, because such a queue might never redeliver an unacknowledged
+            // message.
             abandons: !choice.has(ALWAYS_ACK) && !choice.has(EXACTLY_ONCE),
             is_at_most_once: false,
         }

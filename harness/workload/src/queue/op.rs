@@ -28,7 +28,7 @@ pub(crate) enum Op {
 pub(crate) enum Wanted {
     Any,
     AtMost(usize),
-    /// The dequeued message itself, which some recorders copy into the invocation.
+    /// The dequeued message itself, which some tools copy into the invocation when they record a history.
     Announced(Message),
 }
 

@@ -1,7 +1,8 @@
 //! Queues in a Redis list or set, where a pop removes its message and there are no acks.
 //!
-//! No message may be popped twice, and a list must keep their order. A pop without a response may have
-//! removed one message, so each such pop explains one missing message. Any other missing message is lost.
+//! No message may be popped twice, and a list must return messages in FIFO order. A pop without a response
+//! may have removed one message, so each such pop explains one missing message. Any other missing message is
+//! lost.
 
 use std::time::Duration;
 

@@ -335,7 +335,7 @@ fn drained(ops: &[&str]) -> History<Op, Ret> {
     script(&[ops, &["9 dequeue null -> ok null"; 5]].concat()).unwrap()
 }
 
-/// The reason for the verdict, and the remarks.
+/// Checks a history, and returns the reason for the verdict followed by the checker's remarks.
 fn report_text(queue: Queue, history: &History<Op, Ret>) -> String {
     let assessment = queue.assess(history, &Budget::default());
     let reason = match assessment.verdict {

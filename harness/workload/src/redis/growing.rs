@@ -35,8 +35,9 @@ impl Commands for Sets {
         })
     }
 
-    /// Ignores the number of new elements that `SADD` returns. An add is `ok` even if its element already
-    /// exists, since clients add each element once and Redis executes each command once.
+    /// Converts a reply to the op's result. An add is `ok` even if `SADD` reports that the element already
+    /// exists. That count isn't checked, since clients add each element once and Redis executes each command
+    /// once.
     fn replied(&self, op: &set::Op, reply: Reply) -> Result<set::Ret, InvalidResponse> {
         Ok(match op {
             set::Op::Add(_) => reply.integer().map(|_| set::Ret::Added)?,

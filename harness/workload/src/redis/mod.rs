@@ -147,7 +147,7 @@ pub enum Reply {
     Integer(i64),
     /// A missing value.
     Nil,
-    /// Several replies.
+    /// An array of replies.
     List(Vec<Reply>),
 }
 
@@ -162,7 +162,7 @@ impl Command {
         Command { words: words.map(word).into(), changes: true }
     }
 
-    /// A script with its keys and arguments.
+    /// Builds an `EVAL` command that runs a Lua script with these keys and arguments.
     pub(crate) fn script(
         text: &'static str,
         keys: &[&str],

@@ -1,8 +1,8 @@
-//! Stores each account as a string, with one hash tag per bank. An account's key is created on its first
-//! write. A transfer is either a `WATCH` transaction or a script.
+//! Stores each bank account as a Redis string, with one hash tag per bank. An account's key is created on its
+//! first write. A transfer is either a `WATCH` transaction or a script.
 //!
-//! A transfer with insufficient funds still writes. Otherwise, a Redis replica could serve it from stale
-//! balances.
+//! A transfer with insufficient funds still performs a write. If it only read, a Redis replica could serve it
+//! from stale balances.
 
 use checker::bank::{Bank, Op, Ret};
 use history::Key;

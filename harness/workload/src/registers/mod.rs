@@ -107,7 +107,7 @@ impl Workload for Registers {
 #[derive(Clone, Debug)]
 struct RegisterOps {
     values: Values,
-    /// The last unique value.
+    /// The last value that was written with `Values::Unique`.
     last: u64,
 }
 

@@ -38,7 +38,7 @@ impl Choice {
         &self.ops
     }
 
-    /// The workload.
+    /// Returns the workload's registry entry.
     pub fn entry(&self) -> &'static Entry {
         self.entry
     }

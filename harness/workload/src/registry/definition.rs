@@ -12,8 +12,8 @@ use crate::generator::Workload;
 use crate::sql::Table;
 use crate::{redis, store};
 
-/// An interface through which a workload's ops can be executed. A client that needs none of these can handle
-/// the ops directly in their history format.
+/// An interface through which a workload's ops can be sent to a system. Some clients use none of these
+/// interfaces, and handle the ops directly in their history format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Via {

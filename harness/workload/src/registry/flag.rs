@@ -54,7 +54,8 @@ impl Flag {
         Flag { is_for_runs: false, ..self }
     }
 
-    /// True if `harness run` accepts the flag. Other flags describe how an existing history was recorded.
+    /// True if `harness run` accepts the flag. False for a flag that only applies to checking an existing
+    /// history.
     pub fn is_for_runs(self) -> bool {
         self.is_for_runs
     }

@@ -44,7 +44,8 @@ impl<W: Workload> Translations<W> {
         self.table = Some(table);
     }
 
-    /// Returns the op's first store request, and the `Exchange` that handles the replies.
+    /// Starts an op on an etcd-like store. Returns the first request and the `Exchange` that handles the
+    /// replies, or `None` if the workload doesn't support such stores.
     pub fn begin(
         &self,
         workload: &W,

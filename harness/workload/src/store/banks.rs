@@ -17,7 +17,7 @@ use super::request::{object, part, parts, text, unchanged};
 use super::{Asked, Asking, InvalidResponse, KeyValue, OVERTAKEN, Put, Reply, Request, Revision, Step, Txn};
 use crate::Banks;
 
-/// The call that is in flight.
+/// The store call that a bank op is waiting for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Open {
     /// Reads all accounts.
@@ -26,7 +26,7 @@ pub enum Open {
     Moving,
 }
 
-/// An account as the first call read it.
+/// An account's state, as read at the start of a bank op.
 #[derive(Clone, Copy)]
 struct Account {
     balance: i64,

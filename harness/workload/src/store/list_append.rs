@@ -25,7 +25,7 @@ use crate::ListAppend;
 /// The contents of lists, by key.
 type Lists = BTreeMap<Key, Vec<i64>>;
 
-/// The call that is in flight.
+/// The store call that a list-append transaction is waiting for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Open {
     /// Reads all lists of a transaction that appends nothing.

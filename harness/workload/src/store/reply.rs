@@ -15,7 +15,7 @@ use super::request::Revision;
 pub struct Reply {
     /// The store's revision after the call.
     pub revision: Revision,
-    /// The result.
+    /// The result, whose variant depends on the kind of request.
     pub answer: Answer,
 }
 
@@ -69,10 +69,10 @@ pub struct TxnAnswer {
     pub answers: Vec<Answer>,
 }
 
-/// A key that exists.
+/// A key-value pair and its metadata, from a read or a watch event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyValue {
-    /// The key.
+    /// The key's full name in the store.
     pub key: Bytes,
     /// The key's value.
     pub value: Bytes,

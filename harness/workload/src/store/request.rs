@@ -42,9 +42,9 @@ pub enum Request {
     Grant(Lease, u64),
     /// Revoke a lease.
     Revoke(Lease),
-    /// Remove the history before a revision.
+    /// Compact the store, discarding old versions from before this revision.
     Compact(Revision),
-    /// Receive events.
+    /// Watch keys, and receive the next batch of change events.
     Watch(Watch),
 }
 
@@ -56,7 +56,7 @@ pub struct Lease(pub i64);
 /// it for a later call that starts [where this call ends](super::Events::next).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Watch {
-    /// The keys.
+    /// The keys to watch.
     pub keys: Keys,
     /// The revision to start at, or `None` for the store's next revision.
     pub from: Option<Revision>,
@@ -77,25 +77,26 @@ pub enum Keys {
 /// Write one key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Put {
-    /// The key.
+    /// The key to write.
     pub key: Bytes,
     /// The value to write.
     pub value: Bytes,
 }
 
-/// Executes all steps in one revision if all conditions hold; otherwise none.
+/// A transaction. If all conditions hold, all steps execute atomically in one revision. Otherwise, no step
+/// executes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Txn {
-    /// The conditions.
+    /// The conditions that must all hold for the steps to execute.
     pub conditions: Vec<Condition>,
-    /// The steps.
+    /// The reads and writes to execute, in order.
     pub steps: Vec<Step>,
 }
 
 /// A condition on a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Condition {
-    /// The key.
+    /// The key to test.
     pub key: Bytes,
     /// The state that the key must have.
     pub expected: Expected,
@@ -153,7 +154,7 @@ pub(crate) fn whole(object: &str) -> Bytes {
     Bytes::copy_from_slice(object.as_bytes())
 }
 
-/// The key of one part of an object.
+/// Returns the store key `object/part`, for an object that is stored under several keys.
 pub(crate) fn part(object: &str, part: impl Display) -> Bytes {
     Bytes::from(format!("{object}/{part}"))
 }

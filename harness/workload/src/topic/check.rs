@@ -268,7 +268,8 @@ impl Analysis<'_, '_> {
             return;
         }
 
-        // Maps each start offset to the highest offset read by any pass that started at or before it.
+        // Maps each start offset to the highest offset read by any consumer that started at or before that
+        // start offset, and to the poll that read it.
         let mut reached: BTreeMap<Option<Offset>, (Offset, usize)> = BTreeMap::new();
         let mut latest_send = None;
         // Ignore consumer groups if any poll got no response, because that poll may have moved the whole

@@ -45,8 +45,8 @@ struct End {
     reading: BTreeMap<Process, (usize, u64)>,
     /// The `(log, node)` pairs whose final read has reached the log's marker message.
     complete: BTreeSet<(usize, u64)>,
-    /// The (log, node) pairs for which a poll succeeded or a read timed out. These reads must complete. A
-    /// node is exempt only if it rejects reads.
+    /// The `(log, node)` pairs for which a final poll succeeded or a final read timed out. Each of these
+    /// reads must reach the marker. A node that only rejects reads never appears here.
     begun: BTreeSet<(usize, u64)>,
     last_progress: Option<u64>,
 }
@@ -56,8 +56,8 @@ impl End {
         process.0 % self.nodes as u64
     }
 
-    /// Returns a log for this process to read next. The log's marker must be acknowledged, and no process may
-    /// have read it, or be reading it, at the same node.
+    /// Returns a log that still needs a final read at this process's node. The log's marker message must be
+    /// acknowledged, and no other process may be reading the log at that node.
     fn unread(&self, process: Process) -> Option<usize> {
         let node = self.node_of(process);
         let is_taken =
@@ -152,7 +152,8 @@ impl Clients {
             return self.invoke(process, log, Op::Assign(None));
         }
 
-        // Don't wait for a node that rejects reads. Its clients back off, so they start no new read above.
+        // Finish without waiting for a node that rejects reads. `missing` doesn't count such a node, and its
+        // clients start no new read while they back off.
         let is_over = self.open.is_empty() && end.reading.is_empty() && end.missing() == 0;
         if is_over { Next::Done } else { Next::Wait { until: Some(wake) } }
     }

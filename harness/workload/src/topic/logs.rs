@@ -23,7 +23,7 @@ pub(super) struct Pass<'a> {
     pub(super) polls: Vec<(usize, &'a [Record])>,
 }
 
-/// Where a pass began.
+/// The position at which a consumer's sequence of polls (a `Pass`) began.
 #[derive(Clone, Copy)]
 pub(super) enum Start {
     /// An `assign` op, and the offset that it chose. `None` means the start of the log.

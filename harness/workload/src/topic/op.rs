@@ -19,7 +19,7 @@ pub(crate) enum Op {
     Poll,
     /// Moves this client's position to an offset, or to the start.
     Assign(Option<Offset>),
-    /// Jepsen's `send` and `poll`.
+    /// A `send` or `poll` in Jepsen's format, which is a list of steps.
     Steps(Box<[Step]>),
     /// Jepsen's `assign` and `subscribe`. The client keeps its positions in these keys, and forgets all
     /// others.

@@ -1,9 +1,9 @@
-//! Watches: clients change groups of keys, and watchers follow them.
+//! The `watch` workload: clients change groups of keys, and receive those changes through etcd-style watches.
 //!
-//! A watcher is a position in the history of a group. Each watch op collects the events that have arrived
-//! since the previous op. A watcher usually stays with one client, which keeps its stream open. Occasionally,
-//! and after each error, a random client resumes the watch on its own node. At the end, each watcher must
-//! reach the last acknowledged change.
+//! A watcher tracks the revision up to which it has received a group's changes. Each watch op collects the
+//! events that have arrived since the previous op. A watcher usually stays with one client, which keeps its
+//! stream open. Occasionally, and after each error, a random client resumes the watch on its own node. At the
+//! end, each watcher must reach the last acknowledged change.
 //!
 //! Each group is watched with a different kind of key range (see `store`). After a compaction, a watcher
 //! restarts at the compacted revision, which is the oldest revision whose events must all still be available.
@@ -28,8 +28,8 @@ use store::{GROUPS, Shape};
 /// can be compared.
 const WATCHERS: usize = GROUPS.len() + 1;
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
-/// The average number of ops between moving a watcher to another client (`MOVES`), restarting a watcher
-/// (`RESTARTS`), and compacting the history (`COMPACTIONS`).
+/// The odds, as one in N, that a watch op moves its watcher to a random client (`MOVES`), that it restarts
+/// the watcher (`RESTARTS`), and that a change is replaced by a compaction (`COMPACTIONS`).
 const MOVES: u32 = 20;
 const RESTARTS: u32 = 50;
 const COMPACTIONS: u32 = 100;
@@ -130,7 +130,7 @@ impl Asking for WithFlags {
     }
 }
 
-/// The revision of a change, and the group that it has changed.
+/// The revision of a change, and the index in `GROUPS` of the keys that it changed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Changed {
     group: usize,
@@ -162,8 +162,8 @@ struct Clients {
     /// For each group, the revision of its last acknowledged change.
     latest: [u64; GROUPS.len()],
     compacts_at_deletions: bool,
-    /// The candidates for the next compaction: the last change without a deletion, and the last change with
-    /// one.
+    /// The candidate revisions for the next compaction: the latest change that deleted no key, and the latest
+    /// change that deleted a key.
     last_put: Option<Changed>,
     last_deletion: Option<Changed>,
     /// The last compaction. Cleared once a watcher has restarted at its revision.

@@ -106,7 +106,7 @@ fn generators(ops: &[u32]) -> Vec<TestGenerator> {
     ops.iter().enumerate().map(|(part, &ops)| TestGenerator::new(part, ops)).collect()
 }
 
-/// Groups the history lines by the part that generated the op.
+/// Groups the history lines by the index of the generator that produced the op.
 fn by_part(run: &Run<Op, ()>, parts: usize) -> Vec<Lines> {
     let mut by_part = vec![Vec::new(); parts];
     let mut invoked_by = BTreeMap::new();

@@ -64,9 +64,9 @@ impl System {
     }
 }
 
-/// Runs a generator through both phases in virtual time. An op takes effect at its invocation and completes
-/// later. The history writer rejects an op for a busy or retired process, so each run also checks that the
-/// generator never picks such a process.
+/// Runs a generator through its main phase and its final reads in virtual time. An op takes effect at its
+/// invocation and completes later. The history writer rejects an op for a busy or retired process, so each
+/// run also checks that the generator never picks such a process.
 fn drive(mut generator: impl Generator<Op = Op, Ret = Ret>, system: &mut System) -> Run {
     let mut run = Run { lines: Vec::new(), concluded_at: 0 };
     let mut writer = Writer::<_, Op>::new(std::io::sink());

@@ -1,4 +1,4 @@
-//! Client slots: which process is free, how long it backs off, and which process replaces it.
+//! Tests client slots: which process is free, how long it backs off, and which process replaces it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

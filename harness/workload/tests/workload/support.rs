@@ -1,4 +1,4 @@
-//! Runs generators through both phases, in virtual time.
+//! Test helpers that run a generator through its main phase and its final reads, in virtual time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +19,8 @@ pub(crate) struct Run<Op, Ret> {
 /// A callback that decides an op's outcome when the op is invoked.
 pub(crate) type Answer<'a, Op, Ret> = dyn FnMut(Option<&Key>, &Op, &mut ChaCha8Rng) -> Outcome<Ret> + 'a;
 
-/// Runs a generator through both phases in virtual time. An op takes effect at its invocation and ends some
-/// time later. Panics if a process that is not free gets an op.
+/// Runs a generator through its main phase and its final reads in virtual time. An op takes effect at its
+/// invocation and ends some time later. Panics if a process that is not free gets an op.
 pub(crate) fn drive<Op: Clone, Ret: Clone>(
     generator: &mut dyn Generator<Op = Op, Ret = Ret>,
     concurrency: u64,

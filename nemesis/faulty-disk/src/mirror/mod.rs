@@ -31,7 +31,7 @@ use crate::model::content::{PAGE, index, pieces};
 use crate::model::{FileSystem, Image, Inode, Kind, Name, Op, Outcome, Pattern, WHOLE_FILE};
 use crate::startup::Startup;
 
-/// How often old data is written back, and deleted files are freed.
+/// The interval at which old unsynced data is made durable and deleted files are freed.
 const HOUSEKEEPING: Duration = Duration::from_millis(250);
 /// How often memory-mapped files are scanned for changes. Writes through a mapping make no system call, so
 /// the caller can't report them.
@@ -147,7 +147,7 @@ impl Mirror {
         Some((self.files.get(&directory)?.inode, name.to_owned()))
     }
 
-    /// Records that a name may have been created or removed.
+    /// Updates the model after a system call that may have created or removed this directory entry.
     pub fn on_name_change(&mut self, real: RealName<'_>) -> io::Result<()> {
         let Some(name) = self.name_in_model(real) else { return Ok(()) };
         let path = self.files[&real.0].path().join(real.1);
@@ -263,7 +263,8 @@ impl Mirror {
         Ok(())
     }
 
-    /// Marks the end of the programs' startup.
+    /// Marks the end of the programs' startup. `spared_startup_files` only reports files that were written
+    /// before this call.
     pub fn end_startup(&mut self) {
         self.startup.is_over = true;
     }
@@ -275,8 +276,8 @@ impl Mirror {
         Ok(())
     }
 
-    /// The files that were written during the startup and never synced, but that a power failure would leave
-    /// intact.
+    /// Returns the files that were written during startup and never synced, but have become durable anyway. A
+    /// power failure can't expose their missing syncs.
     pub fn spared_startup_files(&self) -> Vec<String> {
         self.startup.spared_files(&self.model)
     }

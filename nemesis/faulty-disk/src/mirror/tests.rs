@@ -4,7 +4,7 @@ use tempfile::TempDir;
 
 use super::*;
 
-/// A program that changes a directory, and reports each change.
+/// A fake program that changes a real directory, and reports its changes to a `Mirror`.
 struct Program {
     scratch: TempDir,
     mirror: Mirror,

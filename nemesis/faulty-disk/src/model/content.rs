@@ -90,7 +90,8 @@ impl Content {
         self.len = len;
     }
 
-    /// Shares a page of `other` without copying it. The caller must set the length afterwards.
+    /// Replaces page `number` with the same page of `other`, sharing its memory. The caller must set the
+    /// length afterwards.
     pub(crate) fn share_page(&mut self, other: &Content, number: u64) {
         match other.pages.get(&number) {
             Some(page) => self.pages.insert(number, Arc::clone(page)),

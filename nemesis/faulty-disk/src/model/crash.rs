@@ -16,10 +16,10 @@ use rand::{Rng, RngExt as _};
 use super::file::{File, Version};
 use super::{FileSystem, Image, Inode, NameModel};
 
-/// How many ranges of a file a description lists.
+/// The maximum number of lost byte ranges to list when describing a file.
 const MAX_SHOWN_RANGES: usize = 3;
 
-/// A power failure whose outcome is not decided yet.
+/// The possible outcomes of a power failure, as a list of choices about which unsynced changes survive.
 #[derive(Debug)]
 pub struct Crash<'a> {
     before: &'a FileSystem,
@@ -57,7 +57,7 @@ pub enum Pattern {
 pub struct Outcome {
     /// The files that survived.
     pub image: Image,
-    /// The numbers of the ops that were lost, wholly or in part.
+    /// The sequence numbers of the ops that were lost, wholly or in part.
     pub lost_ops: BTreeSet<u64>,
     /// The writes in `lost_ops` that partly survived.
     pub torn_ops: BTreeSet<u64>,

@@ -4,11 +4,11 @@ use std::ops::Range;
 
 use super::{FileSystem, Inode, Kind, Name, Op, WHOLE_FILE};
 
-/// The longest chain of directories that a description follows.
+/// The maximum number of path components to follow when building a path.
 const MAX_DEPTH: usize = 256;
 
 impl FileSystem {
-    /// The last path of a file or directory, relative to the root.
+    /// Returns the most recent path of a file or directory, relative to the root.
     pub fn path(&self, inode: Inode) -> String {
         match self.nodes.get(&inode).and_then(|node| node.name.as_ref()) {
             Some(name) => self.path_of(name),
@@ -17,7 +17,7 @@ impl FileSystem {
         }
     }
 
-    /// The path of a name, relative to the root.
+    /// Returns the path of a directory entry, relative to the root.
     pub fn path_of(&self, name: &Name) -> String {
         let mut parts: Vec<_> = self.upwards(name).map(|(_, name)| name.to_string_lossy()).collect();
         parts.reverse();

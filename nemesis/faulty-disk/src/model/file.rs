@@ -22,8 +22,8 @@ pub(super) struct File {
     dropped: BTreeSet<u64>,
     /// The pages that were written with only zeros. Unlike other blank pages, they have a block on the disk.
     pub(super) zeroed: BTreeSet<u64>,
-    /// The end offsets of `fallocate` calls made while the file had unsynced edits. On ext4, such an offset
-    /// can become the file's length after a crash.
+    /// The end offsets of `fallocate` calls made inside the file while it had unsynced edits. On ext4, such
+    /// an offset can become the file's length after a crash.
     allocated_ends: BTreeSet<u64>,
 }
 
@@ -194,7 +194,7 @@ impl File {
         last_journaled
     }
 
-    /// The bytes that were written since the last sync.
+    /// Returns the number of bytes in unsynced writes.
     pub(super) fn unsynced_bytes(&self) -> u64 {
         self.writes().map(|(_, write)| write.data.len() as u64).sum()
     }
@@ -286,7 +286,7 @@ impl File {
         ends
     }
 
-    /// The ops that have set the length since the last sync.
+    /// Returns the unsynced resizes, each as its op number and the new length.
     pub(super) fn resizes(&self) -> impl Iterator<Item = Version> {
         self.edits.iter().filter_map(|(op, edit)| match edit {
             Edit::Resize { len, .. } => Some(Version { op: *op, end: *len }),

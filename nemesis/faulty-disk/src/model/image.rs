@@ -36,7 +36,7 @@ impl Image {
         self.entries.iter().map(|entry| entry.path.as_path())
     }
 
-    /// The bytes of a file; none if it does not exist.
+    /// Returns the contents of a file, or `None` if it does not exist.
     pub fn read(&self, path: impl AsRef<Path>) -> Option<Vec<u8>> {
         let entry = self.entries.iter().find(|entry| entry.path == path.as_ref())?;
         Some(entry.content.read(0, u64::MAX))

@@ -44,7 +44,7 @@ const MAX_TICK: Duration = Duration::from_secs(1);
 /// The space charged for each inode, in bytes. This is roughly its memory use in the model.
 const INODE_SIZE: u64 = 1024;
 
-/// The parts of the model that a user can choose.
+/// The configurable parts of the crash model.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Rules {
@@ -75,7 +75,7 @@ impl Sector {
     }
 }
 
-/// When creations, links, removals and renames become durable.
+/// The rule for when directory changes (creations, links, removals and renames) become durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum NameModel {
@@ -105,7 +105,7 @@ pub struct FileSystem {
     nodes: BTreeMap<Inode, Node>,
     names: Names,
     next_inode: Inode,
-    /// The number of the last op. The first one has number 1.
+    /// The number of ops applied so far, which is also the latest op's sequence number.
     ops: u64,
     /// The files with unsynced changes. `resized` is the subset with an unsynced resize.
     dirty: BTreeSet<Inode>,
@@ -245,7 +245,7 @@ impl FileSystem {
         self.stored() + (self.nodes.len() as u64 - 1) * INODE_SIZE
     }
 
-    /// Applies an op at this time, and returns its number.
+    /// Applies an op at the time `now`, and returns the op's sequence number.
     pub fn apply(&mut self, op: &Op, now: Duration) -> u64 {
         self.ops += 1;
         let number = self.ops;
@@ -374,7 +374,7 @@ impl FileSystem {
         node.is_modified_here = true;
     }
 
-    /// The bytes that were written to this file since its last sync.
+    /// Returns the number of bytes in this file's unsynced writes.
     pub(crate) fn unsynced_bytes(&self, inode: Inode) -> u64 {
         self.node(inode).file.unsynced_bytes()
     }

@@ -48,7 +48,7 @@ pub(super) struct Change {
     /// that emptied that directory.
     pub(super) removed_directory: Option<Inode>,
     /// For a move between directories, the entries on the path to the destination directory. The move only
-    /// survives a crash if they do, so that the file can't vanish.
+    /// survives a crash if those entries survive, so that the file can't vanish.
     pub(super) destination: Vec<Name>,
     /// For a `chmod`, the inode and its previous permissions.
     pub(super) former_mode: Option<(Inode, u16)>,
@@ -75,7 +75,7 @@ pub(super) struct Names {
 }
 
 impl Names {
-    /// Makes the changes durable up to the op with this number.
+    /// Makes the pending changes durable, up to and including op number `last_op`.
     pub(super) fn commit_until(&mut self, last_op: u64) {
         let committed = self.pending.partition_point(|change| change.op <= last_op);
         for change in self.pending.drain(..committed) {
@@ -121,7 +121,8 @@ impl Names {
         (tree, lost)
     }
 
-    /// The inodes that have a name now, or may have one after a power failure, and those in `roots`.
+    /// Returns the inodes that must be kept: `roots`, and every inode that has a name now or may have a name
+    /// after a power failure.
     pub(super) fn reachable(&self, roots: impl IntoIterator<Item = Inode>) -> BTreeSet<Inode> {
         let mut next: Vec<Inode> = roots.into_iter().chain([Inode::ROOT]).collect();
         for ((directory, _), to) in self.pending.iter().flat_map(|change| &change.slots) {

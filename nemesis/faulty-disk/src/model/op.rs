@@ -51,7 +51,7 @@ pub enum Op {
         /// The target of a symbolic link; otherwise empty.
         target: Vec<u8>,
     },
-    /// Gives a file another name.
+    /// Creates a hard link to a file.
     Link(Inode, Name),
     /// Removes the name of a file or of an empty directory.
     Remove(Name),
@@ -77,7 +77,7 @@ pub enum Op {
     Sync(Inode),
     /// `fdatasync` or `msync`, or the end of a write with `O_DSYNC` or `O_SYNC`.
     PartialSync {
-        /// The file.
+        /// The file to sync.
         inode: Inode,
         /// The byte range to sync, which is rounded out to whole pages.
         bytes: Range<u64>,

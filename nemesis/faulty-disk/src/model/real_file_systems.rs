@@ -1,4 +1,4 @@
-//! Compares the default model with ext4 and XFS: it must allow every state that they leave.
+//! Tests that the default crash model allows the states that a power failure leaves on real ext4 and XFS.
 //!
 //! A random program runs on a loop mount, and its calls also go to the model. The mount's image then holds
 //! what a power failure would leave. A copy of it is mounted, which replays the journal, and must equal an
@@ -119,7 +119,8 @@ impl Program {
             }
         }
 
-        // Half of the programs end as if inside a sync: all data is written, but not the journal.
+        // In half of the programs, simulate a crash in the middle of a sync: write back all data, but don't
+        // commit the journal.
         if self.rng.random_ratio(1, 2) {
             for path in PATHS {
                 if let Some(inode) = self.model.find(&self.name(path)) {

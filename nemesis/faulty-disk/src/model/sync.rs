@@ -18,7 +18,7 @@ const MAX_AGE_OF_NAMES: Duration = Duration::from_secs(5);
 pub(super) const MAX_UNSYNCED: u64 = 64 << 20;
 
 impl FileSystem {
-    /// Syncs the pages of these bytes of a file, or the entries of a directory.
+    /// Syncs the pages of a file that overlap `bytes`, or the entries of a directory.
     pub(super) fn sync(&mut self, inode: Inode, bytes: Range<u64>, is_data_only: bool) {
         let node = self.node_mut(inode);
         let mut last_needed = node.file.sync(bytes).max(node.last_allocation);
@@ -73,7 +73,7 @@ impl FileSystem {
             self.commit_names();
         }
 
-        // As in Linux, a file is written as a whole, and the one that has been dirty for longest comes first.
+        // As in Linux, write back whole files, starting with the file that has been dirty the longest.
         let files = self.dirty.iter().map(|inode| (*inode, &self.node(*inode).file));
         let mut files: Vec<_> = files.map(|(inode, file)| (file.dirty_since, file.unsynced, inode)).collect();
         files.sort_unstable();

@@ -86,7 +86,8 @@ impl Chain {
         self.sample.unwrap_or_else(|| self.rng.random()) < toxic.toxicity
     }
 
-    /// Replaces the toxics. Remaining toxics keep their queues, and removed ones release theirs.
+    /// Replaces the list of toxics. A toxic that stays in the list keeps its queued data, and a removed toxic
+    /// releases its data.
     pub(super) fn update(&mut self, now: Duration, toxics: &[(u64, Toxic)]) {
         let mut before = std::mem::take(&mut self.stages);
         // Remove obsolete stages from last to first, so that the bytes that they release stay in order.
@@ -128,7 +129,7 @@ impl Chain {
         self.stages.iter().map(|(_, stage)| stage.memory()).sum::<usize>() >= MAX_IN_FLIGHT
     }
 
-    /// How many bytes are held back by toxics other than the usual delay of the link.
+    /// Returns the number of bytes that toxics are holding back, not counting the link's base latency.
     pub(super) fn held(&self) -> usize {
         self.stages.iter().filter(|(id, _)| *id < PERMANENT).map(|(_, stage)| stage.bytes()).sum()
     }
@@ -157,7 +158,8 @@ impl Chain {
                 }
                 match self.stages[at].1.next(now, &mut self.rng) {
                     Move::On(passing) => {
-                        // A link's base latency doesn't count as a disturbance.
+                        // Don't mark an item as `disturbed` by a fault if this stage is only the link's base
+                        // latency.
                         let disturbed = passing.disturbed && self.stages[at].0 < PERMANENT;
                         let passing = Passing { disturbed, ..passing };
                         match self.stages.get_mut(at + 1) {

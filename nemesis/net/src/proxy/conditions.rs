@@ -6,7 +6,7 @@ use nemesis::LinkConditions;
 
 use super::toxic::{Direction, Effect, Toxic};
 
-/// The divisor for the variation in slice sizes. With 2, sizes vary by up to half of the average.
+/// Slice sizes vary by up to `1 / VARIATION` of the average size.
 const VARIATION: usize = 2;
 
 /// Converts conditions to toxics with unique IDs. Ignores duplication and reordering, which TCP hides.

@@ -1,4 +1,4 @@
-//! One connection: moves bytes in both directions while its link is open.
+//! Proxies one TCP connection, forwarding bytes in both directions while its link isn't partitioned.
 
 use std::convert::Infallible;
 use std::io;
@@ -67,8 +67,8 @@ impl Connection {
         }
     }
 
-    /// Resets both ends, immediately if the link was cut, and otherwise once it is open. A reset tells one
-    /// end that the other has failed, so a held link must delay it.
+    /// Resets both ends of the connection. If a partition is holding the link's traffic, waits until it
+    /// heals, because a reset would carry information across the partition.
     async fn reset_both(&mut self, client: TcpStream, server: TcpStream) {
         loop {
             let was_cut = self.open().await.is_err();
@@ -97,8 +97,8 @@ impl Connection {
         }
     }
 
-    /// Counts the first bytes on a connection that was opened while the link was held. They stay in the
-    /// socket until the link is open.
+    /// Counts the first bytes on a connection that was opened while a partition was holding the link's
+    /// traffic. The bytes stay in the socket until the link heals.
     async fn count_first_bytes(&self, client: &TcpStream) -> Infallible {
         let mut buffer = vec![0; BUFFER];
         if let Ok(length) = client.peek(&mut buffer).await {

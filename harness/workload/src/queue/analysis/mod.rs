@@ -41,7 +41,7 @@ struct Seen {
     /// The number of deliveries that completed before this message's first delivery. This also orders the
     /// messages within a batch.
     rank: usize,
-    /// The delivery that was invoked first. `latest` is the delivery that completed last.
+    /// Among the ops that returned the message, `earliest` was invoked first and `latest` completed last.
     earliest: Option<usize>,
     latest: Option<usize>,
     /// The first delivery that the broker didn't mark as a redelivery.
@@ -155,7 +155,7 @@ impl<'a> Analysis<'a> {
         }
     }
 
-    /// All ops that have returned the message of this entry.
+    /// Returns all ops that delivered the message at ledger index `entry`.
     fn deliveries_of(&self, entry: usize) -> impl Iterator<Item = usize> {
         let earlier = self.earlier_deliveries.get(&entry).into_iter().flatten();
         earlier.copied().chain(self.seen[entry].latest)

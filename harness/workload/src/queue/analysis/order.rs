@@ -15,7 +15,8 @@ use crate::queue::timeouts::{ALL_NEEDED, Allowance, Explanation, UNKNOWN_BATCH};
 const UNEXPLAINED_MARK: &str = ", marked as redelivered, although no earlier dequeue could have taken \
                                 it; if clients prefetch messages, disable prefetching";
 
-/// A delivered message with its send, and the deliveries that completed first and began first.
+/// A delivered message and the ops that sent and delivered it. Among its deliveries, `ended_first` completed
+/// first and `began_first` was invoked first.
 #[derive(Clone, Copy)]
 struct Delivered<'a> {
     message: &'a Message,

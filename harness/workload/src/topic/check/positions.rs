@@ -94,8 +94,8 @@ impl Analysis<'_, '_> {
         let Some(&(message, send, seen_by, poll)) = missing.first() else { return };
         findings.add(Anomaly::MissingAtNode, || {
             let (sentence, mut ops) = self.describe(jump, None);
-            // Add the send, and the op that first reported the message's offset, to the witness. The other
-            // node's poll behaved correctly, so it isn't added separately.
+            // Add the send, and the op that first reported the message's offset, as evidence. Don't add
+            // `poll`, which correctly returned the message at another node.
             ops.extend([send, seen_by]);
             let at_least = if skipped.len() == MAX_SKIPPED { "at least " } else { "" };
             let plural = if missing.len() == 1 { "" } else { "s" };
