@@ -91,7 +91,8 @@ impl PartialEq for Definition {
 impl Definition {
     /// Parses a definition; see the [crate's documentation](crate).
     ///
-    /// # Errors Fails if the definition is invalid, and reports the first problem with its line number.
+    /// # Errors
+    /// Fails if the definition is invalid, and reports the first problem with its line number.
     pub fn parse(text: &str) -> Result<Definition, BadDefinition> {
         let bad = |at: Range<usize>, why: String| {
             let before = text.as_bytes().iter().take(at.start);

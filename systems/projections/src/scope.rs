@@ -1,4 +1,4 @@
-//! Selects records by their keys.
+//! Key filters, which select the records of a projection's state to load, compute or return.
 
 use crate::definition::Definition;
 

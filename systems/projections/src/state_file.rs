@@ -52,7 +52,7 @@ fn begin_digest(fold: &Fold) -> Sha256 {
     if fold.definition().emits() { hash.chain_update(fold.emitted().to_le_bytes()) } else { hash }
 }
 
-/// Computes the digest of a state.
+/// Computes the SHA-256 digest of a projection's state, which covers its position and all of its records.
 pub fn digest(fold: &Fold) -> Digest {
     let mut hash = begin_digest(fold);
     let mut bytes = Vec::new();
@@ -228,7 +228,7 @@ impl<F: ReadAt> StateFile<F> {
         Ok(StateFile { file, size, position, last, emitted, after, records, digest, blocks })
     }
 
-    /// The position of the state.
+    /// The position of the last event that the saved state includes.
     pub fn position(&self) -> u64 {
         self.position
     }

@@ -1,4 +1,4 @@
-//! Storage for state files.
+//! Storage for state files, which are snapshots of a projection's state at one event position.
 //!
 //! A state file can always be recomputed, so a missing or corrupt file costs time but never causes a wrong
 //! result.
@@ -39,8 +39,9 @@ pub trait Storage {
     /// Removes the files of every version for which `is_gone(name, version)` is true.
     fn retain(&self, is_gone: &dyn Fn(&str, u64) -> bool);
 
-    /// Returns the `request` of a version's last [finished rebuild](Storage::finish_rebuild). The default
-    /// implementation returns `None`, so the rebuild is repeated after every restart.
+    /// Returns the position of the event that requested a projection version's last [finished
+    /// rebuild](Storage::finish_rebuild). The default implementation returns `None`, so the rebuild is
+    /// repeated after every restart.
     fn last_rebuild(&self, _id: &Id) -> Option<u64> {
         None
     }
@@ -55,8 +56,9 @@ pub trait Storage {
         content(&mut io::sink()).map(drop)
     }
 
-    /// Replaces the files of a version with those that were staged at these positions, and then records that
-    /// the rebuild with this request is done. By default, it removes all files of the version.
+    /// Replaces a projection version's state files with the files that a rebuild staged at the given
+    /// positions. Then records the rebuild request as done. The default implementation only removes the
+    /// version's files.
     ///
     /// # Errors
     /// A file cannot be removed, or the request cannot be recorded.
@@ -76,8 +78,8 @@ pub enum SnapshotError {
     /// The projection has failed.
     #[error("it has {0}")]
     Stopped(Failure),
-    /// The output stream contains an event that the projection did not emit, so the state could not be
-    /// continued.
+    /// The output stream contains an event that the projection didn't emit, so the projection couldn't resume
+    /// from a saved state.
     #[error("its output stream contains an event that it did not emit")]
     OutputBlocked,
     /// The file cannot be written.
@@ -145,7 +147,7 @@ pub(crate) fn write(files: &impl Storage, fold: &Fold) -> io::Result<u64> {
     write_with(fold, |content| files.write(&fold.version().id(), fold.position(), content))
 }
 
-/// Stages the state file of a rebuild, and returns its size.
+/// Writes a state file that stays invisible until the projection's rebuild finishes. Returns the file's size.
 pub(crate) fn stage(files: &impl Storage, fold: &Fold) -> io::Result<u64> {
     write_with(fold, |content| files.stage(&fold.version().id(), fold.position(), content))
 }

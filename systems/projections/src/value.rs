@@ -1,4 +1,4 @@
-//! The values in records.
+//! The JSON values that are stored in the fields of a projection's records.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -33,8 +33,8 @@ pub(crate) struct Window {
     pub(crate) after: Option<u64>,
     /// The inclusive end, which is set when another version takes over.
     pub(crate) upto: Option<u64>,
-    /// The last input position whose output was already stored at the latest scavenge. A replay discards the
-    /// output up to this position.
+    /// The last input position whose output was already stored when the latest scavenge erased old events. A
+    /// replay discards the output up to this position.
     pub(crate) scavenged_upto: u64,
     /// The revision of the first event that is emitted after `scavenged_upto`.
     pub(crate) first_revision: u64,

@@ -259,7 +259,8 @@ fn event_before_the_first_output_needs_no_data_for_it() {
         assert_eq!(fold.failure().map(|failure| failure.position), stopped_at, "{text}");
         let found = if fold.records().is_empty() { String::new() } else { record(&fold, "all") };
         assert_eq!((&found[..], emitted), (state, usize::from(!state.is_empty())), "{text}");
-        // A version that is still being built stops at the same old event as it would if it were current.
+        // A replacement version that isn't current yet must fail on the event at position 3 in the same cases
+        // as the current version.
         let next = Version::new(2, Definition::parse(&text).unwrap());
         let mut fold = Fold::new(next);
         fold.apply(&events[0]);

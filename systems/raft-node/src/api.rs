@@ -57,7 +57,8 @@ impl<M: Backend> Clone for Api<M> {
 }
 
 impl<M: Backend> Api<M> {
-    /// Creates the API for the replica behind `handle`, which is member `node` of the cluster with these ids.
+    /// Creates the API for the replica behind `handle`. `node` is the replica's ID, and `ids` provides the
+    /// cluster and member IDs that clients see.
     pub(crate) fn new(handle: node::Handle<M>, node: NodeId, ids: Ids) -> Api<M> {
         let (cluster_id, member_id) = (ids.cluster(), ids.member(node));
         let operators = Operators::new(handle.clone(), node, ids, VERSION);
@@ -78,7 +79,7 @@ impl<M: Backend> Api<M> {
         Api { latest, quota, ..self }
     }
 
-    /// Uses an authenticator that the node keeps up to date.
+    /// Sets the authenticator. The node must keep the authenticator's copy of the users and roles up to date.
     pub(crate) fn with_auth(self, auth: Arc<Authenticator>) -> Api<M> {
         Api { auth, ..self }
     }
@@ -164,7 +165,8 @@ impl<M: Backend> Api<M> {
         check::command(&command).map_err(|why| refusal::refused(&why))?;
         let mut is_auth_enabled = self.auth.is_enabled();
         loop {
-            // Without authentication, the entry has no caller, so that older releases can read it.
+            // While authentication is off, leave the caller out of the log entry, so that older releases can
+            // read the entry.
             let recorded = if is_auth_enabled { caller } else { &Caller::Anonymous };
             let entry = bounded(encode_command(recorded, &command))?;
             if self.quota > 0 && command.grows() && self.latest.bytes() + entry.len() as u64 > self.quota {

@@ -268,7 +268,7 @@ pub struct Plan {
     /// The number of log entries to keep behind the latest snapshot, so that a lagging follower can catch up
     /// from the log.
     pub tail: u64,
-    /// The size of a snapshot's pieces in bytes.
+    /// The size in bytes of the chunks in which a snapshot is transferred to a follower.
     pub snapshot_piece: usize,
     /// The store size at which writes are rejected, in bytes, or 0 for no limit.
     pub quota: u64,
@@ -283,9 +283,9 @@ pub struct Plan {
 /// A listen address, and the flag's value that it came from.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listen {
-    /// The value as it was given.
+    /// The URL as it was given on the command line.
     pub url: String,
-    /// The address.
+    /// The socket address to bind.
     pub address: SocketAddr,
 }
 
@@ -298,9 +298,9 @@ pub enum BadArgs {
     /// This node's name isn't in `--initial-cluster`.
     #[error("--name {name}: not in --initial-cluster, which lists {known}")]
     NotAMember {
-        /// The name.
+        /// The value of `--name`.
         name: String,
-        /// The names in the list.
+        /// The node names in `--initial-cluster`, separated by commas.
         known: String,
     },
     /// Two flags give different addresses for this node.
@@ -319,7 +319,7 @@ pub enum BadArgs {
     /// An address is invalid.
     #[error("--{flag} {url}: {why}")]
     Url {
-        /// The flag.
+        /// The name of the flag with the invalid URL, without the leading dashes.
         flag: &'static str,
         /// The flag's value.
         url: String,
@@ -358,7 +358,7 @@ pub enum BadArgs {
     /// The value of `--auto-compaction-retention` is invalid. The fields are the value and the reason.
     #[error("--auto-compaction-retention {0}: {1}")]
     Retention(String, &'static str),
-    /// There is no such bug.
+    /// The value of `--bug` is unknown, or this build doesn't include the deliberate bugs.
     #[error("--bug: {0}")]
     Bug(String),
 }

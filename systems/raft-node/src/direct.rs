@@ -33,8 +33,8 @@ type Method<Q, R> = fn(&Api, tonic::Request<Q>) -> BoxFuture<'_, Result<tonic::R
 
 /// The size of a gRPC message's prefix, which holds a compression flag and the length.
 const PREFIX: usize = 5;
-/// The maximum frame size for the fast path, in bytes. This is HTTP/2's default frame size, and far below the
-/// message size limit.
+/// The maximum frame size for the fast path, in bytes. This is HTTP/2's default maximum frame size, and far
+/// below the message size limit.
 const MAX_FRAME: usize = 16 << 10;
 
 /// Middleware that serves the most frequent KV calls directly, and passes all other calls to the gRPC

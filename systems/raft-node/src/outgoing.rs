@@ -31,14 +31,14 @@ use crate::auth::Client;
 use crate::refusal;
 use crate::services::LongCalls;
 
-/// Responses up to this size are exempt from the budget. With about a thousand streams per connection, they
-/// use at most 2 MiB per connection.
+/// Responses of up to this many bytes don't count toward the memory budget for unsent responses. With about a
+/// thousand streams per connection, they use at most 2 MiB per connection.
 const SMALL: usize = 2 << 10;
 /// The total size in bytes that unsent responses may use, not counting responses up to [`SMALL`].
 const BUDGET: usize = 512 << 20;
-/// The largest response, as in etcd: no client accepts more.
+/// The maximum size of a response in bytes, which is the same as in etcd.
 pub(crate) const MAX_RESPONSE_SIZE: usize = i32::MAX as usize;
-/// The budget is counted in units of this size.
+/// The number of bytes that each semaphore permit of the memory budget represents.
 const UNIT: usize = 1 << 10;
 /// The maximum size of a chunk that is passed to the transport.
 const CHUNK_SIZE: usize = 256 << 10;
@@ -136,7 +136,8 @@ impl Unsent {
     }
 }
 
-/// A reservation for `bytes` bytes. It has no permit if the response was sent despite an exhausted budget.
+/// A share of the memory budget, held for `bytes` bytes of an unsent response. `permit` is `None` if the
+/// response was accepted although the budget was used up.
 #[derive(Debug)]
 struct Reservation {
     permit: Option<OwnedSemaphorePermit>,

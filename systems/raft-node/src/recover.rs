@@ -84,7 +84,7 @@ pub enum RecoverError {
     Io {
         /// The path of the file or directory.
         path: String,
-        /// The reason.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The source directory contains no node data.
@@ -95,7 +95,7 @@ pub enum RecoverError {
     BadFile {
         /// The path of the file.
         path: String,
-        /// The reason.
+        /// The problem with the file's contents.
         source: BadFile,
     },
     /// A data directory cannot be opened.
@@ -106,7 +106,7 @@ pub enum RecoverError {
     Members {
         /// The source directory.
         path: String,
-        /// The reason.
+        /// The error from parsing the member list.
         source: BadMembers,
     },
     /// The old node's log or snapshot cannot be loaded.
@@ -114,7 +114,7 @@ pub enum RecoverError {
     Open {
         /// The source directory.
         path: String,
-        /// The reason.
+        /// The error from opening the log or the snapshot.
         source: replica::OpenError,
     },
     /// The log is empty.
@@ -131,7 +131,7 @@ pub enum RecoverError {
     Write {
         /// The target directory.
         path: String,
-        /// The reason.
+        /// The error from writing the recovered state.
         source: replica::recover::PlantError,
     },
 }

@@ -47,7 +47,7 @@ pub enum Rejected {
     /// The sort order or target is unknown.
     #[error("etcdserver: invalid sort option")]
     InvalidSort,
-    /// The comparison is unknown. etcd treats it as true.
+    /// A transaction's condition has an unknown operator or target.
     #[error("etcdserver: invalid compare")]
     InvalidCompare,
     /// A transaction step is empty. The message matches etcd's.

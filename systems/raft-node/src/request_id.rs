@@ -17,7 +17,7 @@ use tonic::metadata::MetadataMap;
 
 use crate::refusal::Rejected;
 
-/// The metadata key.
+/// The gRPC metadata key under which a client sends a request ID.
 pub const KEY: &str = "raft-node-request-id";
 /// The metadata key that earlier builds used. Proxies and tracing libraries also set this key.
 pub const OLD_KEY: &str = "request-id";
@@ -27,9 +27,10 @@ pub const OLD_KEY: &str = "request-id";
 pub enum Given {
     /// The write has no request ID.
     Nothing,
-    /// An ID under the current key.
+    /// An ID under the metadata key `raft-node-request-id`.
     Id(RequestId),
-    /// An ID under the old key. Unless its session is open, it is assumed to come from another program.
+    /// An ID under the legacy metadata key `request-id`. It is ignored unless its session is already open,
+    /// because a proxy or a tracing library may have set it.
     IdIfOpen(RequestId),
 }
 

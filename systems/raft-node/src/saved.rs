@@ -95,7 +95,7 @@ impl Iterator for Image {
     }
 }
 
-/// Why a file cannot be read.
+/// The reason why a file from `etcdctl snapshot save` can't be loaded.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadFile {
     /// The file wasn't written by `raft-node`.
@@ -109,7 +109,7 @@ pub enum BadFile {
     Unreadable(String),
 }
 
-/// Reads a file. Returns the cluster's name and the store.
+/// Decodes a file from `etcdctl snapshot save`. Returns the cluster's name and the store.
 ///
 /// # Errors
 /// The file has another format, is damaged, or contains users, which a [`Store`] can't hold.

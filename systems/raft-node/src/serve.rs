@@ -78,7 +78,7 @@ pub enum ServeError {
     Start {
         /// The node's data directory.
         folder: String,
-        /// The reason.
+        /// The error that prevented the start.
         source: StartError,
     },
     /// The system failed to create a runtime, signal handler or listener.
@@ -106,8 +106,8 @@ pub(crate) async fn serve_secured(
     let admin = plan.metrics_listen.as_ref().map(bind).transpose()?;
     let folder = plan.data_dir.display().to_string();
     let place = place::find_secured(&plan, &ports.node).await?;
-    // Bind the peer port only now. Nodes that start concurrently ask this node for the member list, and a
-    // closed port makes those requests fail fast.
+    // Bind the peer port only after this node has determined its identity. Until then, the closed port makes
+    // member list requests from other starting nodes fail fast.
     let listeners = Listeners { peers: bind(&plan.peer_listen)?, admin };
     let own = place.identity.node;
     let ids = Ids::of(&place.identity.cluster[..]);
@@ -186,7 +186,8 @@ async fn peer_port_exposed(plan: &Plan, ports: &Ports, authenticator: &Authentic
     let Err(error) = ports.node.check_peer_port(plan.peer_listen.address) else {
         return std::future::pending().await;
     };
-    // The authenticator outlives this call, so the channel can't close.
+    // Wait until authentication is enabled. The wait can't fail, because the authenticator that owns the
+    // channel outlives this call.
     let _ = authenticator.subscribe().wait_for(Access::is_enabled).await;
     ServeError::Listen { url: plan.peer_listen.url.clone(), source: io::Error::other(error) }
 }

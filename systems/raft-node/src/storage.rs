@@ -1,4 +1,4 @@
-//! The flags for the log on disk.
+//! The command-line flags that configure the write-ahead log.
 
 #[derive(clap::Args)]
 pub(crate) struct StorageFlags {

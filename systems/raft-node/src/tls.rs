@@ -124,7 +124,7 @@ impl TlsFlags {
         }
     }
 
-    /// Checks the flags against the addresses, and reads the files.
+    /// Checks the TLS flags against the URLs in `plan`, and loads the certificates and keys.
     pub(crate) fn load(&self, plan: &Plan) -> Result<Ports, BadTls> {
         if self.auto_tls.contains(&true) {
             return Err(BadTls::new(format!(

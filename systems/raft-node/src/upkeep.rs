@@ -9,7 +9,8 @@ use replica::Outcome;
 
 use crate::services::Services;
 
-/// The interval between checks. A lease expires at most two ticks late.
+/// The interval between checks for expired leases and for history to compact. Checking periodically delays a
+/// lease's expiry by up to two intervals.
 const TICK: Duration = Duration::from_millis(100);
 
 /// Expires leases and compacts the history until the node stops. First waits for the node to catch up with a

@@ -32,12 +32,12 @@ pub enum Malformed {
     /// The version is unknown.
     #[error("has version {0}, this build reads {VERSION}")]
     Version(u8),
-    /// A kind byte is unknown.
+    /// The byte that identifies an enum variant has an unknown value.
     #[error("{what} of unknown kind {kind}")]
     Kind {
         /// The name of the item that was being decoded.
         what: &'static str,
-        /// The kind byte.
+        /// The unrecognized byte.
         kind: u8,
     },
     /// The membership is inconsistent.

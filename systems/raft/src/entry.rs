@@ -54,7 +54,7 @@ impl Wanted {
     }
 }
 
-/// The approximate size of the fixed fields, in bytes.
+/// The approximate overhead in bytes of an entry's fixed-size fields, such as its ID and timestamp.
 const FIXED: usize = 64;
 
 /// The content of a log entry.
@@ -158,7 +158,7 @@ impl Suffix {
         self.after
     }
 
-    /// The entries.
+    /// Returns the suffix's entries in log order.
     pub fn entries(&self) -> &[Entry] {
         &self.entries
     }

@@ -6,8 +6,8 @@
 use std::fmt;
 use std::time::Duration;
 
-/// A member of the cluster, written `n2`. An ID is never reused after its node was removed. The default,
-/// `n0`, is no node.
+/// The ID of a cluster member, written `n2`. An ID is never reused after its node is removed. The default,
+/// `n0`, doesn't refer to any node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct NodeId(pub u16);
@@ -97,7 +97,8 @@ impl fmt::Display for EntryId {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct SessionId(pub u64);
 
-/// The ID of a request: its session and its number there, written `5f-12` (the session in hexadecimal).
+/// The ID of a request, which consists of a session ID and a sequence number. It is written `5f-12`, with the
+/// session ID in hexadecimal.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct RequestId {
     /// The session that the request belongs to.

@@ -130,7 +130,7 @@ pub struct Output {
 pub enum Answer {
     /// This node is the leader and has appended the entry. If the entry is committed, it appears in `apply`.
     Accepted {
-        /// The request.
+        /// The ID of the accepted proposal.
         id: RequestId,
         /// The log entry that holds the request.
         entry: EntryId,
@@ -138,7 +138,7 @@ pub enum Answer {
     /// The request was forwarded to the leader. If a forwarded proposal is committed, it appears in `apply`.
     /// If the message is lost, the core neither retries it nor reports the loss.
     Forwarded {
-        /// The request.
+        /// The ID of the forwarded request.
         id: RequestId,
         /// The node that the request was forwarded to.
         to: NodeId,
@@ -146,16 +146,16 @@ pub enum Answer {
     /// The request was rejected. A forwarded proposal may still be committed after a rejection, because the
     /// network may have duplicated the message, and the leader may accept the other copy.
     Refused {
-        /// The request.
+        /// The ID of the rejected request.
         id: RequestId,
-        /// The reason.
+        /// The reason for the rejection.
         why: Refusal,
     },
     /// The read can be served once the state machine has applied `index`.
     ReadAt {
-        /// The request.
+        /// The ID of the read request.
         id: RequestId,
-        /// The index to apply first.
+        /// The log index that the state machine must apply before serving the read.
         index: Index,
     },
     /// Another node has become leader.
@@ -234,7 +234,7 @@ pub enum Diverged {
     /// A leader's append conflicts with an entry that this node knows to be committed.
     #[error("leader {leader} overwrites entry {index}, but entries up to {commit} are committed here")]
     CommittedOverwritten {
-        /// The leader.
+        /// The leader that sent the conflicting append.
         leader: NodeId,
         /// The conflicting index.
         index: Index,
@@ -244,7 +244,7 @@ pub enum Diverged {
     /// Two nodes claim to be the leader of the same term.
     #[error("{first} and {second} both claim to lead {term}")]
     TwoLeaders {
-        /// The term.
+        /// The term that both nodes claim to lead.
         term: Term,
         /// The leader that this node already knew of.
         first: NodeId,
@@ -264,7 +264,7 @@ pub enum Diverged {
     /// A follower acknowledged an index beyond the end of the leader's log.
     #[error("{peer} acknowledged entry {upto}, but the leader's log ends at {last}")]
     AcknowledgedTooMuch {
-        /// The follower.
+        /// The follower that sent the acknowledgment.
         peer: NodeId,
         /// The index that the follower acknowledged.
         upto: Index,
@@ -277,7 +277,7 @@ pub enum Diverged {
         "this node lost log entries that it acknowledged: {leader} expects entry {acknowledged}, but the log ends at {last}"
     )]
     Forgotten {
-        /// The leader.
+        /// The leader whose heartbeat revealed the loss.
         leader: NodeId,
         /// The commit index in the leader's heartbeat. This node had acknowledged all entries up to this
         /// index.

@@ -40,7 +40,8 @@ impl LeaderLease {
         if !self.ended {
             self.sent.push_back((round, now));
         }
-        // Bound the queue. A round this old is of no use for extending the lease.
+        // Keep only the latest 64 rounds, so that the queue can't grow without bound. Dropping a round is
+        // safe, because it can only prevent an extension of the lease.
         if self.sent.len() > 64 {
             self.sent.pop_front();
         }

@@ -76,6 +76,6 @@ pub use quorum::Voters;
 pub use raft::{Config, Raft, Restored};
 pub use snapshot::Tail;
 
-/// The module's name in earlier releases, kept for compatibility.
+/// The name of `interface` in earlier releases, kept for compatibility.
 #[doc(hidden)]
 pub use interface as seam;

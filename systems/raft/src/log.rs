@@ -127,7 +127,8 @@ impl Log {
         self.entries.get(self.offset(index)?)
     }
 
-    /// The membership of the latest membership entry.
+    /// Returns the current membership, which comes from the latest membership entry even if that entry is
+    /// uncommitted.
     pub fn membership(&self) -> &Arc<Membership> {
         self.memberships.last().map_or(&self.base.membership, |(_, membership)| membership)
     }

@@ -15,7 +15,8 @@ use crate::services::Services;
 /// The interval at which the tasks look for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Starts the tasks. They end when the server closes.
+/// Starts the background tasks that expire tokens, take a snapshot when authentication is toggled, and reset
+/// the root password if requested. They end when the server closes.
 pub(crate) fn spawn_tasks(services: &Services, settings: AuthSettings) {
     let Services { api, closing, .. } = services.clone();
     let AuthSettings { token_ttl, new_root_password_hash, .. } = settings;

@@ -102,8 +102,9 @@ pub(crate) fn resolve(
     let is_set = |setting: &Setting| !setting.value.is_empty();
     for setting in settings.into_iter().filter(is_set).filter(|setting| seen.insert(setting.name.clone())) {
         match flag_named(command, &setting.name) {
-            // The command line takes precedence. The exceptions are `auto-tls` and `peer-auto-tls`, which are
-            // aliases of one flag here, so setting one must not hide the other.
+            // Skip a setting that is also on the command line, which takes precedence. Never skip `auto-tls`
+            // or `peer-auto-tls`: they are aliases of a single flag here, so giving either would hide the
+            // other.
             Some(flag) if is_given(flag, &arguments) && !setting.name.ends_with("auto-tls") => {}
             Some(_) => arguments.push(format!("--{}={}", setting.name, setting.value).into()),
             None => ignored.extend(unsupported::check(&setting)?),

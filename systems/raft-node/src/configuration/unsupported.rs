@@ -1,4 +1,4 @@
-//! The settings of etcd that this server does not have.
+//! Handles the etcd settings that this server doesn't support, by ignoring or rejecting them.
 
 use super::Setting;
 

@@ -21,7 +21,7 @@ use crate::request_id::Given;
 type ChangeResult = Result<Response<pb::ChangeResponse>, Status>;
 
 impl Api {
-    /// Writes a change to the log, and waits until this node has applied it.
+    /// Writes a change to users, roles or tokens to the Raft log, and waits until this node has applied it.
     pub(crate) async fn propose_change(&self, caller: &Caller, change: &Change) -> Result<(), Status> {
         match self.propose(encode_change(caller, change), Given::Nothing).await? {
             AuthReply::Rejected(error) => Err(auth_error(error)),

@@ -30,11 +30,11 @@ use crate::{auth, mapping};
 /// The TTL in seconds of the lease that is granted to a candidate that didn't supply a lease.
 const DEFAULT_LEASE_TTL: i64 = 60;
 
-/// How long a node keeps trying to delete an abandoned call's key. After that, the key expires with its
-/// lease.
+/// How long a node keeps trying to delete the key of a `Lock` or `Campaign` call that ended while it was
+/// waiting. After that, the key expires with its lease.
 const WITHDRAW_FOR: Duration = Duration::from_secs(30);
 
-/// A revision, and the key of the leader at that time.
+/// A store revision, and the key of the candidate that led the election at that revision, if any.
 type State = (Revision, Option<KeyValue>);
 
 fn candidates(name: &[u8]) -> Keys {

@@ -21,8 +21,8 @@ use super::{Responses, Services};
 use crate::api::Done;
 use crate::{auth, refusal};
 
-/// The topic of a follower's TTL request to the leader. It uses the messages of the gRPC method of the same
-/// name.
+/// The name of the peer request with which a follower asks the leader for a lease's remaining TTL. The
+/// request uses the messages of the gRPC method of the same name.
 pub(super) const TIME_TO_LIVE: &str = "LeaseTimeToLive";
 
 /// The maximum number of concurrent renewals per stream.
@@ -75,8 +75,8 @@ impl Services {
         })
     }
 
-    /// Looks up a lease, using this node's timer for the TTL. A follower that restarted or lagged
-    /// overestimates it.
+    /// Looks up a lease, and computes its remaining TTL from this node's timer. A follower that restarted or
+    /// lagged overestimates the TTL.
     async fn own_time_to_live(
         &self,
         caller: &Caller,
@@ -96,7 +96,7 @@ impl Services {
     /// Handles a follower's TTL request. Fails if this node isn't the leader.
     pub(super) async fn answer_time_to_live(&self, question: Bytes) -> Result<Bytes, Status> {
         let request = pb::LeaseTimeToLiveRequest::decode(question).map_err(|why| invalid(&why))?;
-        // The follower has already authorized the client.
+        // Read as the system user, because the follower has already authorized the client.
         let response = self.own_time_to_live(&Caller::System, request).await?;
         let status = self.api.handle().status().replica;
         if status.leader != Some(status.id) {

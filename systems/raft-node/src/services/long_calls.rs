@@ -17,7 +17,7 @@ use crate::serve::MAX_STREAMS;
 /// How many streams of a connection are reserved for short calls.
 const RESERVED: u32 = 24;
 
-/// The permits for long calls on one connection.
+/// A semaphore that limits one connection's long-running calls, such as watches and lock waits.
 #[derive(Debug)]
 pub(crate) struct LongCalls(Arc<Semaphore>);
 

@@ -35,7 +35,8 @@ impl<M: Backend> Api<M> {
     }
 }
 
-/// Hashes an image on a blocking thread, because hashing a large store is slow.
+/// Hashes a copy of the store up to revision `at`. Uses a blocking thread, because hashing a large store is
+/// slow.
 async fn hashed(image: &Image, at: Revision) -> Result<u32, Status> {
     let image = image.clone();
     let hash = tokio::task::spawn_blocking(move || image.store().hash(at)).await;

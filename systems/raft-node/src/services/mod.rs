@@ -41,7 +41,7 @@ pub(crate) struct Services {
     pub(crate) election: Duration,
     /// The interval between watch progress notifications.
     pub(crate) progress_every: Duration,
-    /// Cancelled when the node has caught up with a leader for the first time.
+    /// A signal that fires (by being cancelled) when the node first catches up with a leader.
     pub(crate) started: CancellationToken,
     /// Cancelled when the server stops.
     pub(crate) closing: CancellationToken,

@@ -1,4 +1,4 @@
-//! etcd's `KV`, `Cluster` and `Maintenance` services, called on different nodes.
+//! Tests etcd's `KV`, `Cluster` and `Maintenance` services, through different nodes of a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -244,7 +244,8 @@ async fn old_metadata_key_deduplicates_in_open_session() {
     assert_eq!(revision(again.header), 3, "it was executed again after a restart");
 }
 
-/// Since version 3.5, `etcdctl endpoint health` lists the alarms as part of its check.
+/// Listing alarms must fail without a quorum, because `etcdctl endpoint health` (since version 3.5) lists
+/// them as part of its check.
 #[tokio::test]
 async fn listing_alarms_needs_a_quorum() {
     let mut cluster = Cluster::steady(3).await;
@@ -426,7 +427,7 @@ async fn grpc_health_is_served() {
     assert_eq!(answer.status(), ServingStatus::Serving);
 }
 
-/// Starts three nodes, with read leases if `has_lease` is set, and writes the key `a`.
+/// Starts three nodes, with leader leases for reads if `has_lease` is set, and writes the key `a`.
 async fn cluster_for_reads(has_lease: bool) -> Cluster {
     let mut cluster = Cluster::new(3);
     for node in &mut cluster.nodes {
@@ -467,8 +468,9 @@ async fn read_without_lease_takes_a_quorum_round() {
     assert!(messages >= 100, "{messages} messages");
 }
 
-/// The test allows some messages, because heartbeats are counted and the lease expires if a node stalls.
-/// Without a lease, there would be at least one message per read.
+/// A leader with a lease must serve reads without contacting its followers. The test allows some messages,
+/// because heartbeats are counted and the lease expires if a node stalls. Without a lease, there would be at
+/// least one message per read.
 #[tokio::test]
 async fn read_with_lease_sends_no_messages() {
     let cluster = cluster_for_reads(true).await;

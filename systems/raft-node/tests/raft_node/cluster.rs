@@ -56,8 +56,8 @@ impl Node {
             ("--listen-peer-urls", peer_url.clone()),
             ("--listen-metrics-urls", url(&metrics)),
             ("--data-dir", data.display().to_string()),
-            // Tests run in parallel on small machines, where a shorter timeout would cause one election after
-            // the other.
+            // Use a 1 s election timeout. Tests run in parallel on small machines, where a shorter timeout
+            // would cause constant elections.
             ("--election-timeout", "1000".to_owned()),
         ];
         let flags = flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect();

@@ -44,7 +44,7 @@ pub(crate) async fn value_with_retry(node: &Node, key: &'static str) -> Vec<u8> 
     found.into_inner().kvs.first().unwrap_or_else(|| panic!("{} has no {key}", node.name)).value.to_vec()
 }
 
-/// Writes until it succeeds. Repeating is safe here, because tests write the same value again.
+/// Retries a put until it succeeds. The put may be applied more than once, but always with the same value.
 pub(crate) async fn put_with_retry(node: &Node, key: &'static str, value: &'static str) {
     eventually("the write succeeds", || async { node.kv().put(put(key, value)).await.ok() }).await;
 }

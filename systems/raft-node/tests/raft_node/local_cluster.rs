@@ -36,7 +36,7 @@ impl Local {
     async fn start(scratch: &Path, flags: &[&str]) -> Local {
         let log = scratch.join("output");
         let mut command = cluster_command(scratch, flags);
-        // With a shorter timeout, a busy machine would cause elections.
+        // Raise the election timeout, so that a busy machine doesn't cause elections.
         command.args(["--", "--election-timeout", "1500"]);
         let child =
             command.stdin(Stdio::piped()).stdout(std::fs::File::create(&log).unwrap()).spawn().unwrap();
@@ -59,7 +59,8 @@ impl Local {
         eventually("the cluster is ready", is_ready).await;
     }
 
-    /// Executes an action, and waits until the cluster is ready again.
+    /// Sends an interactive command such as `kill` or `add` to the process's stdin, and waits until the
+    /// cluster is ready again.
     async fn act(&mut self, action: &str) {
         writeln!(self.child.stdin.as_mut().unwrap(), "{action}\nwait").unwrap();
         self.until_ready().await;

@@ -1,4 +1,4 @@
-//! Adding, removing and updating members.
+//! Tests adding, removing and updating the members of a cluster.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -202,7 +202,8 @@ async fn unreachable_learner_is_not_promoted() {
     put_with_retry(&cluster.nodes[0], "a", "2").await;
 }
 
-/// Updates by an operator and by the member itself do not overwrite each other.
+/// An operator changes a member's peer URLs while the member publishes a new client URL. Neither update may
+/// overwrite the other.
 #[tokio::test]
 async fn updates_by_operator_and_member_are_both_kept() {
     let mut cluster = Cluster::start(3).await;

@@ -1,4 +1,4 @@
-//! HTTP/2 requests written by hand, because no library sends an invalid host name.
+//! Builds HTTP/2 requests by hand, to test unusual client behavior such as an invalid `:authority` header.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

@@ -1,4 +1,4 @@
-//! Snapshots, and recovery after the loss of a quorum.
+//! Tests snapshots, and recovery after the loss of a quorum.
 
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -10,7 +10,8 @@ use crate::cluster::{Cluster, Node};
 use crate::fixtures::wait::eventually;
 use crate::lifecycle::{put, put_with_retry, usage_error, value, value_with_retry};
 
-/// Starts a cluster that takes a snapshot every 50 entries, and keeps the last 10 entries that it covers.
+/// Starts a cluster that takes a snapshot every 50 entries, and keeps the 10 entries before each snapshot in
+/// the log.
 async fn with_small_snapshots(size: usize) -> Cluster {
     let mut cluster = Cluster::new(size);
     for node in &mut cluster.nodes {

@@ -1,4 +1,4 @@
-//! Running as a systemd service, with a configuration that was written for etcd.
+//! Tests running as a systemd service, and with a configuration file that was written for etcd.
 
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};

@@ -1,4 +1,4 @@
-//! Disk space is returned after a compaction.
+//! Tests that compaction and defragmentation free disk space.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use bytes::Bytes;

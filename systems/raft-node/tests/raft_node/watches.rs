@@ -14,8 +14,8 @@ use crate::api::{put, put_with};
 use crate::cluster::{Cluster, Node};
 use crate::fixtures::wait::eventually;
 
-/// A watch that requires a leader ends after four to six of these timeouts without a leader, which leaves
-/// time for several elections.
+/// The nodes' election timeout. A watch that requires a leader is cancelled after four to six timeouts
+/// without a leader, which leaves time for several elections.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn of(key: &'static str, start_revision: i64) -> pb::WatchCreateRequest {

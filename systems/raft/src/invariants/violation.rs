@@ -1,4 +1,4 @@
-//! The properties, and how a violation is reported.
+//! The Raft properties that `Invariants` checks, and the errors that report their violations.
 
 use std::fmt;
 
@@ -65,7 +65,7 @@ pub enum Violation {
     /// Violates [`Property::ElectionSafety`].
     #[error("{first} and {second} both became leader in term {}", .term.0)]
     TwoLeaders {
-        /// The term.
+        /// The term that has two leaders.
         term: Term,
         /// The first leader.
         first: NodeId,
@@ -78,9 +78,9 @@ pub enum Violation {
         Entry(*.lost), .term.0
     )]
     LeaderRewrote {
-        /// The node.
+        /// The leader that deleted the entry.
         leader: NodeId,
-        /// Its term.
+        /// The term in which it was the leader.
         term: Term,
         /// The first deleted entry.
         lost: EntryId,
@@ -88,7 +88,7 @@ pub enum Violation {
     /// Violates [`Property::LogMatching`]: two entries with the same ID and different content.
     #[error("{node} and {first} have different contents for {}", Entry(*.entry))]
     OneNameTwoEntries {
-        /// The ID.
+        /// The ID that both entries have.
         entry: EntryId,
         /// The first node that had an entry with this ID.
         first: NodeId,
@@ -98,7 +98,7 @@ pub enum Violation {
     /// Violates [`Property::LogMatching`]: the same entry with different predecessors.
     #[error("{} follows {} on {node}, but {} on {first}", Entry(*.entry), Entry(*.before), Entry(*.other))]
     TwoPasts {
-        /// The entry.
+        /// The entry that both nodes have.
         entry: EntryId,
         /// The first node that had the entry.
         first: NodeId,
@@ -112,9 +112,9 @@ pub enum Violation {
     /// Violates [`Property::LogMatching`]: an entry is stored at an index that doesn't match its ID.
     #[error("{node} stored {} at log index {place}", Entry(*.entry))]
     OutOfPlace {
-        /// The node.
+        /// The node that stored the entry.
         node: NodeId,
-        /// The entry.
+        /// The ID of the misplaced entry.
         entry: EntryId,
         /// The index at which the entry is stored.
         place: Index,
@@ -125,11 +125,11 @@ pub enum Violation {
         .term.0, Entry(*.entry), .committed.0
     )]
     LeaderLacks {
-        /// The node.
+        /// The leader that lacks a committed entry.
         leader: NodeId,
-        /// Its term.
+        /// The leader's term.
         term: Term,
-        /// The entry that it lacks.
+        /// The committed entry that is missing from the leader's log.
         entry: EntryId,
         /// The entry was committed in this term or earlier.
         committed: Term,
@@ -141,7 +141,7 @@ pub enum Violation {
         node: NodeId,
         /// The entry that `node` committed.
         entry: EntryId,
-        /// The first node.
+        /// The first node to commit the index.
         first: NodeId,
         /// The entry that `first` committed.
         other: EntryId,
@@ -149,9 +149,9 @@ pub enum Violation {
     /// Violates [`Property::StateMachineSafety`].
     #[error("{node} applied {}, but {}", Entry(*.entry), Committed(*.committed))]
     ExecutedOther {
-        /// The node.
+        /// The node that applied the wrong entry.
         node: NodeId,
-        /// The entry.
+        /// The entry that was applied.
         entry: EntryId,
         /// The committed entry at that index, if any. If the ID is the same, the content differs.
         committed: Option<EntryId>,
@@ -159,7 +159,7 @@ pub enum Violation {
     /// Violates [`Property::StateMachineSafety`]: a snapshot ends with an entry that is not committed.
     #[error("{node} has a snapshot that ends with {}, but {}", Entry(*.base), Committed(*.committed))]
     OtherBase {
-        /// The node.
+        /// The node that has the snapshot.
         node: NodeId,
         /// The last entry of the snapshot.
         base: EntryId,
@@ -169,7 +169,7 @@ pub enum Violation {
     /// Violates [`Property::OneChange`].
     #[error("{node} has {count} uncommitted membership changes after log index {committed}")]
     ManyChanges {
-        /// The node.
+        /// The node whose log has several uncommitted membership changes.
         node: NodeId,
         /// The number of uncommitted changes.
         count: usize,
@@ -179,9 +179,9 @@ pub enum Violation {
     /// Violates [`Property::StateMachineSafety`]: a node deletes an entry that it knows to be committed.
     #[error("{node} deleted {}, which was committed", Entry(*.entry))]
     CommittedDropped {
-        /// The node.
+        /// The node that deleted the entry.
         node: NodeId,
-        /// The entry.
+        /// The committed entry that was deleted.
         entry: EntryId,
     },
     /// Violates [`Property::QuorumHolds`].
@@ -190,7 +190,7 @@ pub enum Violation {
         Entry(*.entry)
     )]
     NoQuorum {
-        /// The entry.
+        /// The committed entry that too few voters have.
         entry: EntryId,
         /// The node that committed or lost the entry.
         node: NodeId,
@@ -202,11 +202,11 @@ pub enum Violation {
     /// Violates [`Property::NoWayBack`].
     #[error("{node} went back from term {} to term {}", .from.0, .to.0)]
     TermFell {
-        /// The node.
+        /// The node whose term decreased.
         node: NodeId,
-        /// Its term before.
+        /// The node's previous term.
         from: Term,
-        /// Its term now.
+        /// The node's new, lower term.
         to: Term,
     },
     /// Violates [`Property::NoWayBack`].
@@ -215,41 +215,41 @@ pub enum Violation {
         .term.0, Vote(*.second)
     )]
     VoteChanged {
-        /// The node.
+        /// The node whose vote changed.
         node: NodeId,
-        /// The term.
+        /// The term in which the vote changed.
         term: Term,
-        /// Its vote before.
+        /// The candidate that the node originally voted for.
         first: NodeId,
-        /// Its vote now.
+        /// The node's new vote, or `None` if the vote was cleared.
         second: Option<NodeId>,
     },
     /// Violates [`Property::NoWayBack`].
     #[error("the commit index of {node} went back from {from} to {to}")]
     CommitFell {
-        /// The node.
+        /// The node whose commit index decreased.
         node: NodeId,
-        /// The index before.
+        /// The previous commit index.
         from: Index,
-        /// The index now.
+        /// The new, lower commit index.
         to: Index,
     },
     /// Violates [`Property::NoWayBack`].
     #[error("{node} committed log index {commit}, but its log ends with {}", Entry(*.last))]
     CommitBeyondLog {
-        /// The node.
+        /// The node whose commit index is past the end of its log.
         node: NodeId,
-        /// Its commit index.
+        /// The node's commit index.
         commit: Index,
-        /// The last entry of its log.
+        /// The last entry in the node's log.
         last: EntryId,
     },
     /// Violates [`Property::AppliedInOrder`].
     #[error("{node} applied {}, but the next index to apply was {due}", Entry(*.entry))]
     OutOfTurn {
-        /// The node.
+        /// The node that skipped or repeated an entry.
         node: NodeId,
-        /// The entry.
+        /// The entry that was applied out of order.
         entry: EntryId,
         /// The next index to apply.
         due: Index,
@@ -257,11 +257,11 @@ pub enum Violation {
     /// Violates [`Property::PromisesKept`].
     #[error("{node} voted for both {first} and {second} in term {}", .term.0)]
     VotedTwice {
-        /// The node.
+        /// The node that voted twice.
         node: NodeId,
-        /// The term.
+        /// The term of both votes.
         term: Term,
-        /// The first candidate it voted for.
+        /// The first candidate that the node voted for.
         first: NodeId,
         /// The second candidate that the node voted for.
         second: NodeId,
@@ -269,13 +269,13 @@ pub enum Violation {
     /// Violates [`Property::PromisesKept`].
     #[error("{node} voted for {candidate} in term {}, but had {} after a restart", .term.0, Vote(*.found))]
     VoteForgotten {
-        /// The node.
+        /// The node that lost its vote in a restart.
         node: NodeId,
-        /// The term.
+        /// The term of the lost vote.
         term: Term,
-        /// The candidate it voted for.
+        /// The candidate that the node voted for before the restart.
         candidate: NodeId,
-        /// The vote on its disk.
+        /// The vote that the node recovered from its disk.
         found: Option<NodeId>,
     },
     /// Violates [`Property::PromisesKept`].
@@ -284,29 +284,29 @@ pub enum Violation {
         .promised.0, .found.0
     )]
     TermForgotten {
-        /// The node.
+        /// The node that restarted with an older term.
         node: NodeId,
         /// The highest term in which the node sent messages before the restart.
         promised: Term,
-        /// The term on its disk.
+        /// The term that the node recovered from its disk.
         found: Term,
     },
     /// Violates [`Property::PromisesKept`].
     #[error("{node} acknowledged {}, but no longer had it after a restart", Entry(*.entry))]
     EntryForgotten {
-        /// The node.
+        /// The node that lost an acknowledged entry in a restart.
         node: NodeId,
-        /// The last entry it acknowledged.
+        /// The last entry that the node had acknowledged.
         entry: EntryId,
     },
     /// Violates [`Property::PromisesKept`].
     #[error("{node} acknowledged log index {upto}, but its log ends with {}", Entry(*.last))]
     AcknowledgedMissing {
-        /// The node.
+        /// The node that acknowledged an entry that it doesn't have.
         node: NodeId,
-        /// The index it acknowledges.
+        /// The acknowledged index.
         upto: Index,
-        /// The last entry of its log.
+        /// The last entry in the node's log.
         last: EntryId,
     },
     /// Violates [`Property::TermsAreGranted`].
@@ -315,9 +315,9 @@ pub enum Violation {
         .term.0
     )]
     TermNotGranted {
-        /// The node.
+        /// The node that started an election without a quorum of pre-votes.
         node: NodeId,
-        /// The term.
+        /// The term of the election.
         term: Term,
         /// The number of pre-votes granted, including the node's own.
         consented: usize,
@@ -327,9 +327,9 @@ pub enum Violation {
     /// Violates [`Property::ReadsAreCurrent`].
     #[error("{node} served a read at log index {index} after index {committed} was committed")]
     ReadTooOld {
-        /// The node.
+        /// The node that served the stale read.
         node: NodeId,
-        /// The read.
+        /// The ID of the read request.
         read: RequestId,
         /// The read index that the node returned.
         index: Index,

@@ -1,4 +1,5 @@
-//! Sends the same random requests to `raft-node` and etcd, and compares their decisions.
+//! Sends the same random requests to `raft-node` and etcd, and checks that they allow and deny the same
+//! requests.
 //!
 //! `RECENT_ETCD` names the program. It must be etcd 3.5.30 or later, because earlier releases lack several
 //! checks.
@@ -24,7 +25,7 @@ use crate::cluster::Cluster;
 use crate::fixtures::wait::eventually;
 
 const REQUESTS: usize = 5000;
-/// Each user starts with a role of the same name.
+/// The names of the test users. Each user starts with a role of the same name.
 const USERS: [&str; 4] = ["u0", "u1", "u2", "u3"];
 /// The keys that requests use. No key sorts between `a` and `a\0`, so that pair tests adjacent ranges.
 const KEYS: [&str; 10] = ["a", "a\0", "a/1", "b", "b/1", "c", "d", "d/1", "e", "f"];

@@ -153,7 +153,8 @@ async fn no_password_or_token_reaches_a_file_or_an_error() {
     anonymous.log_in("root", "secret-ignored").await.map(drop).unwrap_err();
     let (root, app) = add_users(&cluster.nodes[0]).await;
 
-    // These entries come after the snapshot that `auth enable` causes, so they stay in the WAL.
+    // Wait for the snapshot that `auth enable` triggers, so that the following writes stay in the WAL, where
+    // this test searches for secrets.
     cluster.nodes[0].until_logged("authentication is enabled").await;
     root.add_user("late").await;
     app.call("KV/Put", put("app/in-the-wal")).await.unwrap();

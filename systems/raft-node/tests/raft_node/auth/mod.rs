@@ -1,4 +1,4 @@
-//! Users, roles and permissions.
+//! Tests of authentication: users, roles and permissions.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 mod client;
