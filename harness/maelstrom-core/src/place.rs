@@ -38,7 +38,8 @@ pub trait Place {
     /// Closes a node's standard input. Most programs then flush their buffered output and exit.
     fn close_input(&mut self, node: usize);
 
-    /// Lets the nodes run until one has an event, or until this time. May return earlier, without an event.
+    /// Runs the nodes until one produces an event, or until the clock reaches `until`. Returns the events
+    /// with their node indexes. May return early with no events.
     fn wait(&mut self, until: u64) -> io::Result<Vec<(usize, Event)>>;
 }
 
@@ -83,10 +84,10 @@ pub enum Notice<'a> {
     Injected(&'a Fault),
     /// A fault ends.
     Healed(&'a Fault),
-    /// This message enters the network.
+    /// A message was sent. The string is its JSON line.
     Sent(&'a str),
-    /// This message is delivered.
+    /// A message was delivered. The string is its JSON line.
     Received(&'a str),
-    /// The node at this position wrote this line to its standard error.
+    /// A node wrote to standard error. The fields are the node's index and the line.
     Logged(usize, &'a str),
 }

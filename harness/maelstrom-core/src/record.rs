@@ -9,7 +9,7 @@ use history::{Answered, History, Line, NodeId, Plain};
 use crate::journal::Journal;
 use crate::script::Script;
 
-/// A history whose ops are not interpreted.
+/// A history whose ops and results are untyped JSON values.
 pub type PlainHistory = History<Plain, Answered>;
 
 /// The error codes that nodes returned to clients, by the index of the op's invocation.
@@ -19,7 +19,8 @@ pub(crate) type ErrorCodes = BTreeMap<u64, i64>;
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub struct Record {
-    /// The client ops and the faults. As in Maelstrom, errors 20 and 22 are recorded as `fail`.
+    /// The client ops and the faults. As in Maelstrom, errors 20 (key absent) and 22 (value differs) are
+    /// recorded as `fail`.
     pub history: PlainHistory,
     /// The messages, and the nodes' own output.
     pub journal: Journal,
@@ -40,7 +41,7 @@ pub struct Record {
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub enum Ending {
-    /// It went through all of its phases.
+    /// The run finished normally.
     Complete,
     /// A node crashed, or broke the protocol.
     Broken(Finding),
@@ -48,7 +49,7 @@ pub enum Ending {
     Stopped(String),
 }
 
-/// A rule that the nodes have broken.
+/// A violation of one of the checked rules, such as a crash or a non-linearizable history.
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub struct Finding {
@@ -62,7 +63,7 @@ pub struct Finding {
     pub output: Vec<String>,
     /// The node that ended the run by breaking the rule.
     pub node: Option<NodeId>,
-    /// When that node broke the rule.
+    /// The time at which `node` broke the rule.
     pub time: Option<u64>,
     /// The cause, if the node crashed.
     pub(crate) crash: Option<Box<Crash>>,
@@ -104,7 +105,7 @@ pub struct Complaint {
     pub sentence: String,
     /// The number of occurrences.
     pub count: u64,
-    /// The ops whose replies had this mistake, by the index of their invocation.
+    /// The history indexes of the invocations whose replies had this protocol error.
     pub(crate) ops: BTreeSet<u64>,
 }
 

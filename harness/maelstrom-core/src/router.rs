@@ -31,9 +31,9 @@ pub(crate) struct Packet {
     pub(crate) id: u64,
     pub(crate) message: Rc<Message>,
     pub(crate) kind: Arc<str>,
-    /// The packet's fate, unless a partition drops it.
+    /// The delivery status to record on arrival, unless a partition drops the packet or its receiver is down.
     pub(crate) fate: Fate,
-    /// Its position in the journal.
+    /// The index of the message's journal entry, or `None` if the journal was full.
     pub(crate) entry: Option<usize>,
 }
 
@@ -66,8 +66,8 @@ pub(crate) struct Router<'a> {
     /// The time of the latest node-to-node message in whole seconds, and the number of messages that each
     /// node has sent. The counts are halved every second.
     activity: (u64, Vec<u64>),
-    /// The held packets, by sequence number. They are treated as having waited out any partition, so
-    /// partitions don't drop them.
+    /// The packets that a `Hold` fault has delayed, by sequence number. Partitions don't drop them, as if
+    /// they had been buffered until the network healed.
     held: BTreeMap<u64, Held>,
     /// The type of the last message on each link.
     last_kinds: BTreeMap<(Address, Address), Arc<str>>,
@@ -151,7 +151,8 @@ impl<'a> Router<'a> {
         [Some(route), duplicate]
     }
 
-    /// Releases a random subset of the messages that were held until `receiver` sent this message type again.
+    /// Releases held replies when `receiver` repeats a request of type `kind`. Each reply that has been held
+    /// for at least `MIN_HOLD` is released with probability 1/2.
     pub(crate) fn release(&mut self, now: u64, receiver: usize, kind: &Arc<str>) {
         for ((_, order), packet) in self.in_flight.split_off(&(HELD, 0)) {
             let Held { since, request } = &self.held[&order];
@@ -192,7 +193,8 @@ impl<'a> Router<'a> {
         self.in_flight.keys().next().map(|(arrival, _)| *arrival).filter(|arrival| *arrival != HELD)
     }
 
-    /// The next packet that has arrived by now, with its final fate.
+    /// Removes and returns the next packet that is due by `now`. Marks it as `Fate::Cut` if a partition
+    /// blocks it.
     pub(crate) fn arrive(&mut self, now: u64) -> Option<Packet> {
         let ((_, order), mut packet) =
             self.in_flight.first_entry().filter(|first| first.key().0 <= now)?.remove_entry();

@@ -1,9 +1,9 @@
 //! Generates the fault schedule of a run from its seed.
 //!
 //! Message faults (loss, delay and duplication) stay active for the whole fault period. The other faults
-//! happen one at a time, usually with a quiet period in between. Combined, they would rarely leave a
-//! majority, and a cluster that makes no progress reveals no bugs. With only `partition`, this is Maelstrom's
-//! schedule.
+//! happen one at a time, usually with a quiet period in between. If they overlapped, a working majority would
+//! rarely remain, and a cluster that makes no progress reveals no bugs. With only `partition`, this is
+//! Maelstrom's schedule.
 
 use history::NodeId;
 use rand::RngExt as _;
@@ -67,7 +67,8 @@ impl Script {
         kinds.shuffle(rng);
         kinds.truncate(rng.random_range(1..=kinds.len().max(1)));
 
-        // Most consensus bugs need several leader changes, so most cases focus on those.
+        // In two thirds of the cases, repeatedly isolate the current leader, because most consensus bugs need
+        // several leader changes.
         let chases = rng.random_ratio(2, 3) && settings.nemesis.contains(&FaultKind::Isolate);
         if chases {
             kinds.retain(|kind| matches!(kind, FaultKind::Loss | FaultKind::Late | FaultKind::Duplicates));
@@ -113,7 +114,8 @@ impl Mix {
             }
         }
 
-        // Maelstrom's first partition starts immediately. Other faults wait until the cluster is doing work.
+        // If `partition` is the only node fault, start it at time 0, as Maelstrom does. Otherwise, give the
+        // cluster time to start working first.
         let gap = |rng: &mut ChaCha8Rng| rng.random_range(1..=(2 * self.interval).max(1));
         let mut from = if sequential == [FaultKind::Partition] { 0 } else { self.interval.min(end / 4) };
         sequential.shuffle(rng);

@@ -27,7 +27,7 @@ pub struct Script {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct PlannedOp {
-    /// When it is due.
+    /// The scheduled invocation time, in nanoseconds since all nodes were initialized.
     pub time: u64,
     /// The client, counted from 0.
     pub client: usize,
@@ -61,7 +61,8 @@ impl PlannedFault {
     }
 }
 
-/// A fault. Faults never target clients or services.
+/// A network or process fault that affects nodes. Clients and Maelstrom's built-in services are never
+/// targeted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 #[strum(serialize_all = "kebab-case")]
@@ -86,8 +87,8 @@ pub enum Fault {
         /// The typical time between two partitions, unless a message triggers the next one earlier.
         interval: u64,
     },
-    /// Messages are held back until their receiver repeats its request after a pause. For example, a vote
-    /// arrives during a later election.
+    /// Replies are held back until the requester sends the same type of request again after a quiet period.
+    /// For example, a vote then arrives during a later election.
     #[non_exhaustive]
     Hold {
         /// The percentage of messages to hold.
@@ -114,23 +115,23 @@ pub enum Fault {
     },
     /// A node is paused, and resumes when the fault is healed.
     Pause {
-        /// The node.
+        /// The node to pause.
         node: NodeId,
     },
     /// A node is killed. It is restarted and initialized when the fault is healed.
     Kill {
-        /// The node.
+        /// The node to kill.
         node: NodeId,
     },
 }
 
 impl Fault {
-    /// The name of its kind.
+    /// Returns the name of this kind of fault, such as `partition`.
     pub fn name(&self) -> &'static str {
         self.into()
     }
 
-    /// Whether it drops the messages from one node to another.
+    /// True if this fault is a partition or cut that blocks messages from `from` to `to`.
     pub(crate) fn cuts(&self, from: NodeId, to: NodeId) -> bool {
         match self {
             Fault::Partition { blocks } => {

@@ -149,7 +149,8 @@ impl Store {
     }
 }
 
-/// A sequentially consistent store. Each sender advances through the same sequence of states at its own pace.
+/// The sequentially consistent `seq-kv` store. A node may read an old version of the store, but never one
+/// older than the last version that it saw.
 #[derive(Default)]
 struct Sequential {
     /// The recent values of each key, each with the number of the first state that has it.
@@ -162,7 +163,8 @@ struct Sequential {
 
 impl Sequential {
     fn apply(&mut self, request: &Request<'_>, sender: Address, rng: &mut ChaCha8Rng) -> String {
-        // A request that changes nothing can be answered from an old state.
+        // Try the request on a random recent state, no older than the last one that this sender saw. If it
+        // changes nothing there, return that possibly stale result.
         let oldest = self.newest.saturating_sub(SEQUENTIAL_STATES - 1);
         let position = self.positions.get(&sender).map_or(oldest, |position| oldest.max(*position));
         let state = rng.random_range(position..=self.newest);
@@ -237,7 +239,7 @@ mod tests {
             last = seen;
         }
         assert!(stale > 0);
-        // A write brings its sender up to date.
+        // After a node writes any key, its reads must see all earlier writes.
         ask(services, Service::SeqKv, 2, &json!({"type": "write", "key": "y", "value": 1}));
         assert_eq!(ask(services, Service::SeqKv, 2, &read)["value"], 199);
     }

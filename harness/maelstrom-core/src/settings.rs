@@ -23,7 +23,7 @@ pub struct Settings {
     pub concurrency: usize,
     /// How long clients invoke ops, from the moment at which all nodes are initialized.
     pub time_limit: u64,
-    /// How long the healed nodes have before the final reads.
+    /// How long the nodes get to converge after the faults and ops end, before the final reads.
     pub settle: u64,
     /// Ops per second, of all clients together.
     pub rate: f64,
@@ -41,7 +41,7 @@ pub struct Settings {
     pub availability: Option<f64>,
     /// The isolation levels that transactions must have.
     pub levels: Vec<Level>,
-    /// How many keys transactions and logs use at a time.
+    /// The number of keys that the transaction and `kafka` workloads use concurrently.
     pub key_count: usize,
     /// The maximum number of steps in a transaction.
     pub max_txn_length: usize,
@@ -49,7 +49,7 @@ pub struct Settings {
     pub max_writes_per_key: u64,
     /// The message limit at which the run stops. The default depends on the number of ops.
     pub max_messages: Option<u64>,
-    /// Whether the stricter rules decide the verdict, too.
+    /// True if our additional checks, beyond Maelstrom's own, also affect the verdict (`--strict`).
     pub strict: bool,
     /// Whether each kind of op must succeed once.
     pub needs_successes: bool,
@@ -60,7 +60,8 @@ pub struct Settings {
     pub awaits_recovery: bool,
     /// The settings that [`Settings::varied`] randomizes.
     pub choices: Vec<Choice>,
-    /// Whether `lin-kv` writes each value once, and reads its keys back after faults.
+    /// True if `lin-kv` writes only unique values, and reads its keys back after faults to expose lost
+    /// writes.
     pub reads_back: bool,
     /// The minimum client timeout.
     pub min_timeout: u64,
@@ -134,7 +135,7 @@ pub enum Distribution {
 #[strum(serialize_all = "kebab-case")]
 #[non_exhaustive]
 pub enum FaultKind {
-    /// Maelstrom's partitions.
+    /// The network is partitioned, in one of the four shapes that Maelstrom uses.
     Partition,
     /// The node that sends the most messages is cut off.
     Isolate,

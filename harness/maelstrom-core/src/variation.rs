@@ -17,7 +17,7 @@ use crate::{MILLISECOND, SECOND};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Choice {
-    /// How many of the nodes run.
+    /// The number of nodes in the cluster.
     NodeCount,
     /// [`Settings::concurrency`].
     Concurrency,

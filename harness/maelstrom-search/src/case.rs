@@ -129,7 +129,8 @@ pub struct Run {
     pub record: Record,
     /// The verdict and statistics.
     pub results: Results,
-    /// Counts of the possible sources of nondeterminism, such as real time or randomness, by name.
+    /// How often the nodes used each source of nondeterminism that virtual time can't control, such as
+    /// `socket`.
     pub leaks: BTreeMap<&'static str, u64>,
     /// The number of traced system calls.
     pub calls: u64,

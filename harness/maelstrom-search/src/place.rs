@@ -109,7 +109,7 @@ impl Node {
     fn step(&mut self, now: Duration) -> io::Result<()> {
         self.process.run(now)?;
         for output in self.process.take_output() {
-            // Only the standard output carries messages.
+            // Treat any stream other than standard output as log output.
             self.held.push(match output.stream {
                 Stream::Stdout => Event::Stdout(output.bytes),
                 _ => Event::Stderr(output.bytes),

@@ -1,8 +1,8 @@
 //! Reduces a failed run to the ops and faults that the failure needs.
 //!
-//! The method is the same as in the simulator. Starting from the recorded ops and faults, the reducer removes
-//! some, runs the rest, and keeps the smaller case if it fails in the same way. A removal changes later
-//! random choices, so each candidate is tried with several seeds, and keeps the seed that fails.
+//! The reducer removes some of the recorded ops and faults, runs the rest, and keeps the smaller case if it
+//! fails in the same way. A removal changes later random choices, so each candidate is tried with several
+//! seeds. The seed that fails is saved with the case.
 //!
 //! A run here costs a thousand times as much as a simulated run, so the steps that shorten runs come first.
 //! The first step, truncation, needs only one seed: a truncated run is identical to the original up to the
@@ -15,7 +15,7 @@ use maelstrom_core::{Finding, MILLISECOND, Observer as _, PlannedOp, Record, SEC
 
 use crate::case::{Case, Run, Subject};
 
-/// The total budget for all runs, in traced calls. This is a few minutes on one core.
+/// The budget for all runs of one reduction, in traced system calls. This is a few minutes on one core.
 const BUDGET: u64 = 15_000_000;
 /// The number of seeds to try per candidate case, in each round of reduction. Later rounds are skipped once
 /// the case is small enough.
@@ -143,7 +143,7 @@ impl Case {
     }
 }
 
-/// The failure that each smaller case must have.
+/// The goal of a reduction: each smaller case must produce a finding with this `signature`.
 struct Goal<'a> {
     subject: Subject<'a>,
     signature: String,
@@ -223,7 +223,7 @@ impl Shrinker<'_> {
         self.cut_tail();
     }
 
-    /// Finds the earliest end with which the run still fails, by bisection.
+    /// Bisects for the shortest time limit with which the run still fails.
     fn cut_tail(&mut self) {
         // After the first pass, the end is usually minimal already, so try a small cut before bisecting.
         let Some(earlier) = self.reducer.case().settings.time_limit.checked_sub(2 * PRECISION) else {

@@ -1,4 +1,5 @@
-//! `harness challenge`: the challenges of Gossip Glomers by name, with their flags and their targets.
+//! Implements `harness challenge`, which runs a Gossip Glomers challenge with its prescribed Maelstrom flags
+//! and checks its performance targets.
 
 use clap::{Args, Parser};
 use frontend::exit::{Exit, Refusal};

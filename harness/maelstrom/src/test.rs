@@ -36,7 +36,7 @@ pub(crate) struct Test {
     pub(crate) logging: Logging,
     /// The number of times to run the test (`--test-count`).
     pub(crate) count: u64,
-    /// The case that this test was built from.
+    /// The subcommand and flags that this test was built from.
     pub(crate) origin: NodeCase,
     /// True if the harness was invoked as `maelstrom`. It then also prints the Maelstrom output that scripts
     /// look for.
@@ -102,7 +102,8 @@ impl Test {
         Case::new(self.settings.clone(), Script::draw(&self.settings))
     }
 
-    /// True if any setting other than the fault interval varies by seed.
+    /// True if the seed determines any setting besides the fault interval, such as the node count or the
+    /// rate.
     pub(crate) fn draws_settings(&self) -> bool {
         self.is_mixed && self.settings.choices.iter().any(|choice| *choice != Choice::Interval)
     }

@@ -1,4 +1,5 @@
-//! Checks one profile: from its initial state to a verdict.
+//! Model-checks one *profile*, which is an initial state with limits on the events that follow, and returns a
+//! verdict.
 
 use std::hash::Hash;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ pub trait Checked: Model<State: Clone + Hash + Send + Sync, Action: Clone> + Syn
     /// Returns the property violation in `state`, if any.
     fn failure(&self, state: &Self::State) -> Option<Arc<Self::Failure>>;
 
-    /// The milestones that the profile must reach, and that no visited state has reached so far.
+    /// Returns the profile's required coverage goals that no visited state has reached so far.
     fn unreached(&self) -> Vec<Self::Milestone>;
 }
 
@@ -78,7 +79,8 @@ pub struct Report {
     pub figures: Figures,
     /// The duration of the search.
     pub took: Duration,
-    /// Whether stale messages were removed from states; see `raft_model/stale_messages.rs`.
+    /// True if the search shrank the state space by dropping messages that no node would react to. See
+    /// `raft_model/stale_messages.rs`.
     pub stale_removed: bool,
     /// The model that was searched, which can print paths.
     pub model: RaftModel,
@@ -92,8 +94,8 @@ pub fn check(
     progress: &(dyn Fn(Figures) + Sync),
 ) -> Report {
     let report = search_once(RaftModel::new(profile, bugs), limits, progress);
-    // A violation is real even if stale messages were removed. Any other verdict needs that removal to be
-    // sound, or the search is repeated with all messages.
+    // The first search drops stale messages to save states. A violation that it finds is always real.
+    // Otherwise, if a dropped message could have mattered, search again with all messages.
     if matches!(report.verdict, Verdict::Invalid { .. }) || report.model.stale_removal_is_sound() {
         return report;
     }

@@ -30,7 +30,7 @@ pub fn shows(bug: Bug) -> bool {
 /// The result of the search for one bug.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Row {
-    /// The bug.
+    /// The bug that was enabled.
     pub bug: Bug,
     /// The violation, if one was found.
     pub found: Option<Found>,
@@ -45,9 +45,9 @@ pub struct Row {
 pub struct Found {
     /// The name of the profile in which the violation was found.
     pub profile: &'static str,
-    /// The length of the path.
+    /// The number of steps in the counterexample.
     pub steps: usize,
-    /// The failure at the end of the path.
+    /// The violation in the counterexample's final state.
     pub end: Failure,
 }
 

@@ -2,8 +2,9 @@
 //!
 //! There are many states, but few different parts: the same node occurs in a hundred thousand states, and so
 //! does the same message. So each value is kept once, in a [`Pool`], and a state holds only its [`Handle`].
-//! That makes states small and cheap to compare. It also allows each transition to be computed once: what a
-//! node does with a message depends on these two alone, so the result is kept in a [`Memo`].
+//! That makes states small and cheap to compare. It also allows each transition to be computed once: the
+//! outcome of a delivery depends only on the node's state and the message, so the result is kept in a
+//! [`Memo`].
 //!
 //! A handle is a hash. A collision would merge two values and could hide a bug, so a pool compares each value
 //! with the stored one, and panics if they differ. No collision has been observed.
@@ -34,7 +35,8 @@ impl Handle {
     }
 }
 
-/// A hash function: it multiplies and folds, so that each input bit changes half of the output bits.
+/// A fast, deterministic hasher based on folded multiplication. Flipping one input bit changes about half of
+/// the output bits.
 #[derive(Clone, Copy)]
 pub(crate) struct Mixer(u64);
 
@@ -86,7 +88,7 @@ impl Hasher for Mixer {
 /// A hasher for maps whose iteration order is never observed.
 pub(crate) type BuildMixer = BuildHasherDefault<Mixer>;
 
-/// The number of locks in a map, so that threads seldom wait for the same one.
+/// The number of separately locked shards in a `ShardedMap`, which keeps lock contention low.
 const SHARDS: usize = 64;
 
 /// A map that several threads read and write.
@@ -150,7 +152,7 @@ impl<T: Hash + Eq> Pool<T> {
         handle
     }
 
-    /// The value of a handle.
+    /// Returns the interned value that `handle` identifies.
     pub(crate) fn get(&self, handle: Handle) -> Arc<T> {
         self.0.get(&handle).expect("a handle is created with its value")
     }

@@ -1,5 +1,5 @@
-//! Breadth-first search, level by level: all states that are n steps away, then all that are n + 1 steps
-//! away.
+//! A parallel breadth-first search of a model's states. Each *level* holds the states at one distance from
+//! the initial state.
 //!
 //! `stateright` has its own searches, and the explorer uses one of them. This search adds three things that
 //! version 0.31 lacks:
@@ -57,9 +57,9 @@ pub struct Figures {
     pub unique: u64,
     /// The number of transitions taken, including those that led to already visited states.
     pub generated: u64,
-    /// The number of steps from the initial state to the last level.
+    /// The greatest distance from the initial state reached so far, in steps.
     pub depth: usize,
-    /// The number of states in the largest level.
+    /// The greatest number of states at any one search depth.
     pub widest: usize,
 }
 
@@ -112,7 +112,8 @@ fn fingerprint(state: &impl Hash) -> u64 {
 /// The mask for the low bits of a [`Parent`], which hold the child state's search depth.
 const LEVEL: u64 = 0xff;
 
-/// The parent of a state: its fingerprint, with the low bits replaced by the level of the child.
+/// A link from a state to its predecessor. It holds the predecessor's fingerprint, with the low 8 bits
+/// replaced by the state's own search depth.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Parent(u64);
 
@@ -176,7 +177,7 @@ struct Search<'a, M: Model> {
     widest: AtomicUsize,
 }
 
-/// One thread's results for one level.
+/// One thread's results from expanding its share of the current frontier.
 struct LevelPart<S> {
     next: Vec<S>,
     /// Fingerprints of the states in which a property does not hold.

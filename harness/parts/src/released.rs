@@ -38,7 +38,7 @@ pub struct Results {
     pub unknown: BTreeMap<String, Finding>,
 }
 
-/// How often something happened.
+/// How often a kind of fault or event occurred in a set of runs.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Tally {
     /// The number of runs with at least one occurrence.
@@ -112,7 +112,8 @@ impl Results {
         self.totals().invalid_runs()
     }
 
-    /// The number of runs that were [`OVERWHELMED`] by their faults. They do not count as valid.
+    /// The number of runs in which the faults kept some kind of op from ever succeeding ([`OVERWHELMED`]).
+    /// They don't count as valid.
     pub fn overwhelmed(&self) -> u64 {
         self.situations.get(OVERWHELMED).map_or(0, |tally| tally.runs)
     }

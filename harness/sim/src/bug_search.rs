@@ -1,9 +1,10 @@
 //! Checks that random runs find the planted bugs, and raise no false alarms without them.
 //!
-//! The bugs share a list of plans, so that no plan is tailored to a bug. Seed k uses plan k modulo the length
-//! of the list. A search tries seeds from 0 until a run fails or its budget is spent. The budget is in
-//! virtual time, so the result doesn't depend on the machine's speed. A control runs the same plans without a
-//! bug for many times as long, and a detection counts only if the control finds nothing.
+//! A *plan* sets a run's workload, cluster size and fault kinds. The bugs share a list of plans, so that no
+//! plan is tailored to a bug. Seed k uses plan k modulo the length of the list. A search tries seeds from 0
+//! until a run fails or its budget is spent. The budget is in virtual time, so the result doesn't depend on
+//! the machine's speed. A control runs the same plans without a bug for many times as long, and a detection
+//! counts only if the control finds nothing.
 //!
 //! [`Visibility`] selects whether a search sees the state of every node, or only what clients and operators
 //! see. Comparing the two shows how much the invariants help. If a black-box search misses a bug for
@@ -155,7 +156,7 @@ pub struct SearchResult {
     pub runs: u64,
     /// The virtual time of all runs, in nanoseconds.
     pub lasted: u128,
-    /// Whether the search was stopped before its end.
+    /// True if the stop flag interrupted the search.
     pub stopped: bool,
 }
 
@@ -237,7 +238,7 @@ pub fn control(
     control_by(&plans(visibility), 0, budget, progress, stop)
 }
 
-/// Like [`control`], with these plans and this first seed.
+/// Checks for false alarms like [`control`], but runs `plans`, starting at the seed `first`.
 pub fn control_by(
     plans: &[Plan],
     first: u64,

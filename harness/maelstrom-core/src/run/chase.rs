@@ -42,11 +42,11 @@ pub(super) enum Cut {
 /// The event that ends a partition of the chase and starts the next one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Ending {
-    /// A fraction of the interval has passed.
+    /// A short random time has passed: between 1/8 and 1/2 of the chase's `interval`.
     Soon,
     /// A leader has had time to commit.
     Settled,
-    /// Nodes have changed their roles this many times, and this many messages were delivered after that.
+    /// Nodes have changed roles `changes` times, and `deliveries` more messages were delivered after that.
     Messages { changes: u32, deliveries: u32 },
     /// A new write has been acknowledged. The followers may not know yet that it is committed.
     FirstWrite,
@@ -65,9 +65,9 @@ pub(super) struct Strike {
     pub(super) returning: Option<usize>,
 }
 
-/// A chase in progress.
+/// An active `chase` fault: a sequence of partitions that mostly target the current leader.
 pub(super) struct Chase {
-    /// The position of its fault in the script.
+    /// The index of this chase's fault in the script.
     pub(super) position: usize,
     pub(super) interval: u64,
     pub(super) strike: Strike,
@@ -199,8 +199,8 @@ impl Chase {
     }
 
     fn end_strike(&mut self, now: u64) {
-        // Strike 1 ns later. A replay injects a fault before other events with the same timestamp, which
-        // would put it before its trigger.
+        // Start the next partition 1 ns later. A replay injects faults before other events with the same
+        // timestamp, so without the delay, the partition would precede the event that triggered it.
         self.due = self.due.min(now + 1);
     }
 }

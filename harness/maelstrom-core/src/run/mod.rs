@@ -113,7 +113,7 @@ struct Run<'a> {
     phase: Phase,
     /// When the setup ended.
     began: u64,
-    /// The time of the last interim check of the history, relative to `began`.
+    /// The time at which the partial history was last checked for violations, relative to `began`.
     checked: u64,
 
     directory: Directory,

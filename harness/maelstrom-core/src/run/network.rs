@@ -11,7 +11,8 @@ use crate::place::Notice;
 use crate::router::Packet;
 use crate::services::Service;
 
-/// The default message limit is `MAX_MESSAGES`, plus `MAX_MESSAGES_PER_OP` for each op.
+/// Without `--max-messages`, a run stops after `MAX_MESSAGES` messages, plus `MAX_MESSAGES_PER_OP` for each
+/// op.
 const MAX_MESSAGES: u64 = 500_000;
 const MAX_MESSAGES_PER_OP: u64 = 200;
 /// The maximum number of bytes in flight, or queued for one node.

@@ -25,7 +25,8 @@ const SETUP_TIMEOUT: u64 = 10 * SECOND;
 const FLUSH_TIMEOUT: u64 = SECOND;
 /// The longest message, in bytes.
 const MAX_LINE: usize = 16 << 20;
-/// Longer lines of a log are split.
+/// The number of bytes of an unfinished log line to buffer. Beyond this, the buffer is logged as its own
+/// line.
 const MAX_LOG_LINE: usize = 1 << 20;
 /// The number of log lines to attach to a finding about a node, and the maximum bytes per line.
 const LOG_TAIL: (usize, usize) = (12, 300);
@@ -48,7 +49,7 @@ pub(super) struct Node {
     stdout: Vec<u8>,
     stderr: Vec<u8>,
     log_tail: VecDeque<String>,
-    /// The length of the journal when this process started.
+    /// The index of the first journal entry since the node's latest start.
     journal_start: usize,
 }
 
@@ -203,7 +204,7 @@ impl Run<'_> {
         self.broken(node, Finding { crash, ..Finding::new("crash", sentence) })
     }
 
-    /// Returns the log of the current process of a node.
+    /// Returns the node's standard error output since its latest start.
     fn log_of(&self, node: usize) -> String {
         let Node { log_tail, journal_start, .. } = &self.nodes[node];
         // If the journal has overflowed, use the node's last log lines instead, because the end of the log
@@ -255,14 +256,14 @@ impl Run<'_> {
         log_tail.push_back(json::start_of(&line, LOG_TAIL.1).replace('\t', "    "));
     }
 
-    /// Ends the run with a finding about a node, and the end of its log.
+    /// Returns a `Stop` that attributes `finding` to this node, with the node's last log lines attached.
     fn broken(&mut self, node: usize, finding: Finding) -> Stop {
         self.flush_log(node);
         let output = self.nodes[node].log_tail.iter().cloned().collect();
         self.blame(node, Finding { output, ..finding })
     }
 
-    /// Ends the run with a finding about a node.
+    /// Returns a `Stop` that attributes `finding` to this node, at the current time.
     fn blame(&self, node: usize, finding: Finding) -> Stop {
         Stop::Broken(Finding { node: Some(self.settings.nodes[node]), time: Some(self.now), ..finding })
     }

@@ -25,7 +25,7 @@ use crate::{MILLISECOND, SECOND};
 
 /// How long a client waits for a reply, except in `lin-kv`.
 const TIMEOUT: u64 = 5 * SECOND;
-/// How long the final polls of `kafka` may go on, and the time between two of them.
+/// The time limit for the `kafka` workload's final polls, and the interval between a client's polls.
 pub(super) const FINAL_POLLS: u64 = 10 * SECOND;
 const FINAL_POLL_INTERVAL: u64 = 200 * MILLISECOND;
 /// An op can be this late without delaying later ops. This keeps wakeup latency from lowering the rate.
@@ -96,7 +96,8 @@ impl Run<'_> {
         (0..self.clients.len()).filter(|client| self.clients[*client].open.is_none())
     }
 
-    /// Lets up to `limit` idle writers of a node write immediately, unless a flag has fixed the rate.
+    /// Makes up to `limit` of this node's idle clients write immediately. Only applies to `lin-kv` in
+    /// read-back mode, and only if the user hasn't set `--rate`.
     pub(super) fn begin_burst(&mut self, node: usize, limit: usize) {
         let Settings { workload, reads_back, ref choices, .. } = *self.settings;
         if workload != Workload::LinKv || !reads_back || !choices.contains(&Choice::Rate) {
@@ -147,8 +148,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// If progress is required, makes the run wait until this kind of op is served. A replay has a fixed list
-    /// of ops, and can't be extended.
+    /// If `needs_progress` is set, keeps the run going until an op of this kind is served. Does nothing in a
+    /// replay, whose fixed list of ops can't be extended.
     fn await_service(&mut self, op: &Op) {
         let can_go_on = matches!((self.phase, &self.source), (Phase::Ops { .. }, Source::Generated(_)));
         if self.settings.needs_progress && can_go_on {
@@ -156,7 +157,7 @@ impl Run<'_> {
         }
     }
 
-    /// The op that is due, and its client.
+    /// Takes the next op that is due, and returns it with the index of the client that should invoke it.
     fn take_op(&mut self) -> (usize, Op) {
         let idle = self.idle_clients().collect::<Vec<_>>();
         let time = self.now - self.began;

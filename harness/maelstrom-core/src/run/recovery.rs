@@ -24,7 +24,8 @@ pub(super) struct Recovery {
     unproven_kinds: BTreeSet<String>,
     /// The nodes that were killed or paused, and have not replied since.
     unproven_nodes: BTreeSet<usize>,
-    /// If progress is required: the kinds that were invoked before the time limit, and not served since.
+    /// The kinds of op that were invoked before the time limit, and haven't been served since. Only filled if
+    /// `needs_progress` is set.
     pending_kinds: BTreeSet<String>,
 }
 

@@ -13,10 +13,10 @@ use crate::SECOND;
 use crate::random::Stream;
 use crate::settings::Settings;
 
-/// A `lin-kv` key is retired after this many processes have used it, because each replaced process leaves an
-/// op with an unknown outcome.
+/// A `lin-kv` key is retired after this many client processes have used it, or three per node if that is
+/// more. A process is replaced after each op with an unknown outcome, so this limits such ops per key.
 const PROCESSES_PER_KEY: usize = 20;
-/// How long a client of `kafka` lasts, on average.
+/// The average time until a `kafka` client crashes and is replaced.
 const CLIENT_LIFETIME: u64 = 30 * SECOND;
 /// On average, one in this many `kafka` ops is an `assign`.
 const ASSIGN_EVERY: u32 = 64;
@@ -26,11 +26,11 @@ pub(crate) struct Generator<'a> {
     rng: ChaCha8Rng,
     /// The next element of a set, or the next fresh key.
     next: u64,
-    /// The active keys of transactions and logs, each with the number of its writes.
+    /// The keys that the transaction and `kafka` workloads currently use, each with its write count.
     keys: Vec<(u64, u64)>,
     /// The key of each group of clients in `lin-kv`, with the processes that have used it.
     registers: BTreeMap<usize, (u64, BTreeSet<Process>)>,
-    /// When a client of `kafka` is replaced next, counted from the first op.
+    /// The time of the next simulated crash of a `kafka` client, relative to the start of the workload.
     next_crash: u64,
     pub(crate) read_back: ReadBack,
 }
@@ -79,8 +79,8 @@ impl<'a> Generator<'a> {
         self.next - 1
     }
 
-    /// Generates a `lin-kv` op in read-back mode. Given enough clients, one per node only reads, because the
-    /// others soon block on writes when their leader is partitioned.
+    /// Generates a `lin-kv` op in read-back mode. If each node has at least two clients, one of them only
+    /// reads. That keeps reads flowing while the writers are blocked on a partitioned leader.
     fn op_with_read_back(&mut self, client: usize) -> Op {
         let nodes = self.settings.nodes.len();
         if client < nodes && self.settings.concurrency >= 2 * nodes {
@@ -105,8 +105,8 @@ impl<'a> Generator<'a> {
         users.insert(process);
         let key = Some(Key::new(key.to_string()));
 
-        // Maelstrom rejects a group with too few clients. We let each client in such a group both read and
-        // write.
+        // The last group of clients may have fewer than two per node, which Maelstrom rejects. We instead let
+        // each of its clients both read and write.
         let is_whole = (group + 1) * 2 * nodes <= self.settings.concurrency;
         let reads = if is_whole { client % (2 * nodes) < nodes } else { self.rng.random() };
         let from = self.rng.random_range(0..5);

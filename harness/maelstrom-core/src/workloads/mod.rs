@@ -41,7 +41,7 @@ pub enum Workload {
     PnCounter,
     /// Linearizable registers.
     LinKv,
-    /// Logs with offsets.
+    /// Kafka-style append-only logs, which clients poll by offset.
     Kafka,
     /// Transactions on lists.
     TxnListAppend,
@@ -50,7 +50,7 @@ pub enum Workload {
 }
 
 impl Workload {
-    /// Returns the name of the registered workload that can check this workload's histories, if any.
+    /// Returns the equivalent workload name for `harness check --model`, if there is one.
     pub fn in_registry(self) -> Option<&'static str> {
         match self {
             Workload::Echo => None,

@@ -2,7 +2,8 @@
 //!
 //! Maelstrom reuses five values on one key, so the next write hides a loss, and a stale value often looks
 //! current. Here, every written value is unique. At least half of the ops go to one busy key, which exposes
-//! ordering bugs. The other keys are written once, and are read after the next fault until a read is served.
+//! ordering bugs. Each other key is written once and read back after the next fault heals, with retries until
+//! a read succeeds.
 
 use std::collections::VecDeque;
 

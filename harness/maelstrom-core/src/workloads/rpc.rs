@@ -20,7 +20,7 @@ const DEFINITE_ERRORS: [(i64, &str); 9] = [
     (30, "txn-conflict"),
 ];
 
-/// A request of a client.
+/// A request from a client to a node, with the reply format that the client expects.
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) kind: &'static str,
@@ -185,7 +185,7 @@ fn opaque(text: &str, value: Value) -> Value {
     }
 }
 
-/// The first step of an op.
+/// Starts an op. Returns its first request, or its outcome if it needs no request.
 pub(crate) fn begin(workload: Workload, op: &Op, positions: &mut Positions, is_final: bool) -> Step {
     let value = &op.asked.value;
     let key = op
@@ -224,7 +224,8 @@ pub(crate) fn begin(workload: Workload, op: &Op, positions: &mut Positions, is_f
     })
 }
 
-/// The step after a successful reply. `pending` is the value from [`Step::SendThen`].
+/// Handles a successful reply, and returns the op's next request or its outcome. `pending` is the value from
+/// [`Step::SendThen`].
 pub(crate) fn succeeded(op: &Op, answer: Value, pending: Option<Value>, positions: &mut Positions) -> Step {
     let value = &op.asked.value;
     match op.asked.f.as_str() {

@@ -18,11 +18,11 @@ pub enum Topology {
     Total,
     /// The same as `Tree2`.
     Tree,
-    /// A parent and two children.
+    /// A binary tree, in which each node is linked to its parent and its children.
     Tree2,
-    /// A parent and three children.
+    /// A tree in which each node has up to three children.
     Tree3,
-    /// A parent and four children.
+    /// A tree in which each node has up to four children.
     Tree4,
 }
 

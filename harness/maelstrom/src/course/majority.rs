@@ -1,8 +1,9 @@
 //! Checks that the majority side of a partition makes progress.
 //!
-//! A partition lasts seconds, but a correct Raft may need longer: its leader may backtrack through a long
-//! log, one entry per rejection. A stalled majority is therefore only suspicious. The run is repeated with
-//! that partition extended, and fails only if the majority still makes no progress within [`MAJORITY_TIME`].
+//! A partition lasts only seconds, and a correct Raft may need longer to make progress: its leader may
+//! backtrack through a long log, one entry per rejection. A short stall therefore doesn't prove a bug. The
+//! run is repeated with that partition extended, and fails only if the majority still makes no progress
+//! within [`MAJORITY_TIME`].
 
 use history::NodeId;
 use maelstrom_core::{Fault, Finding, MILLISECOND, PlannedFault, Record, SECOND, Sent};
@@ -11,7 +12,8 @@ use super::rules::of_type;
 
 /// The time within which a partitioned majority must make progress.
 pub(crate) const MAJORITY_TIME: u64 = 60 * SECOND;
-/// Shorter partitions are ignored, because even a fast cluster may not finish an election in less time.
+/// The minimum length of a partition to check for progress. Even a fast cluster may not finish an election in
+/// less time.
 const SUSPECT_TIME: u64 = 2 * SECOND;
 /// Messages sent this soon after a partition starts are ignored, because earlier events may have caused them.
 const GRACE_PERIOD: u64 = 500 * MILLISECOND;
@@ -83,8 +85,8 @@ fn majority(planned: &PlannedFault) -> Option<Vec<String>> {
     Some(block.iter().map(ToString::to_string).collect())
 }
 
-/// True if an earlier fault has shown that writes don't depend on the nodes that this partition cuts off from
-/// the majority. That rules out a fixed primary among those nodes.
+/// True if writes succeeded during an earlier fault that disabled all nodes on this partition's minority
+/// side. That shows that none of those nodes is a fixed primary.
 pub(crate) fn has_served_without_minority(record: &Record, partition: &PlannedFault) -> bool {
     let minority = absent_nodes(partition);
     let mut earlier = record.script.faults.iter().filter(|fault| fault.until <= partition.from);
@@ -106,8 +108,9 @@ fn absent_nodes(planned: &PlannedFault) -> Vec<NodeId> {
     }
 }
 
-/// True if a write began and succeeded during a fault, at a node that wasn't absent. An earlier write
-/// wouldn't count, because a delayed message from an absent node may have completed it.
+/// True if a write began and succeeded during the fault, at a node that the fault didn't stop or cut off. A
+/// write that began earlier doesn't count, because a delayed message from a disabled node may have completed
+/// it.
 fn has_write_during(record: &Record, planned: &PlannedFault) -> bool {
     let absent = absent_nodes(planned);
     let times = record.began + planned.from..record.began + planned.until;

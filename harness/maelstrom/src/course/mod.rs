@@ -148,7 +148,8 @@ pub fn course(args: &CourseArgs, argv: &[String]) -> Result<Exit, Refusal> {
     let Some(name) = &args.step else { return list(args.common.output.json) };
     let test = test_of_step(args, &args.to_case(argv))?;
 
-    // Passing one seed, one case or one part of the seeds doesn't complete a step.
+    // Suggest the next step only after a pass on all default seeds. A single seed, a replay or a `--part`
+    // doesn't complete the step.
     let is_part = test.seeds.as_ref().is_some_and(Seeds::is_part);
     let is_full_grade = args.uses_default_seeds() && !is_part;
 

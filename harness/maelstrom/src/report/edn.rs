@@ -9,7 +9,7 @@ use maelstrom_core::{Counts, Record, Results, SetFigures, Settings, Verdict};
 
 use super::PERCENTILES;
 
-/// A key and its value, which may have several lines.
+/// A formatted EDN keyword and its value. The value may span several lines.
 type Pair = (String, String);
 
 pub(super) fn results(settings: &Settings, record: &Record, results: &Results) -> String {

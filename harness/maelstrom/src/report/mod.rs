@@ -65,7 +65,7 @@ pub(crate) struct Report {
     set: Option<SetFigures>,
     /// The time until a value appears in every read, keyed by percentile.
     stable_latencies_ms: BTreeMap<usize, u64>,
-    /// The number of set elements missing from at least one node's final read.
+    /// The number of set elements that were lost, at one node or more.
     #[serde(skip)]
     missing_values: usize,
     #[serde(skip)]
@@ -134,7 +134,8 @@ pub(crate) fn grade(test: &Test, record: &Record, results: &mut Results) -> Vec<
     targets
 }
 
-/// Grades a run that was made from the script `planned`, and writes its files.
+/// Grades a finished run and writes its run directory. `planned` is the fault and op script that the run
+/// started with.
 pub(crate) fn conclude(
     test: &Test,
     folder: &Folder,

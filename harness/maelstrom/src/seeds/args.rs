@@ -137,7 +137,7 @@ fn from_seed(seed: u64, count: u64) -> Result<Range<u64>, Refusal> {
 }
 
 impl Seeds {
-    /// Selects a single run without reduction, for one variation of a saved failure.
+    /// Returns the seed options for one `harness recheck` run: a single seed, with no reduction.
     pub(super) fn of_variation(seed: u64, replay: Option<CaseFile>, is_real_time: bool) -> Seeds {
         let range = seed..seed.saturating_add(1);
         let mut rule = Rule::default();

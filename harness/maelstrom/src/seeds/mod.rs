@@ -36,7 +36,7 @@ use crate::test::Test;
 
 const DIVERGED: &str = "this is not the recorded run, which failed, so it proves no fix; use `harness recheck` on the case's directory";
 
-/// Runs all seeds of one `--part`, and then reduces the smallest run of each finding.
+/// Runs all seeds of one `--part`. Then, for each distinct finding, reduces the smallest run that had it.
 pub(crate) fn part(tests: &[Test]) -> Result<Exit, Refusal> {
     let [test] = tests else {
         return Err(Refusal::wrong("--part needs a single test, and this challenge has several"));

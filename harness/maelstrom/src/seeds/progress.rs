@@ -9,7 +9,7 @@ use maelstrom_search::{Case, Run};
 use super::trials::Trials;
 use crate::course::{self, MAJORITY_TIME, RequiredProgress};
 
-/// The length of the first extension of a partition whose majority has stalled.
+/// If the majority side of a partition stalls, the first rerun extends the partition by this much.
 const SHORT_EXTENSION: u64 = 5 * SECOND;
 
 impl Trials<'_> {
@@ -30,9 +30,9 @@ impl Trials<'_> {
         Ok(!lacks_success(&self.run_case(&calm)?))
     }
 
-    /// True if the run should be extended to see whether the cluster recovers: the test requires progress,
-    /// the run ended in a stall, and it has only minor findings. A case with a fixed list of ops can't be
-    /// extended.
+    /// True if the run should be extended to see whether the cluster recovers. That is the case if the test
+    /// requires progress, and the run ended in a stall without a more serious finding. A case with a fixed
+    /// list of ops can't be extended.
     pub(super) fn may_be_stuck(&self, case: &Case, run: &Run) -> bool {
         let is_required = self.test.settings.needs_progress && !case.settings.needs_progress;
         // Treat a malformed message or a dead thread as minor, because a stall may affect far more ops.
@@ -110,8 +110,8 @@ impl Trials<'_> {
         }
 
         // A store with a fixed primary may legitimately stall while the primary is cut off. So unless the
-        // test requires majority progress, look for evidence that the store can work without the minority: it
-        // did so earlier in the run, or it does so when this partition is the only fault.
+        // test requires majority progress, report the stall only if the store can work without the minority.
+        // Either it did so earlier in the run, or it does so in a rerun with only this partition.
         let has_served_before = course::has_served_without_minority(record, partition);
         if self.test.majority.is_none() && !has_served_before {
             let alone =

@@ -1,4 +1,4 @@
-//! Reduces the run of a seed if it is invalid, and writes the directory of the result.
+//! Writes the run directory for one seed. An invalid run is reduced first.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Implements [`Engine`] for node programs.
+//! Runs a Maelstrom node program for each seed of a series, by implementing [`Engine`].
 
 use std::ops::Range;
 use std::path::Path;
@@ -23,7 +23,7 @@ use crate::{finding, report};
 
 /// The label for an inconclusive run, in which the faults kept some kind of op from ever succeeding.
 const OVERWHELMED: &str = "some kind of op never succeeded under the faults, but does without them";
-/// The label for a run that was stopped so that the search could continue.
+/// The label for a run that exceeded its budget of system calls or messages, and was stopped.
 const TOO_COSTLY: &str = "a run was cut short by its budget";
 /// The note for a run that passes Maelstrom's checks but would fail with `--strict`.
 const WRONG_PROGRAM: &str =

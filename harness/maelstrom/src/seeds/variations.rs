@@ -26,7 +26,7 @@ use crate::test::Test;
 const MAX_MEASURED_RUNS: u64 = 100;
 const MEASURING_TIME: Duration = Duration::from_secs(15);
 
-/// Identifies the failed run within its command, which may make many runs.
+/// The data in `finding.json` that says which of the saved command's runs failed.
 #[derive(Serialize, Deserialize)]
 struct Setup {
     seed: u64,
@@ -38,7 +38,7 @@ struct Setup {
 
 struct NodeVariations {
     test: Test,
-    /// The reduced case, or the recording of a run in real time.
+    /// The saved ops and faults from `case.json`: either a reduced case or a recording of a real-time run.
     case: Option<CaseFile>,
     is_real_time: bool,
     threads: usize,

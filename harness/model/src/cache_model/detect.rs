@@ -17,7 +17,7 @@ const ROUNDS: [u64; 2] = [20_000, 300_000];
 /// The result of the search for one bug.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Row {
-    /// The bug.
+    /// The bug that was enabled.
     pub bug: Bug,
     /// The violation that the bug causes, if one was found. Its profile is named `walks` if a random walk
     /// found it.

@@ -11,10 +11,10 @@ use super::state::{Shared, State};
 use super::step::{Ask, Step};
 use super::{CacheModel, Failure};
 
-/// The time between two decisions of the policy.
+/// The simulated time between two calls of the cache's shard placement policy.
 const TICK: Duration = Duration::from_millis(25);
-/// The number of ticks within which the cluster must recover. This allows for a node that was removed several
-/// times, which waits up to ten seconds before it gets new shard copies.
+/// The number of ticks within which the cluster must recover. It is large because, after removing a node
+/// several times, the policy waits up to ten seconds before giving that node new shard copies.
 const ROUNDS: usize = 1_200;
 
 impl CacheModel {

@@ -11,9 +11,9 @@ pub enum Milestone {
     Takeover,
     /// A deposed primary holds a response that it can never send.
     Void,
-    /// A node was added to a shard.
+    /// A node joined a shard's set of replicas.
     Added,
-    /// A shard was handed over as planned.
+    /// A primary handed a shard over to another member, without any membership change.
     HandedOver,
     /// A restarted process registered to replace its predecessor.
     Restarted,
@@ -21,7 +21,7 @@ pub enum Milestone {
     Expired,
     /// A shard lost its last copy.
     Lost,
-    /// A member of a shard became its primary through a forced takeover.
+    /// A member forced a takeover, even though that left the shard with too few in-sync replicas.
     Forced,
 }
 

@@ -50,7 +50,7 @@ pub use walk::{Finding, Walks, replay, walk};
 /// A property violation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Failure {
-    /// The client history of this shard is not linearizable.
+    /// A shard's client history is not linearizable. The fields are the shard and the formatted history.
     NotLinearizable(usize, String),
     /// A process halted with a fatal error.
     Fault(NodeId, Fault),
@@ -58,7 +58,7 @@ pub enum Failure {
     Asserted(NodeId, String),
     /// A shard lost its last copy.
     Lost(usize),
-    /// The cluster cannot serve, although there are no faults any more.
+    /// The cluster didn't recover after the faults stopped. The string describes how it is stuck.
     Stuck(String),
 }
 

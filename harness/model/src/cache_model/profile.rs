@@ -11,7 +11,7 @@ pub struct Budget {
     pub writes: u8,
     /// Changes to a shard's primary or members, proposed by a node other than its current primary.
     pub changes: u8,
-    /// Copies of a shard to nodes that do not hold it.
+    /// Transfers of a shard's data to a node that isn't a member yet.
     pub copies: u8,
     /// Handovers of a shard to another primary.
     pub handovers: u8,
@@ -41,7 +41,7 @@ pub struct Profile {
     /// True if a member may take over a shard by force, even though that leaves the shard with fewer than two
     /// members.
     pub forces: bool,
-    /// The steps that run before the search, one per line. See [`Step`](super::Step).
+    /// A script of [`Step`](super::Step)s, one per line, that builds the search's initial state.
     pub setup: &'static str,
     /// The limits on events after the setup.
     pub budget: Budget,

@@ -69,7 +69,7 @@ pub struct State {
     pub(super) nodes: [Shared<Process>; 3],
     /// The messages in flight, as one non-empty stream per sender and receiver, sorted by that pair.
     pub(super) streams: Vec<Stream>,
-    /// Proposals that may be committed.
+    /// The shard map changes that have been proposed to Raft, and may still commit.
     pub(super) proposals: Vec<Shared<Proposal>>,
     /// The client history of each shard.
     pub(super) ops: [Ops; 2],
@@ -89,7 +89,7 @@ pub(super) struct Process {
     pub(super) answers: Vec<Answer>,
 }
 
-/// A response that can't be sent yet.
+/// A client response that is held until the replication progress in `wait` has been reached.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Answer {
     pub(super) shard: usize,
@@ -108,7 +108,7 @@ pub(super) struct Stream {
 }
 
 impl State {
-    /// The latest map.
+    /// Returns the latest committed shard map.
     pub(super) fn map(&self) -> &Shared<Map> {
         self.maps.last().expect("the initial map always exists")
     }

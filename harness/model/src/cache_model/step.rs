@@ -19,7 +19,8 @@ pub enum Step {
     Ask(NodeId, [Ask; 2]),
     /// An idle node sends an empty batch, as a heartbeat.
     Beat(NodeId),
-    /// A primary starts to copy a shard to a node.
+    /// A primary starts to copy a shard to another node. The fields are the primary, the shard and the
+    /// destination.
     Copy(NodeId, usize, NodeId),
     /// A primary aborts copying a shard.
     GiveUp(NodeId, usize),
@@ -38,12 +39,12 @@ pub enum Step {
     CommitTwice(usize),
     /// The proposal at this index is lost.
     Lose(usize),
-    /// A membership change proposed by a non-primary commits. The fields are the shard, its new primary and a
-    /// bitmask of its new members.
+    /// A change to a shard's members, proposed by a node other than its primary, is committed. The fields are
+    /// the shard, its new primary and a bitmask of its new members.
     Change(usize, NodeId, u8),
     /// A process crashes, and a new process starts on its node.
     Restart(NodeId),
-    /// A process proposes to be registered.
+    /// A restarted process proposes to register its new incarnation in the shard map.
     Register(NodeId),
     /// This node's clock reaches the time at which keys expire.
     Expire(NodeId),

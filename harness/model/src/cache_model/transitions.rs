@@ -161,7 +161,8 @@ impl CacheModel {
         }
     }
 
-    /// Adds a step for each valid membership change that a node other than the primary could propose.
+    /// Adds a step for each valid change to a shard's members that a node other than its primary could
+    /// propose.
     fn member_change_steps(&self, state: &State, steps: &mut Vec<Step>) {
         let map = state.map();
         for (shard, known) in map.shards.iter().enumerate() {
@@ -378,7 +379,7 @@ impl CacheModel {
     }
 }
 
-/// The log index of the next entry.
+/// Returns the Raft log index at which the next shard map change commits.
 fn next(state: &State) -> Index {
     state.map().version.next()
 }

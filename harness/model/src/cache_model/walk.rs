@@ -1,9 +1,9 @@
 //! Random walks, which go much deeper than an exhaustive search but prove nothing.
 //!
-//! A copy followed by a takeover takes more than twenty steps, and some bugs need both twice. Each walk
-//! samples its own budget and step weights, so an event that is common in one walk is rare in another, and
-//! some nodes receive messages late. A failing path is reduced by removing steps for as long as it still
-//! fails.
+//! Copying a shard and then replacing its primary takes more than twenty steps, and some bugs need that to
+//! happen twice. Each walk samples its own budget and step weights, so an event that is common in one walk is
+//! rare in another, and some nodes receive messages late. A failing path is reduced by removing steps for as
+//! long as it still fails.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -17,10 +17,10 @@ use super::step::Step;
 use super::{CacheModel, Failure};
 use crate::search::Limits;
 
-/// The result of many random paths.
+/// The combined result of many random walks through the model.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Walks {
-    /// The number of paths.
+    /// The number of random walks that were run.
     pub paths: u64,
     /// The total number of steps in all paths.
     pub steps: u64,

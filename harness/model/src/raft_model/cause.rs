@@ -1,4 +1,5 @@
-//! Encodes a move's input to a node as a number, and charges moves to the budget.
+//! Helpers for *moves*, the Raft model's transitions. Encodes the event that a move gives to a node as a
+//! number, and deducts the move from the budget.
 
 use raft::script::Command;
 use raft::{Change, NodeId};

@@ -1,4 +1,4 @@
-//! Describes a path, and exports it as a golden script.
+//! Describes a counterexample step by step, and exports it as a Raft test script.
 //!
 //! The script runner ([`raft::script`]) is independent of the model checker, with its own network, disks and
 //! clock. If the script also violates a property, that confirms the finding. Steps that scripts can't express
@@ -15,7 +15,7 @@ use crate::intern::Handle;
 use raft::NodeId;
 use stateright::Model as _;
 
-/// One step of a path.
+/// A readable description of one step in a counterexample.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Step {
     /// The script command for this step, or a `#` comment if scripts can't express the step.

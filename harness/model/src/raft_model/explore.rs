@@ -1,4 +1,5 @@
-//! The model in `stateright`'s explorer, with readable states.
+//! Shows the Raft model in `stateright`'s interactive web explorer, with a readable description of each
+//! state.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};

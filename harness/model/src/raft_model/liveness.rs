@@ -49,7 +49,8 @@ impl RaftModel {
             }
     }
 
-    /// True if this node can still take a step that costs no budget.
+    /// True if this node has work left that needs no budget: finishing a disk write, abandoning a leadership
+    /// transfer, or fetching a snapshot.
     fn has_pending(&self, nodes: &[Handle], node: NodeId) -> bool {
         let traits = Traits::of(nodes[place(node)]);
         let abandons = || {

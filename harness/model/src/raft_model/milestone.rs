@@ -31,7 +31,7 @@ pub enum Milestone {
     /// Entries of a log were replaced by those of another leader.
     #[strum(serialize = "overwritten entries")]
     Overwritten,
-    /// A leader commits an entry of an earlier leader.
+    /// A leader commits an entry from an earlier term.
     #[strum(serialize = "a committed entry of an old term")]
     OldEntryCommitted,
     /// A node crashed while it was writing.
@@ -43,7 +43,7 @@ pub enum Milestone {
     /// A node restarted from a disk that was not empty.
     #[strum(serialize = "a restart")]
     Restarted,
-    /// A message was delivered twice, and the second delivery had an effect.
+    /// A message was delivered, and a copy stayed in flight to be delivered again.
     #[strum(serialize = "a duplicated message")]
     Duplicated,
     /// A message was lost on a FIFO link.
@@ -58,7 +58,7 @@ pub enum Milestone {
     /// The promotion of a learner to voter was committed.
     #[strum(serialize = "a promoted learner")]
     Promoted,
-    /// The end of a joint membership is committed.
+    /// The entry that leaves a joint consensus configuration was committed.
     #[strum(serialize = "the end of a joint membership")]
     JointLeft,
     /// The beginning of a log was replaced by a snapshot.

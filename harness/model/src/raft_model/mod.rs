@@ -16,9 +16,9 @@
 //! between two ticks.
 //!
 //! **What is checked** in every state:
-//! - [`Invariants`], which scripts and simulated runs use as well. Their state is a part of the model's
-//!   state, since a property may depend on the past. That costs little: two clusters with different pasts are
-//!   seldom in the same state otherwise.
+//! - [`Invariants`], which scripts and simulated runs use as well. The invariant checker's state is part of
+//!   the model's state, since a property may depend on the past. That adds few states, because clusters with
+//!   different pasts usually differ anyway.
 //! - The client history is linearizable.
 //! - No node fences itself, since no disk is lost, and no assertion of the core fails.
 //! - When nothing more can happen, the cluster can still serve (`liveness.rs`).
@@ -72,7 +72,7 @@ pub enum Failure {
     /// A node halted because its state diverged from the cluster's. That should only happen after disk loss,
     /// which isn't modeled.
     Halted(NodeId, Diverged),
-    /// An assertion of the core failed.
+    /// An assertion in the Raft core failed on this node. The string is the panic message.
     Asserted(NodeId, String),
     /// The client history is not linearizable.
     NotLinearizable(String),
@@ -142,7 +142,8 @@ pub struct RaftModel {
     invariant_checks: Memo<(Handle, Handle, Handle), Result<Handle, Handle>>,
     liveness: Memo<SmallVec<[Handle; 3]>, Option<Handle>>,
     reached: Reached,
-    /// Whether stale messages are removed.
+    /// True to drop in-flight messages from older terms that their receiver ignores, which reduces the number
+    /// of states.
     removes_stale: bool,
 }
 
@@ -184,7 +185,7 @@ impl RaftModel {
         state.failure.map(|failure| self.failures.get(failure))
     }
 
-    /// The milestones of the profile that no visited state has reached so far.
+    /// Returns the profile's required coverage goals that no visited state has reached so far.
     pub fn unreached(&self) -> Vec<Milestone> {
         self.profile.must_reach.iter().copied().filter(|milestone| !self.has_reached(*milestone)).collect()
     }

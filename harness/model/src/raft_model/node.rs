@@ -40,7 +40,7 @@ pub(crate) struct ClusterConfig {
     pub(crate) bugs: Bugs,
     /// The clock settings, or `None` if time doesn't advance.
     pub(crate) clocks: Option<Clocks>,
-    /// The membership changes of the profile.
+    /// The membership changes that may be requested. `Cause::Change` holds an index into this list.
     pub(crate) changes: Vec<Vec<Change>>,
     /// True if disk writes finish immediately.
     pub(crate) instant_writes: bool,
@@ -187,7 +187,7 @@ pub(crate) enum Cause<'a> {
     Snapshot,
     /// The node receives the snapshot that it was offered, which holds this register value.
     Fetch(Value),
-    /// Some time passes.
+    /// The node's clock advances by one tick.
     Tick,
 }
 
@@ -611,8 +611,9 @@ impl Effects {
         self.observed.push(Observation::Started(node.core.clone()));
     }
 
-    /// Normalises the write counters, so that equivalent nodes compare equal. Then reports the core to the
-    /// invariant checks again, because they keep their own copy of its log's write count.
+    /// Resets the node's write counters, so that nodes that differ only in their number of past writes
+    /// compare equal. Then shows the core to the invariant checker again, so that its copy of the log's write
+    /// count is reset too.
     fn settle(&mut self) {
         let node = &mut self.node;
         let lower = node.core.forget_counts();

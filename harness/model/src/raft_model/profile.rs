@@ -22,7 +22,8 @@ pub use deep::DEEP;
 /// The remaining number of times that each kind of event may happen in an execution.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Budget {
-    /// Election timeouts, on any node; at a leader, the same timer checks whether a quorum still responds.
+    /// Election timeouts on any node. On a leader, this timeout triggers a check that a quorum still
+    /// responds.
     pub elections: u8,
     /// Heartbeat timeouts.
     pub heartbeats: u8,
@@ -34,7 +35,8 @@ pub struct Budget {
     pub crashes: u8,
     /// Messages that are delivered twice.
     pub duplicates: u8,
-    /// Lost messages. Only FIFO links need this, because on other links a message may simply never arrive.
+    /// Lost messages. Only FIFO links need this, because a link that reorders messages can simply delay one
+    /// forever.
     pub losses: u8,
     /// Membership change requests.
     pub changes: u8,
@@ -105,7 +107,7 @@ pub struct Profile {
     pub disconnected: &'static [(u16, u16)],
     /// The nodes whose election timers may fire; empty for all.
     pub candidates: &'static [u16],
-    /// The commands that run before the search, one per line. See `setup.rs`.
+    /// The commands that build the search's initial state, one per line. See `setup.rs` for the syntax.
     pub setup: &'static str,
     /// The limits on events after the setup.
     pub budget: Budget,
@@ -114,7 +116,7 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Whether these two nodes exchange no messages.
+    /// True if the profile drops all messages between these two nodes during the search.
     pub(super) fn are_disconnected(&self, one: NodeId, other: NodeId) -> bool {
         self.disconnected.contains(&(one.0, other.0)) || self.disconnected.contains(&(other.0, one.0))
     }

@@ -1,5 +1,6 @@
-//! Removes messages that no node will ever react to. This reduction is checked after each search. It leaves
-//! 243,000 of the 579,000 states of the profile `elections`.
+//! Shrinks the state space by removing in-flight messages that no node will ever react to. For the
+//! `elections` profile, this cuts 579,000 states to 243,000. If a search finds no violation, the removal is
+//! checked for soundness.
 //!
 //! If messages can be reordered, a message can stay in flight forever. States that differ only in such
 //! messages are distinct, which inflates the state space. Most of these messages are replies from an older
@@ -33,7 +34,7 @@ impl RaftModel {
         self
     }
 
-    /// Whether stale messages are removed.
+    /// True if the search drops in-flight messages from older terms that their receiver ignores.
     pub fn removes_stale_messages(&self) -> bool {
         self.removes_stale
     }
@@ -55,7 +56,8 @@ impl RaftModel {
         }
     }
 
-    /// Whether no removed message could have had an effect, and no term on disk ever decreased.
+    /// True if dropping stale messages can't have hidden a violation: no dropped message would have had an
+    /// effect, and no durable term ever decreased. Call this after a search.
     pub fn stale_removal_is_sound(&self) -> bool {
         if !self.removes_stale {
             return true;

@@ -23,7 +23,8 @@ pub struct State {
     pub(super) ops: Ops,
     /// The remaining budget.
     pub(super) budget: Budget,
-    /// The number of nodes that have acted. For symmetry reduction, nodes start in name order.
+    /// The number of nodes that have taken a step. As a symmetry reduction, n1 must take its first step
+    /// before n2, and so on.
     pub(super) active: u8,
     /// The property violation, if any. A failed state has no successors.
     pub(super) failure: Option<Handle>,
@@ -62,11 +63,12 @@ pub enum Move {
     Snapshot(NodeId),
     /// A node fetches the snapshot that it was offered.
     Fetch(NodeId),
-    /// Some time passes on all nodes.
+    /// All nodes' clocks advance by one tick.
     Tick,
 }
 
-/// A message in flight. The tag of its handle holds sender and receiver.
+/// Identifies an in-flight message by its interned handle. The handle's low byte encodes the sender and the
+/// receiver.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct MessageId(pub(super) Handle);
 
@@ -86,7 +88,8 @@ impl MessageId {
     }
 }
 
-/// Flags that describe a node, stored in the tag of its handle.
+/// Flags about a node, such as whether it leads. They are stored in the low byte of its interned handle, so
+/// reading them needs no lookup.
 #[derive(Clone, Copy)]
 pub(super) struct Traits(u8);
 

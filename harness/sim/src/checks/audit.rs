@@ -27,7 +27,7 @@ impl Timeline {
     }
 }
 
-/// The result of an audit.
+/// The violation and the coverage found by checking a finished run's committed log.
 #[derive(Default)]
 pub(crate) struct Findings {
     /// The first violation.

@@ -1,4 +1,4 @@
-//! Setups that several profiles share, and the rates of clocks.
+//! Setup scripts and clock settings that the Raft profiles share.
 
 use super::Clocks;
 
@@ -9,10 +9,11 @@ use super::Clocks;
 /// has not.
 pub(super) const CLOCKS: Clocks = Clocks { election_min: 300, drift: 100, rates: (135, 165) };
 
-/// n1 leads, and all nodes follow it.
+/// A setup in which n1 is the leader, and all nodes follow it.
 pub(super) const ESTABLISHED: &str = "timeout 1\ndeliver";
 
-/// n1 was elected with the vote of n2, took a write, and crashed before it had sent the write to any node.
+/// A setup in which n1 was elected with n2's vote, accepted a write, and crashed before any other node
+/// received it.
 pub(super) const UNREPLICATED_WRITE: &str =
     "timeout 1\ndeliver 1→2\ndeliver 2→1\ndeliver 1→2\ndeliver 2→1\npropose 1\ndrop 1\ncrash 1";
 

@@ -103,7 +103,8 @@ fn bug_list_is_complete() {
     );
 }
 
-/// The script player detects the violations too, using its own network, disks and clock.
+/// Exports counterexamples as scripts, and checks that `raft::script`, which is independent of the model
+/// checker, also finds a violation.
 #[test]
 fn counterexample_as_script_shows_the_violation() {
     // Scripts can express every step of these bugs' counterexamples.

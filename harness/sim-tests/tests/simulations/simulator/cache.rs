@@ -1,4 +1,4 @@
-//! The cache in the simulator.
+//! Tests that run the cache in the simulator under faults, with and without planted bugs.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -130,8 +130,9 @@ fn reduced_trace(name: &str, value: &str) -> String {
     replayed.trace.unwrap()
 }
 
-/// A regression test. With seed 191 the Raft log is slow, so a replaced primary takes a long time to report
-/// its lost writes. The simulator's random proposals must not delay it further.
+/// A regression test. With seed 191, the Raft log is slow, so a replaced primary takes a long time to report
+/// its lost writes. The random shard map changes that the simulator proposes must not flood the log and delay
+/// that report further.
 #[test]
 fn random_proposals_do_not_flood_a_slow_log() {
     let plan = Plan {

@@ -1,4 +1,4 @@
-//! The same seed gives the same run, to the byte.
+//! Tests that simulated runs are deterministic: the same seed gives the same trace, history and digest.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn plan(workload: Name, seconds: u64) -> Plan {
     }
 }
 
-/// Compares traces, histories and digests.
+/// Running a seed twice must give the same trace, history and digest, for every workload.
 #[test]
 fn run_is_identical_when_repeated() {
     for (seed, workload) in (0..).zip(Name::ALL) {

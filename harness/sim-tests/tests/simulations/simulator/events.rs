@@ -1,4 +1,4 @@
-//! The event store in the simulator.
+//! Tests that run the event store in the simulator under faults, with and without planted bugs.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Nodes that execute the log differently are detected during the run, before clients notice.
+//! Tests that the simulator's invariant checks detect a node that applies an uncommitted entry, or executes a
+//! request twice.
 
 use nemesis::{Kind, Kinds};
 use raft::invariants::Property;

@@ -1,4 +1,4 @@
-//! Membership changes and leadership transfers, together with all other faults.
+//! Tests Raft membership changes and leadership transfers in the simulator, combined with other faults.
 
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use raft::{Bug, Bugs};
 use sim::{Plan, RunOptions, RunResult};
 use workload::Name;
 
-/// A run with counters under all faults, with or without sessions.
+/// Runs the counter workload under all simulated faults, with or without client sessions.
 fn run(seed: u64, sessions: bool, bugs: Bugs) -> RunResult {
     let plan = Plan {
         workload: Name::Counter,

@@ -1,4 +1,4 @@
-//! Reducing a failure gives the same result on every machine.
+//! Tests that reducing a simulated failure gives a small case, and doesn't depend on the number of threads.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;

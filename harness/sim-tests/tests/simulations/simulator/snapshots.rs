@@ -56,7 +56,7 @@ fn older_snapshot_replaces_fetch_from_lost_node() {
     assert_eq!(run(&plan, 115, |_| {}, None).outcome, RunOutcome::Passed);
 }
 
-/// Cuts the power at every third disk call of each node. Nightly CI tests the same calls as CI.
+/// Cuts the power at every third disk call of each node, while the nodes take frequent snapshots.
 #[test]
 fn power_cut_during_disk_call_is_survived_with_snapshots() {
     let plan =

@@ -1,4 +1,4 @@
-//! The watches and leases of `raft-node` in the simulator.
+//! Tests the watches and leases of `raft-node` in the simulator, with and without planted bugs.
 
 use std::time::Duration;
 

@@ -45,7 +45,7 @@ pub(crate) fn settle(disk: &SimDisk) {
     }
 }
 
-/// Writes a durable file.
+/// Writes a file, and syncs it and its directory.
 pub(crate) fn put(disk: &mut SimDisk, name: &str, bytes: &[u8]) -> FileId {
     let file = disk.open(name).unwrap();
     disk.write_at(file, 0, Bytes::copy_from_slice(bytes));

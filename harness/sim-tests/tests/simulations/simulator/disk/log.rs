@@ -28,9 +28,9 @@ const SWEPT: [(u64, u64, usize, usize); 3] = [(0, 1, 3, 400), (1, 2, 1, 600), (2
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Acknowledge {
-    /// Acknowledges a group when the log reports it durable.
+    /// Acknowledges a batch of entries when the log reports it durable.
     WhenDurable,
-    /// Acknowledges a group immediately, before it is synced. This is a deliberate bug.
+    /// Acknowledges a batch of entries immediately, before it is synced. This is a deliberate bug.
     Immediately,
 }
 
@@ -62,7 +62,8 @@ fn group(log: &[EntryId], (_, term, count, size): (u64, u64, usize, usize)) -> G
     group
 }
 
-/// The acknowledged log, and the log as it will be after the current group is written.
+/// The log entries that have been acknowledged, and the entries that the log will hold once the current batch
+/// is written.
 #[derive(Default)]
 struct Expected {
     acknowledged: Vec<EntryId>,
@@ -138,8 +139,8 @@ fn write_until(
     expected
 }
 
-/// Repeats the run with a power cut at each call, until a run finishes before the cut. Returns the number of
-/// runs that lost acknowledged data, and the number of cuts.
+/// Repeats a sequence of log writes, cutting the power one disk call later each time, until the writes finish
+/// before the cut. Returns the number of runs that lost acknowledged data, and the number of cuts.
 fn cut_everywhere(seed: u64, acknowledge: Acknowledge) -> (u64, u64) {
     let mut broken = 0;
     for calls in 0..1000 {
@@ -148,7 +149,7 @@ fn cut_everywhere(seed: u64, acknowledge: Acknowledge) -> (u64, u64) {
         let expected = write_all(&disk, acknowledge);
         let whole = !disk.is_cut();
         disk.cut_power();
-        // The power may fail again during recovery.
+        // Schedule a second power cut, which may hit during recovery.
         disk.cut_after(Some(disk.calls() + seed % 5));
         let kept = match open(&disk) {
             Err(_) if disk.is_cut() => {
@@ -184,7 +185,7 @@ fn log_keeps_acknowledged_data_at_any_power_cut() {
     }
 }
 
-/// Checks that the power-cut test can fail, by acknowledging groups before they are synced.
+/// Checks that the power-cut test can fail, by acknowledging entries before they are synced.
 #[test]
 fn acknowledging_before_sync_is_detected() {
     for seed in 0..5 {
@@ -204,8 +205,8 @@ struct CorruptionCounts {
     harmless: u64,
 }
 
-/// Writes many logs, which go idle occasionally and at the end. Stops each after `calls(seed)` disk calls,
-/// alternating between a kill and a power cut, and sometimes syncs another file. Then flips `bits` bits and
+/// Counts how log recovery handles flipped bits over many seeds. For each seed, this writes a log, and
+/// interrupts it with a kill or a power cut after `calls(seed)` disk calls. It then flips `bits` bits and
 /// reopens the log.
 ///
 /// `spares` takes the disk and the number of bits flipped so far, and returns a predicate for the bytes that
@@ -260,8 +261,8 @@ fn corruption_before_erased_stale_bytes_is_detected() {
     assert_eq!(swept.broken, 0);
 }
 
-/// Corruption in the last group can only be detected with the persisted sync position (the mark), which is
-/// stored once. Two flipped bits must not lose data unless the second bit hits the mark.
+/// Corruption in the last batch of entries can only be detected with the persisted sync position (the mark),
+/// which has no second copy. Two flipped bits must not lose data unless the second bit hits the mark.
 #[test]
 fn second_flipped_bit_loses_nothing_except_the_mark() {
     let two = rot_everywhere(&GROUPS, |_| u64::MAX, 2, |disk, before| rot::is_protected(disk, before > 0));

@@ -1,5 +1,6 @@
-//! Compares the disk with a simple reference under random changes. The reference copies whole files at each
-//! sync, and knows for every byte which values a power cut may leave.
+//! Applies random file operations to the simulated disk and to a simple reference model, and compares them.
+//! The reference keeps every version of a file since its last sync, so it knows which values a power cut may
+//! leave in each byte.
 
 use std::collections::{BTreeMap, BTreeSet};
 

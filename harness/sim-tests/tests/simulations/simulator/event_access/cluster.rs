@@ -17,7 +17,7 @@ use wal::{Identity, MemoryDisk};
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const TICK: Duration = Duration::from_millis(5);
-/// The probability that the faults change in a tick.
+/// The probability, per tick, of injecting or healing a fault.
 const FAULT_PROBABILITY: f64 = 1.0 / 200.0;
 
 struct Node {
@@ -65,7 +65,7 @@ impl Cluster {
         NODES[self.rng.random_range(0..NODES.len())]
     }
 
-    /// A node's own state, which may lag.
+    /// Returns this node's local copy of the event store, which may lag behind the leader's.
     pub(super) fn store(&self, id: NodeId) -> &Store {
         self.nodes[&id].replica.machine().store()
     }

@@ -88,7 +88,7 @@ struct Attempt {
     passed_locally: bool,
 }
 
-/// How often the runs reached the situations that the test is about.
+/// Counts of the scenarios that the runs exercised. The test fails if they are too low.
 #[derive(Debug, Default)]
 struct Coverage {
     allowed: u64,
@@ -103,15 +103,15 @@ struct Coverage {
 struct Run<'a> {
     cluster: Cluster,
     coverage: &'a mut Coverage,
-    /// For each grant, whether its revocation was acknowledged.
+    /// True at index i if the revocation of user i's access was acknowledged.
     revoked: Vec<bool>,
-    /// The admin's remaining commands for the latest grant.
+    /// The admin's remaining commands for granting and then revoking the latest user's access.
     commands: VecDeque<Bytes>,
     admin_call: Option<CallId>,
     /// The time at which the admin's call times out, or at which the next call starts.
     admin_due: Mono,
-    /// The credentials from the last login, by grant. Clients keep using them after a revocation, as a
-    /// long-lived connection would.
+    /// The credentials from each user's last login, by user number. Clients keep using them after a
+    /// revocation, as a long-lived connection would.
     logins: BTreeMap<usize, Caller>,
     attempts: BTreeMap<CallId, Attempt>,
 }

@@ -19,7 +19,7 @@ use replica::{Call, CallId, Outcome};
 
 use self::cluster::{AuthCall, Cluster, NODES};
 
-// All durations are numbers of steps.
+// These durations are in simulation steps of 10 ms.
 const RUN_LENGTH: u64 = 2000;
 const FAULT_LENGTH: u64 = 150;
 const ADMIN_RETRY_INTERVAL: u64 = 12;
