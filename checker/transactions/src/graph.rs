@@ -107,7 +107,8 @@ impl Edges {
     }
 }
 
-/// Two chains of auxiliary nodes that precede the prefixes and suffixes of a list of transactions.
+/// Two chains of auxiliary graph nodes that can order a transaction before all of `others` with at most two
+/// edges, instead of one edge each.
 #[derive(Debug, Default)]
 pub(crate) struct BeforeEach {
     /// The transactions, in ascending order.
@@ -139,8 +140,8 @@ impl BeforeEach {
 pub(crate) enum Paths {
     /// Allows edge types up to and including this one, in the order of [`Why`].
     Upto(Why),
-    /// Like `Upto`, but without two consecutive [`Why::Replaced`] edges. Snapshot isolation forbids such
-    /// cycles.
+    /// Like `Upto`, but a path may not have two consecutive [`Why::Replaced`] edges. Snapshot isolation
+    /// forbids every cycle that meets this restriction.
     Apart(Why),
 }
 

@@ -41,7 +41,7 @@ struct Replay<'a> {
     readers: Vec<u32>,
     /// Maps the (list, element) of each indeterminate append to whether any read observed it.
     indeterminate: FxHashMap<(u32, i64), bool>,
-    /// How many steps may still be tried.
+    /// The number of micro-op executions that may still be attempted before the greedy pass gives up.
     budget: usize,
 }
 

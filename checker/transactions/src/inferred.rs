@@ -42,7 +42,7 @@ pub(crate) struct Read {
     /// True if the transaction appends to this version, which must therefore be current at every isolation
     /// level.
     pub(crate) extends: bool,
-    /// Where the version comes from, if only one source is possible.
+    /// The transaction or initial state that produced `version`, if there is exactly one candidate.
     pub(crate) source: Option<Source>,
 }
 
@@ -55,12 +55,12 @@ pub(crate) enum Version {
     Prefix(usize),
 }
 
-/// Where a version comes from.
+/// The origin of a version of a key: the initial state or a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Source {
     /// The key's initial state.
     Initial,
-    /// This transaction wrote it.
+    /// The transaction with this index wrote the version.
     Writer(Node),
 }
 

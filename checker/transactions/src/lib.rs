@@ -67,11 +67,12 @@ type Transaction = Attempt<Txn, TxnRead>;
 /// The results of checking a history.
 #[derive(Clone, Debug)]
 pub struct Findings {
-    /// Whether the expected level holds.
+    /// The verdict for the isolation level that was checked.
     pub verdict: Verdict,
     /// All kinds of anomalies that were found, including those that the expected level allows.
     pub anomalies: Vec<Kind>,
-    /// The strongest level that is not refuted.
+    /// The strongest isolation level that allows all the anomalies found. `None` if even read committed is
+    /// violated.
     pub strongest: Option<Isolation>,
     /// The number of values read that have more than one possible writer. Such values slow down the check.
     pub ambiguous: usize,

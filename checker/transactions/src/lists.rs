@@ -200,10 +200,11 @@ impl<'a> List<'a> {
 }
 
 impl<'a> Lists<'a> {
-    /// Compares each read with the longest one and with the earlier steps of its transaction.
+    /// Checks each list read against the longest read of that list, and against the earlier steps of its own
+    /// transaction.
     fn check_reads(&mut self, inferred: &mut Inferred<'_>, transactions: &[&Transaction], initial: &[i64]) {
-        // The reads that their transaction follows with an append. Two such reads of one version are a lost
-        // update.
+        // Collect the reads after which the same transaction appends to the list. If two transactions do that
+        // with the same version, it is a lost update.
         let mut updates = Vec::new();
         let mut uses: FxHashMap<u32, Use> = FxHashMap::default();
         for (by, transaction) in

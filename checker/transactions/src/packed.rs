@@ -1,4 +1,5 @@
-//! A history of transactions in a third of the memory of a [`History`].
+//! A compact representation of a transaction history, which takes about a third of the memory of a
+//! [`History`].
 //!
 //! Reads make up most of a list-append history, and each is normally a prefix of the longest read of its
 //! list. Only the longest read is stored, and the others are stored as lengths. Keys and errors are interned,
@@ -46,7 +47,7 @@ pub struct Packed {
 pub(crate) struct Entry {
     process: Process,
     pub(crate) invoked: Moment,
-    /// Equal to `invoked` while the transaction is open.
+    /// The index and time of the completion. Equal to `invoked` while the transaction is open.
     pub(crate) completed: Moment,
     pub(crate) end: End,
     database: u32,
@@ -222,7 +223,7 @@ impl Packed {
     pub(crate) fn split(&self, order: &[Node]) -> Vec<(Database<'_>, Vec<Node>)> {
         let empty = |key| (Database { packed: self, key, members: Vec::new() }, Vec::new());
         let mut parts: Vec<_> = self.databases.items.iter().map(Option::as_ref).map(empty).collect();
-        // The number of each transaction within its database.
+        // Map each transaction to its index within its own database.
         let mut numbers = Vec::with_capacity(self.entries.len());
         for (node, entry) in (0..).zip(&self.entries) {
             let members = &mut parts[entry.database as usize].0.members;
@@ -289,7 +290,8 @@ impl Packed {
     }
 }
 
-/// The transactions that share a `key`.
+/// The transactions whose history lines have the same top-level `key`. They are checked as an independent
+/// database.
 pub(crate) struct Database<'a> {
     packed: &'a Packed,
     pub(crate) key: Option<&'a Key>,

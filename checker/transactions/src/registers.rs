@@ -111,7 +111,8 @@ pub(crate) fn read<'a>(
 }
 
 impl Registers {
-    /// Compares a read with the earlier steps of its transaction, and with the writes of others.
+    /// Checks a register read against the earlier steps of its own transaction, and looks for the write that
+    /// it observed. Records an anomaly if no write fits.
     fn check_read(
         &mut self,
         inferred: &mut Inferred<'_>,

@@ -87,7 +87,8 @@ pub(crate) fn explains(
         && (level.timing < Timing::RealTime || respects_real_time(transactions, &starts, &commits))
 }
 
-/// Whether each transaction starts after the earlier acknowledged ones of its process have committed.
+/// True if each transaction starts after all earlier acknowledged transactions of the same process have
+/// committed.
 fn respects_sessions(
     transactions: &(impl Stored + ?Sized),
     starts: &[Option<u32>],
@@ -190,8 +191,8 @@ impl Database<'_> {
         is_same(self.initial, seen) || is_of_this_key && self.versions.contains(&(key.clone(), version(seen)))
     }
 
-    /// Applies the writes of a transaction. Returns `false` if another one has written one of its keys since
-    /// its start.
+    /// Applies the writes of a transaction. Returns `false` on a write-write conflict: another transaction
+    /// committed a write to the same key after this transaction started.
     fn commit(&mut self, transaction: &Transaction, start: u32, place: u32) -> bool {
         for op in &transaction.op.0 {
             let (MicroOp::Append(key, _) | MicroOp::Write(key, _)) = op else { continue };

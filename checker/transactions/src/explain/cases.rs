@@ -5,7 +5,8 @@ use crate::graph::Node;
 use crate::inferred::Source;
 use crate::search::{Alternative, Argument, Claim, Objection, Premise};
 
-/// The maximum number of arguments in a sentence. `MAX_ALTERNATIVES` applies to each argument.
+/// The maximum number of proof steps that an explanation spells out. `MAX_ALTERNATIVES` limits the cases
+/// listed within each step.
 const MAX_ARGUMENTS: usize = 6;
 const MAX_ALTERNATIVES: usize = 4;
 

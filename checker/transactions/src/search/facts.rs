@@ -52,7 +52,8 @@ pub(super) struct Fact {
     is_retracted: bool,
 }
 
-/// Why an answer is impossible.
+/// The proof that one answer to a choice point of the search is impossible, with the assumptions that the
+/// proof depends on.
 pub(super) struct Refutation {
     pub(super) answer: Answer,
     pub(super) cause: Cause,
@@ -147,7 +148,8 @@ impl Facts {
         union(of_premises.chain(of_refutations))
     }
 
-    /// How many bytes were allocated since the last call.
+    /// Returns the estimated bytes allocated for facts and refutations since the previous call, and resets
+    /// that count.
     pub(super) fn growth(&mut self) -> usize {
         std::mem::take(&mut self.bytes)
     }

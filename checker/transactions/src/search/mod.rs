@@ -47,7 +47,8 @@ const BYTES_PER_WRITE: usize = 80;
 /// The step budget of `with_timely_writes`, per transaction and per read.
 const STEPS_WITH_TIMELY_WRITES: u64 = 2_000;
 
-/// The initial limit on dead ends without progress, after which the search restarts.
+/// The number of times that the search may backtrack without progress before it restarts. The limit grows if
+/// the search gets stuck in the same region again.
 const INITIAL_MAX_DEAD_ENDS: usize = 200;
 /// The initial radius, in positions of the order, of the window in which [`saturate`] infers edges after the
 /// search gets stuck.
@@ -62,13 +63,15 @@ thread_local! {
 
 /// The result of a search.
 pub(crate) enum Outcome {
-    /// A witness, in the format that [`explains`](crate::replay::explains) expects.
+    /// An order of the transactions that satisfies the level, in the format that
+    /// [`explains`](crate::replay::explains) expects.
     Order(Vec<Node>),
-    /// No order exists.
+    /// No order of the transactions satisfies the level, as this anomaly proves.
     Refuted(Anomaly),
 }
 
-/// Searches for an order that explains the history at the level, which is at least read committed.
+/// Searches for an order of the transactions that satisfies `problem.level` and explains every read. The
+/// level must be at least read committed.
 pub(crate) fn search(problem: &Problem<'_>, meter: &mut Meter) -> Result<Outcome, Limit> {
     let paths = problem.level.paths();
     meter.reserve(2 * Order::size(problem.graph, paths) + BYTES_PER_WRITE * problem.accesses.writes.len())?;

@@ -1,4 +1,5 @@
-//! Maintains a topological order of points while edges are added.
+//! Maintains a topological order of points (transactions, or their starts and commits) while the search adds
+//! dependency edges.
 //!
 //! When a new edge points backwards, its source and any ancestors after the target are *pulled* to just
 //! before the target. All other points keep their relative order (Marchetti-Spaccamela, Nanni and Rohnert,

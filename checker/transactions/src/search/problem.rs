@@ -1,4 +1,4 @@
-//! The input of a search, and the possible answers to each question.
+//! The input of the search for a commit order, and the alternatives at each of its choice points.
 
 use rustc_hash::FxHashMap;
 
@@ -14,7 +14,7 @@ pub(crate) struct Problem<'a> {
     pub(super) transactions: &'a [&'a Transaction],
     pub(super) graph: &'a Graph,
     pub(super) accesses: &'a Accesses<'a>,
-    /// How many keys there are.
+    /// The number of distinct keys that the transactions access.
     pub(super) keys: usize,
     pub(super) level: Level,
     /// The offset of each transaction's reads in `accesses`. `first_write` has the offsets of its writes.

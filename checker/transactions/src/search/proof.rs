@@ -38,7 +38,8 @@ pub(crate) enum Claim {
     ReadsInitial { key: u32, by: Node },
 }
 
-/// A claim that cannot be true.
+/// One case of a proof by cases: a claim about the order of transactions, and the reason why it is
+/// impossible.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Alternative {
     pub(crate) claim: Claim,
