@@ -103,7 +103,7 @@ fn is_in_named(name: u8, byte: u8) -> bool {
         b'z' => byte == 0,
         _ => return byte == name,
     };
-    // A capital letter names the complement.
+    // An uppercase letter negates the class. For example, `%D` matches any non-digit.
     is_in != name.is_ascii_uppercase()
 }
 
@@ -134,7 +134,7 @@ fn parse_class(pattern: &[u8]) -> Parsed<'_, Class<'_>> {
         [b'%', name, rest @ ..] => Ok((Class::Escaped(*name), rest)),
         [b'.', rest @ ..] => Ok((Class::Any, rest)),
         [b'[', rest @ ..] => {
-            // The first member of a set may be `]`.
+            // Find the closing `]`. Skip the set's first member, which may be a literal `]`.
             let mut end = usize::from(rest.starts_with(b"^"));
             loop {
                 let member = rest.get(end).ok_or("malformed pattern (missing ']')")?;

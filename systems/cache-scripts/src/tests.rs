@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// A host that replies with each command's word count, and aborts the script after this many `may_go_on`
-/// calls.
+/// A test host that replies to each command with its word count. The field is the number of `may_go_on` calls
+/// left before the host aborts the script.
 struct Counting(u32);
 
 impl Host for Counting {
@@ -19,8 +19,8 @@ impl Host for Counting {
     fn log(&mut self, _: &str) {}
 }
 
-/// Makes `t` a small table whose length is 2^28. Its hash part has free slots, so that Lua builds no array
-/// part.
+/// Lua code that builds a small, sparse table `t` for which `#t` is 2^28. It first creates free hash slots,
+/// so that Lua doesn't move the integer keys to an array.
 const HOLES: &str =
     "local t = {} for i = 1, 60 do t['k' .. i] = 1 end t.k0, t.k61, t.k62, t.k63, t.k64 = 1, 1, 1, 1, 1
     for i = 0, 28 do t[2 ^ i] = 1 end assert(#t == 2 ^ 28)";

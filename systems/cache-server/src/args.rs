@@ -1,4 +1,4 @@
-//! The command line. All flags are checked before the program does anything else.
+//! Defines and validates the command-line flags of `cache-server`.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -260,7 +260,7 @@ pub(crate) struct Plan {
     pub(crate) fault_dir: Option<PathBuf>,
     /// The cluster that this node belongs to, if any.
     pub(crate) cluster: Option<ClusterPlan>,
-    /// The password of the default user. It is not empty.
+    /// The password of the `default` user. An empty password is stored as `None`.
     pub(crate) password: Option<String>,
     pub(crate) acl_file: Option<PathBuf>,
     pub(crate) max_clients: Option<NonZero<usize>>,
@@ -347,7 +347,8 @@ pub(crate) enum BadFlags {
 }
 
 impl Flags {
-    /// Checks everything that can be checked without sockets, and reads the certificates.
+    /// Validates the flags, loads the TLS certificates, and returns the server's configuration. Opens no
+    /// sockets.
     pub(crate) fn plan(&self) -> Result<Plan, BadFlags> {
         let ports = self.tls.load(&self.cluster)?;
         let at = |port| SocketAddr::new(self.bind, port);
@@ -554,7 +555,8 @@ mod tests {
         assert!(cluster(&[]).check_peer_port().is_ok());
         assert!(matches!(cluster(&[exposed]).check_peer_port(), Err(BadFlags::OpenPeerPort(_))));
 
-        // The two flags give the same digest, so a cluster can switch between them in a rolling restart.
+        // `--requirepass` and `--peer-password-file` must give the same peer password digest, so that a
+        // cluster can switch between them in a rolling restart.
         let from_flag = cluster(&[exposed, "--requirepass", "sesame"]);
         let from_file =
             cluster(&[exposed, "--requirepass=other", "--peer-password-file", file.path().to_str().unwrap()]);

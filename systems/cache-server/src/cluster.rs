@@ -82,7 +82,7 @@ pub(crate) struct Cluster {
     timers: Timers,
     /// The `--async-window` that this node requested, or `None` for synchronous replication.
     window: Option<Duration>,
-    /// The placement that the flags require.
+    /// The shard placement strategy from `--placement`, if given.
     strategy: Option<Strategy>,
     /// True if the flags require an unsharded cluster.
     pub(crate) requires_unsharded: bool,
@@ -108,7 +108,7 @@ pub(crate) enum Stop {
     /// `--placement` or `--unsharded` contradicts the existing cluster.
     #[error("{0}")]
     Placement(#[from] PlacementError),
-    /// The Raft node has ended: the reason and the exit code.
+    /// The Raft thread has stopped. Holds the error message and the process's exit code.
     #[error("{0}")]
     Raft(String, u8),
 }
@@ -128,7 +128,8 @@ pub(crate) struct ClusterUpdates {
 }
 
 impl Cluster {
-    /// Waits until the Raft node has started.
+    /// Creates this node's cluster state. Blocks until the Raft thread has started and reported the node's
+    /// ID.
     pub(crate) fn start(
         plan: &ClusterPlan,
         clients: SocketAddr,
@@ -227,7 +228,8 @@ impl Cluster {
         self.control.requests.try_send(Request::Decide(asker, proposal)).is_ok()
     }
 
-    /// Checks that a feature is enabled. If it isn't, this starts to enable it.
+    /// Returns `Ok` if the feature is enabled in the cluster. Otherwise, asks Raft to enable it, and returns
+    /// `Refusal::Later` or the error of a recent attempt.
     pub(crate) fn require(&mut self, feature: Feature) -> Result<(), Refusal> {
         if feature.is_enabled(self.node.map()) {
             return Ok(());
@@ -271,9 +273,11 @@ impl Cluster {
         listed.map(|(node, (shard, _))| (*shard, *node)).collect()
     }
 
-    /// Turns a `MOVED` error at offset `from` into `ASK`, if it concerns the one slot for which this node is
-    /// still listed after handing over its shards. After `MOVED`, the client would reload the slot map and
-    /// come straight back here.
+    /// Rewrites a `MOVED` reply at offset `from` to `ASK`, if `CLUSTER SLOTS` still lists this node for that
+    /// slot.
+    ///
+    /// A node stays listed for one slot just after handing over its last shard. `MOVED` would make the client
+    /// reload that list and come straight back.
     pub(crate) fn redirect(&self, replies: &mut Vec<u8>, from: usize) {
         if !self.drained.contains_key(&self.node.id()) {
             return;
@@ -663,11 +667,11 @@ fn announced(plan: &ClusterPlan, clients: SocketAddr) -> String {
 enum Processed {
     /// No more messages can be processed for now.
     All,
-    /// There is more to read.
+    /// The stream has more messages, which must wait for the next event loop pass.
     Some,
     /// The stream has to be closed.
     End,
-    /// The stream has to become a client connection.
+    /// The stream carries a relayed client, and must become a client connection.
     Link(relay::Header),
 }
 

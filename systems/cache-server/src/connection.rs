@@ -95,9 +95,9 @@ pub(crate) struct Connection {
     pub(crate) left: bool,
     /// True if the socket may have unread data. Readiness events are edge-triggered.
     pub(crate) readable: bool,
-    /// Whether the client has closed its side: the end of the stream follows the remaining bytes.
+    /// True if the client has closed its sending side. The socket may still have unread data.
     pub(crate) hung_up: bool,
-    /// Whether nothing more is read, and the connection closes when all replies are sent.
+    /// True if the server has stopped reading, and will close the connection once all replies are sent.
     pub(crate) closing: bool,
     /// True if no further requests are executed, even if they have already been read.
     pub(crate) has_quit: bool,
@@ -113,7 +113,7 @@ pub(crate) enum Blocked {
     Replicas(Waiting),
     /// The client is waiting for the Raft thread, after a command such as `CACHE STATUS` or `CLUSTER FORGET`.
     Status,
-    /// A blocking command waits for an element.
+    /// A command such as `BLPOP` is waiting for data in one of its keys.
     Keys(Ticket),
     /// The client is paused briefly after a failed login.
     FailedLogin,

@@ -1,5 +1,5 @@
-//! The Raft node of a process, on a thread of its own. It replicates the cluster map, and sends every change
-//! to the event loop.
+//! Runs this process's Raft node on a separate thread. Raft replicates the cluster map, which assigns shards
+//! to nodes, and this thread passes each new map to the event loop.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -46,14 +46,14 @@ const UNKNOWN_OUTCOME: &str = "CLUSTERDOWN it is not known whether this took eff
 /// The response when there is no leader.
 const NO_LEADER: &str = "CLUSTERDOWN no leader answers";
 
-/// Events for the event loop.
+/// The events that the Raft thread and the signal handler send to the event loop.
 #[derive(Debug)]
 pub(crate) enum Event {
     /// The Raft node has started with this ID.
     Started(NodeId, Members),
-    /// The map has changed.
+    /// Raft has applied a new version of the cluster map.
     Map(Arc<Map>),
-    /// Another process has connected.
+    /// A peer has opened a non-Raft connection to the peer port, such as a replication stream.
     Connected(node::Other),
     /// The response to an operator's request, such as [`Request::Status`] or [`Request::Forget`].
     Status(Asker, Result<String, String>),
@@ -65,7 +65,7 @@ pub(crate) enum Event {
     Leave,
     /// This process was asked to stop a second time.
     ForceExit,
-    /// The Raft node has ended: the reason and the exit code.
+    /// The Raft node has stopped. Holds the error message and the process's exit code.
     Ended(String, u8),
 }
 
@@ -237,7 +237,7 @@ async fn run(
     }
 }
 
-/// Removes the node with this id or name.
+/// Executes `CLUSTER FORGET`: removes the node with this ID or name from the cluster.
 async fn forget(
     handle: &node::Handle<Machine>,
     own: NodeId,
@@ -276,8 +276,8 @@ async fn forget_unregistered(members: &Members, name: &str, map: &Map) -> Result
     if !map.is_founded() {
         return Err("ERR the cluster is still waiting for its initial nodes".to_owned());
     }
-    // If the node registers meanwhile, housekeeping notices that Raft has removed it, and removes it from the
-    // map.
+    // Remove the node from Raft only. If it registers in the cluster map meanwhile, the `housekeeping` task
+    // removes it from the map too.
     let removal = |known: &Membership| known.contains(node).then_some(Change::Remove(node)).ok_or(());
     match tokio::time::timeout(DECISION_TIMEOUT, members.0.change(removal)).await {
         Ok(Ok(Outcome::Failed(why))) => Err(format!("CLUSTERDOWN {why}")),

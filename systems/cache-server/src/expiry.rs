@@ -16,7 +16,8 @@ use crate::server::Server;
 const BUDGET: [Duration; 2] = [Duration::from_micros(500), Duration::from_millis(50)];
 /// The number of keys that are removed between two readings of the clock.
 const STEP: usize = 64;
-/// The pause after a cluster node has found nothing to remove, because each search visits all shards.
+/// How long a cluster node pauses expiry after finding no expired keys. Each search is costly, because it
+/// visits all shards.
 const CLUSTER_PAUSE: Duration = Duration::from_millis(10);
 
 /// The state of background expiry between passes.

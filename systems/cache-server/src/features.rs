@@ -128,8 +128,8 @@ pub(crate) async fn enable(handle: &Handle<Machine>, feature: Feature) -> Result
         }
         if let Some(advice) = handle.needs_upgrade(&outcome) {
             error = format!("ERR {name} are not enabled: {advice}");
-            // Give up only if all members have started. Until then, a member may just appear to run an old
-            // version.
+            // Stop retrying only if all members have started. A member that hasn't started yet looks the same
+            // as one that needs an upgrade.
             if have_all_started(handle) {
                 break;
             }

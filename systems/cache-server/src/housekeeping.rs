@@ -28,7 +28,8 @@ pub(crate) async fn run(handle: Handle<Machine>, own: NodeId, map: watch::Receiv
             if let Some(node) = map.removed_before(&members) {
                 drop(handle.write(Proposal::Leave { node }.encode(), None).await);
             }
-            // A removal may be rejected while another is in progress. The next check retries it.
+            // Remove forgotten nodes from Raft. Ignore failures, such as a concurrent membership change,
+            // because the next iteration retries.
             for node in map.forgotten.iter().copied().filter(|node| members.contains(*node)) {
                 let removes =
                     |members: &Membership| members.contains(node).then_some(Change::Remove(node)).ok_or(());

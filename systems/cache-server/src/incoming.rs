@@ -62,7 +62,7 @@ impl Incoming {
         })
     }
 
-    /// Reads into `piece`, and appends it to the received bytes.
+    /// Reads from the socket into `self.bytes`, using `piece` as a scratch buffer.
     pub(crate) fn read(&mut self, piece: &mut [u8]) -> io::Result<()> {
         match self.stream.read(piece) {
             Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
@@ -79,7 +79,8 @@ impl Incoming {
         }
     }
 
-    /// The next handshake or message, if it has arrived completely. A wrong password is `PermissionDenied`.
+    /// Decodes the next handshake or message, or returns `None` if it is incomplete. Fails with
+    /// `PermissionDenied` if the peer's password is wrong.
     pub(crate) fn next(&mut self, password: &Password) -> io::Result<Option<Decoded>> {
         let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why);
         if self.protocol.is_none() {

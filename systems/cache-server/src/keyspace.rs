@@ -13,7 +13,8 @@ use crate::pubsub::{Kind, Publication};
 use crate::server::Server;
 
 impl Server {
-    /// Makes the store record only the events that someone needs, because recording slows writes down.
+    /// Tells the store which keyspace events to record: only those needed for notifications or blocked
+    /// clients, because recording slows writes down.
     pub(crate) fn select_events(&mut self) {
         let mut classes = self.settings.notifications;
         if self.waiters.len() > 0 {

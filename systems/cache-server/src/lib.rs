@@ -162,8 +162,8 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     }
 }
 
-/// Loads the users, and checks that no port lets clients bypass them. `protected_mode` is the error to report
-/// if other hosts could connect without a password.
+/// Loads the ACL users, and checks that no port lets clients bypass authentication. `protected_mode` is the
+/// error to report if other hosts could connect without a password.
 fn load_users(plan: &Plan, users: Users, protected_mode: Option<ConfigError>) -> Result<Acl, Box<dyn Error>> {
     let has_users = users.iter().len() > 1 || plan.acl_file.is_some();
     let options = acl::Options {

@@ -1,4 +1,4 @@
-//! Applies changes of the users to open connections, and slows down clients that fail to log in.
+//! Applies reloaded ACL users to open connections, and slows down clients that fail to log in.
 //!
 //! A request is checked when it is executed, so most revocations need no further action. This module handles
 //! the access that outlasts a request: the login itself, subscriptions, blocked commands and key tracking.
@@ -74,7 +74,7 @@ impl Server {
 
     pub(crate) fn load_users_if_requested(&mut self) {
         if self.is_load_requested.swap(false, Ordering::SeqCst) {
-            // The error is logged, and there is no client to report it to.
+            // Ignore the error. `load_users` has logged it, and there is no client to report it to.
             let _ = self.load_users("SIGHUP");
         }
     }
@@ -119,9 +119,9 @@ impl Server {
             return None;
         }
 
-        // The protocol can't report that a subscription was revoked, so Redis disconnects such clients too.
-        // This check also applies if the user is unchanged, because the client may have subscribed as a
-        // different user.
+        // Disconnect a client that has a subscription which its user may not have, as Redis does. Check this
+        // even if the user's rules are unchanged, because the client may have subscribed before switching
+        // users.
         let commands =
             [(Kind::Channel, "subscribe"), (Kind::Pattern, "psubscribe"), (Kind::Shard, "ssubscribe")];
         for (kind, command) in commands {
@@ -133,7 +133,8 @@ impl Server {
         Some(login)
     }
 
-    /// Returns how long the event loop may sleep before a pause ends.
+    /// Returns the time until the next client's delay after a failed login ends, which limits how long the
+    /// event loop may sleep.
     pub(crate) fn until_next_pause_ends(&self) -> Option<Duration> {
         self.pauses.front().map(|pause| pause.until.saturating_duration_since(Instant::now()))
     }
@@ -146,8 +147,8 @@ impl Server {
                 connection.blocked.take_if(|blocked| matches!(blocked, Blocked::FailedLogin));
                 turns.push(place);
             } else {
-                // The connection is taken out because it is still running a slow script in the same
-                // transaction. Try again later.
+                // The connection is missing from `connections` because it is running a slow script, in the
+                // same transaction as the failed login. Try again later.
                 self.pauses.push_back(Pause { until: Instant::now() + FAILED_LOGIN_PAUSE, ..pause });
             }
         }

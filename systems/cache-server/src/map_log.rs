@@ -57,7 +57,7 @@ impl MapLog {
     }
 }
 
-/// Logs the shards that a new map has reset to empty.
+/// Logs the shards that lost their last copy, and that the new cluster map therefore restarts empty.
 pub(crate) fn log_losses(own: &Node, new: &Map) {
     let old = own.map();
     // Ignore maps from before this process registered, whose losses are just being replayed from the Raft

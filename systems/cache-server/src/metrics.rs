@@ -79,7 +79,7 @@ impl Metrics {
         self.0[0].load(Ordering::Relaxed) != 0
     }
 
-    /// Updates the values of a process without a cluster.
+    /// Updates the metrics of a standalone server.
     pub(crate) fn update_without_cluster(&self, keys: usize, clients: usize, counts: Counts) {
         let now = [keys as u64, clients as u64, counts.commands, counts.hits, counts.misses];
         for (figure, now) in self.0[WITHOUT_CLUSTER].iter().zip(now) {
@@ -87,7 +87,7 @@ impl Metrics {
         }
     }
 
-    /// The metrics of a process without a cluster.
+    /// Returns the metrics that apply to a standalone server.
     pub(crate) fn without_cluster(&self) -> Vec<Figure> {
         self.read().figures[WITHOUT_CLUSTER].to_vec()
     }

@@ -1,4 +1,4 @@
-//! `/health` and `/metrics` of a process without a cluster. In a cluster, the Raft node serves them.
+//! Serves `/health` and `/metrics` for a standalone server. In a cluster, the Raft thread serves them.
 
 use std::io;
 use std::net::SocketAddr;

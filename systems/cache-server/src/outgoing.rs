@@ -16,7 +16,7 @@ use mio::{Interest, Registry, Token};
 use node::Security;
 use node::tls::Stream;
 
-/// The first bytes of a stream. They tell it apart from other protocols at the same port.
+/// The first bytes of a replication stream. They distinguish it from the other protocols on the peer port.
 pub(crate) const GREETING: &[u8; 8] = b"cache/1\n";
 /// The greeting in a cluster with a password. The password's digest follows it.
 pub(crate) const GREETING_WITH_PASSWORD: &[u8; GREETING.len()] = b"cache/1+";
@@ -110,8 +110,8 @@ impl Outgoing {
         }
     }
 
-    /// Sets the peer's address. If it was unknown, skips the reconnect delay, because replies depend on this
-    /// stream as soon as a new node holds its first copies.
+    /// Sets the peer's address. The first address skips the reconnect delay, because client replies may
+    /// already be waiting for this peer's acknowledgments.
     pub(crate) fn found(&mut self, address: Address) {
         if self.address.replace(address).is_none() {
             self.dialled = Duration::ZERO;

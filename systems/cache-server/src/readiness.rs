@@ -1,8 +1,8 @@
 //! Decides when a node of a cluster tells systemd that it has started.
 //!
-//! A loop of `systemctl restart` moves on as soon as a node is ready. If restarted nodes were ready although
-//! they can't rejoin, for example because of a wrong peer password, the loop would destroy one copy after
-//! another. So a restarted node is ready only once it has registered in the cluster map.
+//! A loop of `systemctl restart` moves on as soon as a node is ready. If restarted nodes reported readiness
+//! without being able to rejoin, for example because of a wrong peer password, the loop would destroy one
+//! copy after another. So a restarted node is ready only once it has registered in the cluster map.
 //!
 //! Registering needs a quorum, though, and an operator must be able to start a stopped cluster one node at a
 //! time. A node therefore doesn't wait if too few voters are running.
@@ -42,8 +42,8 @@ pub(crate) async fn notify_after_restart(handle: Handle<Machine>, figures: Arc<M
     node::notify_ready();
 }
 
-/// True if most voters accept TCP connections. Unlike a Raft link, this check doesn't depend on the
-/// credentials.
+/// True if a majority of the Raft voters accept TCP connections. This check works even if this node's peer
+/// credentials are wrong.
 async fn is_majority_listening(handle: &Handle<Machine>) -> bool {
     let members = handle.known_members();
     let mut listening = 0;

@@ -69,7 +69,7 @@ pub(crate) const REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest number of unfinished TLS handshakes.
 const MAX_HANDSHAKES: usize = 2048;
 
-/// The server: its connections, and the data.
+/// The cache server's state, including its listeners, client connections and data.
 #[derive(Debug)]
 pub struct Server {
     pub(crate) poll: Poll,
@@ -83,7 +83,7 @@ pub struct Server {
     /// The number of file descriptors available for client connections, including those needed to relay them
     /// to the primary.
     descriptors: usize,
-    /// The state of the cluster, if it is unsharded.
+    /// This node's view of the primary and its peers. Only set in an unsharded cluster.
     pub(crate) view: Option<View>,
     /// When the connections were last checked against `view`.
     pub(crate) routes_checked: Instant,
@@ -99,12 +99,13 @@ pub struct Server {
     /// The connections that got output while they weren't being served, such as a pub/sub message, and must
     /// be flushed.
     pub(crate) woken: Vec<usize>,
-    /// Connections with a command that waits for other nodes.
+    /// The connections whose command must be retried, because it is waiting for a shard handover, a primary
+    /// or replicas.
     blocked: BTreeSet<usize>,
     /// The shared memory budget for buffered requests. `starved` lists the connections that need more of it.
     backlogs: Arc<Budget>,
     starved: BTreeSet<usize>,
-    /// The metrics of a process without a cluster, and when they were updated.
+    /// A standalone server's metrics, and the time of their last update.
     figures: Option<(Arc<Metrics>, Instant)>,
     /// Maps each client ID to its index in `connections`.
     pub(crate) places: BTreeMap<ClientId, usize>,
@@ -144,14 +145,14 @@ pub struct Server {
     pub(crate) clock: Clock,
     /// A pool of empty reply buffers, so that idle connections don't each keep one.
     spare: Vec<Vec<u8>>,
-    /// The buffer for reading, shared by all connections. `words` has the positions of the words of the
-    /// current request.
+    /// The read buffer that all connections share. `words` holds the byte ranges of the current request's
+    /// arguments.
     piece: Option<Box<[u8]>>,
     pub(crate) words: Vec<Range<usize>>,
 }
 
 impl Server {
-    /// Listens at `address`.
+    /// Creates a standalone server that listens for clients at `address`.
     ///
     /// # Errors
     /// The address is not available.
@@ -258,7 +259,8 @@ impl Server {
         }
     }
 
-    /// Limits the number of clients, and the bytes in their backlogs.
+    /// Limits the number of clients, and the total bytes of requests buffered for clients that aren't reading
+    /// their replies.
     pub(crate) fn limit_clients(&mut self, clients: Option<NonZero<usize>>, backlog: Option<usize>) {
         self.backlogs = Budget::new(backlog);
         match clients.map(NonZero::get) {
@@ -520,7 +522,8 @@ impl Server {
                 self.tracking.clear();
             }
             updates.moved.iter().for_each(|shard| self.tracking.move_away(*shard));
-            // Send these invalidations immediately, even if replies are held.
+            // Send the client-side cache invalidations immediately, even if earlier replies are still waiting
+            // for replication.
             for place in self.invalidate() {
                 self.write(place);
             }
@@ -627,7 +630,7 @@ impl Server {
         // In an unsharded cluster, each client may need a second descriptor to be relayed to the primary.
         let possible = if self.view.is_some() { self.descriptors / 2 } else { self.descriptors };
         if self.connections.len() - self.free.len() >= self.max_clients.min(possible) {
-            // The connection is closed, whether or not the client receives the reason.
+            // Ignore write errors, because the connection is closed anyway.
             let _ = stream.write(b"-ERR max number of clients reached\r\n");
             return None;
         }
@@ -693,7 +696,8 @@ impl Server {
     /// Serves the other connections while a script is busy. Readiness events are left for the next pass.
     pub(crate) fn serve_others(&mut self, now: Millis) {
         self.accept();
-        // A client that mistyped its password must still be able to log in and kill the script.
+        // End expired login delays, so that a client that mistyped its password can still log in and kill the
+        // script.
         self.end_pauses(&mut Vec::new());
         for place in 0..self.connections.len() {
             if let Some(connection) = &mut self.connections[place] {
@@ -707,7 +711,8 @@ impl Server {
         self.busy.dedup();
     }
 
-    /// Writes the replies that may be sent.
+    /// Sends a connection's replies, except those waiting for replication. Then reschedules or closes the
+    /// connection if needed.
     fn write(&mut self, place: usize) {
         let Some(connection) = &mut self.connections[place] else { return };
         let next = connection.write().map(|()| connection.next());

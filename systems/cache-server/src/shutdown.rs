@@ -59,7 +59,7 @@ fn log_outcome(reason: &str, status: &ShutdownStatus) {
         let shards = count(status.shards, "shard");
         tracing::warn!("the node is exiting with {shards} because {reason}; other nodes have a copy of each");
     } else {
-        // A member that this node can't reach may still be running, so the loss isn't certain.
+        // Report the loss as conditional, because an unreachable node with a copy may still be running.
         tracing::error!(
             shards = %shard_numbers(&status.last_copies),
             "the node is exiting because {reason}; {} in {} will be lost, unless another node with a copy keeps running",

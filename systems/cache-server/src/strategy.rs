@@ -9,10 +9,10 @@ use node::{About, Handle};
 use prost::Message as _;
 use replica::Outcome;
 
-/// The pause between two proposals.
+/// The delay between attempts to set a new cluster's mode through Raft.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A flag contradicts the cluster's map.
+/// The error for a `--placement` or `--unsharded` flag that conflicts with the existing cluster.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PlacementError {
     #[error(

@@ -106,7 +106,7 @@ pub(crate) struct Ports {
 }
 
 impl TlsFlags {
-    /// Checks the flags, and reads the files.
+    /// Validates the TLS flags, and loads the certificates and keys for each port.
     pub(crate) fn load(&self, cluster: &ClusterFlags) -> Result<Ports, BadTls> {
         let choices = [self.tls_cluster, self.tls_replication];
         let is_demanded = choices.contains(&Some(Choice::Yes));
@@ -188,7 +188,8 @@ pub(crate) fn admit(
     let hand_over = async move {
         loop {
             let Ok(other) = accept.next().await.0.into_other() else { continue };
-            // Release the handshake permit after the handoff, when the event loop's client limit takes over.
+            // Keep the handshake permit until the stream is queued for the event loop, which has its own
+            // client limit.
             let (stream, _permit) = other.into_parts();
             if sender.send(stream).await.is_err() || waker.wake().is_err() {
                 return;

@@ -1,4 +1,4 @@
-//! A connection's turn: read a chunk of input, and execute the complete requests.
+//! Serves one connection: reads a chunk of its input, and executes the complete requests.
 
 use std::mem;
 use std::ops::Range;
@@ -46,7 +46,8 @@ pub(crate) fn serve(turn: &mut Turn<'_>, piece: &mut [u8]) -> bool {
     if connection.has_more() && !has_enough && !connection.is_behind() && connection.blocked.is_none() {
         match connection.read(piece) {
             Ok(Some(length)) if connection.input.is_empty() => {
-                // Most requests arrive complete, and are executed directly from the buffer.
+                // Execute requests straight from the read buffer, and copy only the leftover bytes. Most
+                // requests arrive complete.
                 let progress = execute(turn, &piece[..length]);
                 if !turn.connection.has_quit {
                     turn.connection.input.extend_from_slice(&piece[progress.done..length]);
@@ -57,7 +58,8 @@ pub(crate) fn serve(turn: &mut Turn<'_>, piece: &mut [u8]) -> bool {
                 connection.input.extend_from_slice(&piece[..length]);
                 left = connection.input.len() >= connection.min_request_length;
             }
-            // Requests that arrived before the client closed its side are executed and answered.
+            // The client has closed its side. Still execute and reply to the requests that it has already
+            // sent.
             Ok(None) => connection.closing = true,
             Err(_) => return false,
         }
@@ -115,7 +117,8 @@ fn execute(turn: &mut Turn<'_>, bytes: &[u8]) -> Progress {
                 turn.connection.quit();
             }
         }
-        // In broadcast mode, the invalidations of a whole pipeline are batched, as in Redis.
+        // Send invalidations after each request, except in broadcast mode, where Redis batches them for the
+        // whole pipeline.
         let client = turn.server.tracking.client(turn.connection.number);
         if client.is_some_and(|client| !client.modes.contains(&Mode::Broadcast)) {
             invalidate(turn.connection, &mut turn.server.tracking, &mut from, may_wait);

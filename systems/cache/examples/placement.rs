@@ -1,5 +1,5 @@
 //! Compares the cache's two placement strategies with each other and with jump hashing. Prints how many
-//! copies move when a node joins or leaves, and how even the result is.
+//! copies move when a node joins or leaves, and how evenly the copies end up spread.
 //!
 //! ```sh
 //! cargo run --release -p cache --features measure --example placement

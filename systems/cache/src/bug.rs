@@ -1,4 +1,4 @@
-//! The set of known bugs that are switched on, to show that the checkers find them.
+//! The set of deliberate bugs that are enabled in the cache, to test that the checkers detect them.
 
 pub use known_bugs::UnknownBug;
 pub use known_bugs::cache::Bug;

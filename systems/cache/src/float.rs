@@ -1,4 +1,4 @@
-//! Parses and prints scores as Redis 7.0 does, which uses `strtod` and `%.17g`.
+//! Parses and formats sorted set scores like Redis 7.0, which uses `strtod` and `%.17g`.
 
 use crate::reply;
 

@@ -62,14 +62,15 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// The cluster map.
+/// The cluster map: the registered nodes, and the primary and replicas of each shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Map {
     /// The index of the log entry that last changed the map.
     pub version: Index,
     /// The target number of copies of each shard.
     pub copies: usize,
-    /// The minimum number of members that must remain after a change that removes members (C2).
+    /// The minimum number of in-sync nodes that a shard must keep when nodes are removed from it (rule C2 in
+    /// the module docs).
     pub min_in_sync: usize,
     /// The number of times that a shard lost its last copy and was reset to empty.
     pub losses: u64,
@@ -131,11 +132,13 @@ impl From<Traits> for NodeSpec {
 /// The assignment of shards to nodes that the cluster aims for when all nodes are healthy.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Placement {
-    /// The index of the last log entry in which a node joined, started to leave or changed its traits.
+    /// The index of the last log entry in which a node joined, started to leave or changed its weight or
+    /// zone.
     pub changed: Index,
     /// The value that `changed` had when `homes` was computed. If the two values differ, `homes` is outdated.
     pub of: Index,
-    /// The *home* nodes of each shard. The first home node is the preferred primary.
+    /// The *home* nodes of each shard, which should hold it when all nodes are healthy. The first is the
+    /// preferred primary.
     pub homes: Vec<Vec<NodeId>>,
     /// True if rebalancing is paused, so shards don't move to their home nodes.
     pub is_paused: bool,
@@ -143,7 +146,7 @@ pub struct Placement {
     pub is_first: bool,
 }
 
-/// A node that has registered.
+/// A node's entry in the cluster map, which describes its current process.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Registered {
     /// The node's current process.
@@ -206,7 +209,7 @@ pub enum Proposal {
     Describe {
         /// The proposing process.
         by: Incarnation,
-        /// The node's new traits.
+        /// The node's new weight and zone.
         traits: Traits,
     },
     /// Starts to remove a node that is down, or that is no longer a Raft member. Unlike `Remove`, this skips
@@ -220,7 +223,7 @@ pub enum Proposal {
         /// The node.
         node: NodeId,
     },
-    /// Assigns new home nodes to the shards.
+    /// Sets each shard's *home* nodes, which should hold it when all nodes are healthy.
     Place {
         /// The value of [`Placement::changed`] when the homes were computed.
         of: Index,
@@ -253,7 +256,7 @@ pub enum Proposal {
     Report {
         /// The process that has become the primary of the shards.
         by: Incarnation,
-        /// For each shard, the number of the last record.
+        /// For each shard, the number of the last replication record that the new primary received.
         shards: Vec<TermCount>,
     },
     /// In async mode, reports how many acknowledged writes were lost when a primary was replaced.
@@ -425,7 +428,7 @@ impl Map {
             Proposal::Leave { node } => self.leave(index, *node),
             Proposal::Remove { node } => self.may_remove(*node) && self.leave(index, *node),
             Proposal::Forget { node } => {
-                // A leaving node has to stay in the map until all of its shards have moved.
+                // Only forget a leaving node once it holds no shards.
                 let is_free = self.shards.iter().all(|shard| !shard.members.contains(node));
                 is_free && self.leaving.remove(node) && {
                     if let Some(left) = self.nodes.remove(node) {
@@ -516,7 +519,7 @@ impl Map {
         next
     }
 
-    /// Returns the traits that a node has reported, or the defaults.
+    /// Returns the weight and zone that a node has reported, or the defaults.
     pub fn traits_of(&self, node: NodeId) -> Traits {
         self.traits.get(&node).cloned().unwrap_or_default()
     }

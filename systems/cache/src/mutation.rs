@@ -4,7 +4,8 @@
 //! the members that it removed. A change to a collection contains only the affected members, not the whole
 //! collection.
 //!
-//! A [`Mutation::Key`] is encoded exactly like its [`Effect`], so nodes at feature level 0 can decode it.
+//! A [`Mutation::Key`] is encoded exactly like its [`Effect`], so older nodes that don't support collections
+//! can decode it.
 
 mod databases;
 
@@ -28,9 +29,10 @@ const DATABASE_TAG: u32 = 12;
 
 /// The [cost](Mutation::cost) of one key or hash field, in addition to its bytes.
 const KEY_COST: usize = 128;
-/// The cost of one member of a set or a sorted set, which is inserted into one or two trees.
+/// The `Mutation::cost` overhead of each set or sorted set member. It is high because a member is inserted
+/// into one or two trees.
 const MEMBER_COST: usize = 256;
-/// The cost of one element of a list.
+/// The `Mutation::cost` overhead of each list element.
 const ELEMENT_COST: usize = 16;
 
 /// One change to a store.
@@ -80,7 +82,7 @@ pub(crate) enum Edit {
 pub(crate) struct Strings(Bytes);
 
 impl Strings {
-    /// Stores each member with its score in front.
+    /// Encodes sorted set members, each prefixed with its score as eight bytes.
     pub(crate) fn from_scored<'a>(pairs: impl Iterator<Item = (&'a [u8], f64)>) -> Strings {
         let mut bytes = Vec::new();
         pairs.for_each(|(member, score)| push(&mut bytes, &score.to_le_bytes(), member));

@@ -38,7 +38,7 @@ pub type Assignment = Vec<Vec<NodeId>>;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 #[non_exhaustive]
 pub enum Strategy {
-    /// An exact balance with the fewest moves: [`place`].
+    /// Balances the shards exactly, while moving as few copies as possible. See [`place`].
     #[default]
     Balanced,
     /// Consistent hashing: [`ring::place`].
@@ -124,8 +124,8 @@ pub fn place(nodes: &BTreeMap<NodeId, NodeSpec>, current: &[Vec<NodeId>], copies
         .collect()
 }
 
-/// Computes each node's share of all copies by weight, rounded both down and up. `copies` is the number of
-/// copies per shard.
+/// Computes each node's fair number of shard copies from its weight, rounded down (`share`) and up (`quota`).
+/// `copies` is the number of copies per shard.
 fn limits(weights: &[u64], zones: &[usize], shards: usize, copies: usize) -> Vec<Limits> {
     let all = shards as u64;
     let (mut rest, mut weight) = (all * copies as u64, weights.iter().sum::<u64>());

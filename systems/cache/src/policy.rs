@@ -97,15 +97,17 @@ pub struct Policy {
     strategy: Option<Strategy>,
     /// True if this node only registers in an unsharded cluster.
     requires_unsharded: bool,
-    /// The reports that `async_reports` last proposed, and the time at which it proposed them.
+    /// The failover reports for async replication that this node last proposed, and when. See
+    /// `async_reports`.
     reported: Option<([Vec<TermCount>; 2], Duration)>,
     /// The time of the last proposal about nodes or shard placement.
     placed: Option<Duration>,
     /// The log index of the latest change to the cluster's nodes, and the time at which this node saw that
     /// change.
     changed: (Index, Duration),
-    /// The shards whose other members are all silent. Each entry holds the shard's epoch when this node
-    /// noticed the silence, and the time at which it first saw a newer epoch, if any. See `may_force`.
+    /// The shards whose other members have all stopped responding. Each entry holds the shard's epoch when
+    /// this node noticed the silence, and the time at which it first saw a newer epoch, if any. See
+    /// `may_force`.
     alone: BTreeMap<usize, (Index, Option<Duration>)>,
     /// The time at which an operator's request for immediate takeovers expires.
     takes_over: Duration,

@@ -46,9 +46,9 @@ const SLOTS: usize = 1024;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Needs {
     Nothing,
-    /// The same access to each of its keys.
+    /// The command needs this access to each of its keys.
     Keys(Access),
-    /// One kind of access to its first key, and another kind to the remaining keys.
+    /// The command needs the first access for its first key, and the second access for the remaining keys.
     FirstAndRest(Access, Access),
     /// For `SET`, whose key access depends on its options. See [`set_access`].
     Set,
@@ -60,11 +60,11 @@ pub(super) enum Needs {
     AllData,
     FirstChannel,
     Channels,
-    /// Permission for each of its channel patterns.
+    /// The command needs permission for each channel pattern in its arguments, as for `PSUBSCRIBE`.
     Patterns,
 }
 
-/// A command or a subcommand.
+/// The ACL metadata of a command or subcommand.
 #[derive(Debug)]
 pub(crate) struct Command {
     pub(crate) name: &'static str,
@@ -74,7 +74,7 @@ pub(crate) struct Command {
     /// The part of `name` before the `|`, such as `config` in `config|get`.
     parent: &'static str,
     subcommand: Option<&'static str>,
-    /// The names of its categories, separated by spaces.
+    /// The command's ACL categories, separated by spaces, such as `read string fast`.
     categories: &'static str,
 }
 

@@ -1,4 +1,4 @@
-//! Errors in the definitions of users. They identify a rule by its position and never quote it, because a
+//! Errors in ACL user definitions. They identify a rule by its position and never quote it, because a
 //! mistyped rule may be a password.
 
 use std::io;

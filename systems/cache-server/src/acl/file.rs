@@ -36,8 +36,8 @@ pub(super) fn parse(path: &Path, bytes: &[u8]) -> Result<Users, LoadError> {
 }
 
 fn parse_line(line: &[u8], users: &mut Users) -> Result<(), UserError> {
-    // Check comments too. Otherwise a file in the wrong format could pass as one long comment, and define no
-    // users.
+    // Check the encoding before skipping `#` lines. Otherwise, a UTF-16 file or one with CR line endings
+    // could pass as one long comment that defines no users.
     if line.contains(&0) {
         return Err(UserError::NotUtf8);
     }

@@ -82,7 +82,7 @@ impl Users {
 pub(crate) struct Options {
     pub(crate) file: Option<PathBuf>,
     pub(crate) requirepass: Option<Password>,
-    /// The password between the nodes of the cluster.
+    /// The password that cluster nodes use to authenticate to each other.
     pub(crate) peer_password: Option<Password>,
     /// True if protected mode is on, and other hosts can connect without a certificate.
     pub(crate) forbids_anonymous: bool,
@@ -115,7 +115,7 @@ impl Acl {
         Ok(acl)
     }
 
-    /// Reads the ACL file again. After an error, the previous users stay.
+    /// Reloads the ACL file. On error, the current users are unchanged.
     pub(crate) fn reload(&mut self) -> Result<(), LoadError> {
         let defined = file::read(self.options.file.as_ref().ok_or(LoadError::NoFile)?)?;
         let defines_default = defined.default_user().is_some();

@@ -1,4 +1,4 @@
-//! A selector: one set of allowed commands, key patterns and channel patterns.
+//! ACL selectors. A selector is one set of allowed commands, key patterns and channel patterns.
 
 use std::fmt;
 
@@ -30,7 +30,8 @@ pub(crate) enum Denied {
     NotLoggedIn,
     UnknownSubcommand,
     Command(&'static str),
-    /// The command reaches keys or channels that the request doesn't name.
+    /// The named command can access any key or channel, as `FLUSHALL` does, but the user may only access
+    /// some.
     OtherData(&'static str),
     Key,
     Channel,
@@ -124,7 +125,8 @@ impl Selector {
             Some(category) => catalog::in_category(category).ok_or(RuleError::UnknownCategory)?,
             None => match catalog::named(name) {
                 Ok(commands) => commands,
-                // Files for Redis often deny commands such as `DEBUG`, which nobody can run here anyway.
+                // Accept a rule that denies an unsupported command, such as `-debug`. Such rules are common
+                // in ACL files written for Redis.
                 Err(RuleError::UnsupportedCommand(_)) if !is_allowed => Vec::new(),
                 Err(error) => return Err(error),
             },

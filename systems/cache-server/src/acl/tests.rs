@@ -1,4 +1,5 @@
-//! Tests of the rules and the file format. The server's tests compare the resulting decisions with Redis.
+//! Unit tests of ACL rules and the ACL file format. The integration tests compare access decisions with
+//! Redis.
 
 use std::path::Path;
 

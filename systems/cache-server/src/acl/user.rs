@@ -14,7 +14,8 @@ use super::selector::{Access, Denied, Selector};
 /// The length of a password hash in hexadecimal.
 pub(crate) const HASH_DIGITS: usize = 64;
 pub(super) const MAX_NAME_BYTES: usize = 256;
-/// The limit for the selectors in parentheses. Every request may have to be checked against each of them.
+/// The maximum number of parenthesized selectors per user. A request may have to be checked against all of
+/// them.
 pub(super) const MAX_SELECTORS: usize = 32;
 
 /// The SHA-256 hash of a password, as in Redis. Comparisons needn't take constant time, because learning part
@@ -49,7 +50,7 @@ pub(crate) struct User {
     is_enabled: bool,
     /// `None` for `nopass`, which accepts any password. An empty list accepts none.
     passwords: Option<Vec<Password>>,
-    /// The rules outside of parentheses.
+    /// The user's main permissions, from the rules that aren't in a parenthesized selector.
     root: Selector,
     selectors: Vec<Selector>,
 }
@@ -154,7 +155,7 @@ impl User {
         self.is_enabled
     }
 
-    /// Returns the user's passwords, of which a `nopass` user has none.
+    /// Returns the user's password hashes. The list is empty for a `nopass` user.
     pub(crate) fn passwords(&self) -> &[Password] {
         self.passwords.as_deref().unwrap_or_default()
     }
@@ -214,7 +215,8 @@ fn parse_selector<'a>(
     let mut selector = Selector::default();
     for (position, word) in std::iter::once(first).chain(rest) {
         let last = word.strip_suffix(')');
-        // In a configuration file, quotes can make a whole selector one word.
+        // Split the word, because a quoted word in a configuration file can hold several rules, as in
+        // `"(+get ~a:*)"`.
         for rule in last.unwrap_or(word).split_ascii_whitespace() {
             selector.apply(rule).map_err(|source| UserError::Rule { position, source })?;
         }

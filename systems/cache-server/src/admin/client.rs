@@ -112,7 +112,7 @@ impl Client {
 
     /// Sends a command and returns its reply.
     pub(super) fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Reply, ClientError> {
-        // A request has the same encoding as an array of strings.
+        // Reuse the reply encoder, because a RESP request is just an array of bulk strings.
         let mut request = Vec::new();
         reply::texts(&mut request, words);
         self.0.get_mut().write_all(&request)?;
@@ -130,7 +130,8 @@ fn open_socket(address: SocketAddr, timeout: Duration) -> io::Result<TcpStream> 
 fn read_reply(input: &mut impl BufRead, depth: usize) -> Result<Reply, ClientError> {
     let mut kind = [0];
     input.read_exact(&mut kind)?;
-    // Another protocol may never send a line break, so don't wait for one.
+    // Check the RESP type byte before reading a line. A server with a different protocol may never send a
+    // line break.
     if !b"+-:$*".contains(&kind[0]) {
         return Err(ClientError::Protocol);
     }

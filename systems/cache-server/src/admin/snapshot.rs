@@ -1,5 +1,5 @@
-//! Collects the state of a cluster: the map from one node's `CACHE STATUS`, and the keys from every node's
-//! `INFO`.
+//! Collects the state of a cluster: the shard assignments from one node's `CACHE STATUS`, and the key counts
+//! from every node's `INFO`.
 //!
 //! The types here are the JSON output of `cache-server status`. A value is null if its node is unreachable,
 //! or if the queried node runs an earlier release that doesn't report it.
@@ -21,7 +21,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Serialize)]
 pub(super) struct Snapshot {
     pub(super) nodes: Vec<Node>,
-    /// `None` for a standalone server.
+    /// The cluster-wide state, or `None` for a standalone server.
     pub(super) cluster: Option<Cluster>,
     pub(super) warnings: Vec<String>,
 }
@@ -35,9 +35,10 @@ pub(super) struct Node {
     pub(super) state: State,
     pub(super) shards_served: Option<u64>,
     pub(super) copies_held: Option<u64>,
-    /// The keys in the shards that the node serves. In an unsharded cluster, a replica reports its copy.
+    /// The number of keys in the shards that the node serves. In an unsharded cluster, a replica counts the
+    /// keys in its copy.
     pub(super) keys: Option<u64>,
-    /// The bytes in all copies that the node holds.
+    /// The memory used by all shard copies on the node, in bytes.
     pub(super) used_memory: Option<u64>,
     /// The reason that the node could not be queried.
     pub(super) error: Option<String>,
@@ -48,9 +49,9 @@ pub(super) struct Node {
 #[serde(rename_all = "lowercase")]
 pub(super) enum State {
     Up,
-    /// The node lacks copies that are assigned to it.
+    /// The node doesn't have an in-sync copy of every shard that is assigned to it yet.
     Syncing,
-    /// The node has restarted, and the map still names its previous process.
+    /// The node has restarted, but its new process hasn't registered in the cluster map yet.
     Starting,
     /// The node is a Raft member, but has never registered in the map.
     Joining,
@@ -81,7 +82,7 @@ pub(super) struct Cluster {
     pub(super) last_rebalance: Option<Rebalance>,
 }
 
-/// The amount of data that the last membership change moved.
+/// The amount of data that was moved the last time that a node joined or left.
 #[derive(Debug, Serialize)]
 pub(super) struct Rebalance {
     pub(super) shards: u64,

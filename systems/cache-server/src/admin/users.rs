@@ -1,5 +1,5 @@
-//! Compares the users of a cluster's nodes. Each node reads its own ACL file, so an update can miss some of
-//! them.
+//! Compares the users of a cluster's nodes. Each node reads its own ACL file, so an operator's update can
+//! miss some nodes.
 //!
 //! The comparison needs `ACL LIST`. A digest in `INFO` would work with fewer permissions, but anyone who
 //! could read it could also use it to guess passwords offline.
@@ -49,7 +49,7 @@ impl Users {
     }
 }
 
-/// Returns warnings about the differences between the users of these nodes, which are given by name.
+/// Returns warnings about ACL users that differ between nodes. `nodes` pairs each node's name with its users.
 pub(super) fn warnings(nodes: &[(String, Users)]) -> Vec<String> {
     let mut warnings = Vec::new();
     let mut listed = Vec::new();

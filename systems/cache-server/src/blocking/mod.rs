@@ -39,7 +39,7 @@ fn is_move(spec: &Spec) -> bool {
     matches!(spec.name, "blmove" | "brpoplpush")
 }
 
-/// Returns the reply to `TYPE` for a key that can serve a blocking command.
+/// Returns the key type that a blocking command operates on, encoded as a reply to `TYPE`.
 fn wanted_type(spec: &Spec) -> &'static [u8] {
     match spec.name {
         "xread" => b"+stream\r\n",
@@ -167,7 +167,7 @@ impl Server {
                 if turn.connection.hung_up {
                     return Ok(false);
                 }
-                // A key of another type doesn't end the wait.
+                // Keep the client blocked if the key has the wrong type, such as a string for `BLPOP`.
                 let found = turn.peek(table::PEEK_TYPE, database, key)?;
                 exists = found != b"+none\r\n";
                 Ok(found == wanted_type(spec) && turn.try_pop(spec, &restricted_to(key, spec, &words))?)

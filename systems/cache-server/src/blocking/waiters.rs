@@ -7,7 +7,7 @@ use bytes::Bytes;
 use cache::command::table::Spec;
 use raft::Index;
 
-/// Identifies one wait. A client that blocks earlier has a lower ticket.
+/// Identifies one blocked command. Tickets increase in the order in which clients block.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) struct Ticket(u64);
 
@@ -80,7 +80,7 @@ impl Waiters {
         self.by_deadline.first().copied()
     }
 
-    /// Moves the deadline of a command that has one.
+    /// Sets a blocked command's deadline to `until`. Does nothing if the command has no timeout.
     pub(super) fn postpone(&mut self, ticket: Ticket, until: Duration) {
         if let Some(deadline) = self.all.get_mut(&ticket).and_then(|waiter| waiter.deadline.as_mut()) {
             self.by_deadline.remove(&(*deadline, ticket));

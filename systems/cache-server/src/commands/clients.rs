@@ -70,7 +70,8 @@ impl Turn<'_> {
     /// Returns the connections that match all filters, oldest first, each with its index in
     /// `Server::connections`.
     fn matching<'a>(&'a self, filters: &'a [Filter]) -> impl Iterator<Item = (usize, &'a Connection)> {
-        // The calling client's connection is taken out of `Server::connections` while it is being served.
+        // Fall back to `self.connection`, because the calling client is missing from `Server::connections`
+        // while it is being served.
         let at = |place: usize| self.server.connection(place).unwrap_or(&*self.connection);
         let all = self.server.places.values().map(move |place| (*place, at(*place)));
         all.filter(|(_, connection)| filters.iter().all(|filter| filter.matches(connection, self.now)))

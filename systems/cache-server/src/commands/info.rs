@@ -37,7 +37,7 @@ pub(super) fn commands<'a>(known: impl ExactSizeIterator<Item = Option<&'a Spec>
     }
 }
 
-/// The reply to `INFO`, with the fields that Redis clients look for. Without names, it has all sections.
+/// Returns the `INFO` reply with the sections in `names`, or with all sections if `names` is empty.
 pub(super) fn info(server: &Server, names: &[bytes::Bytes]) -> String {
     let databases: Vec<(usize, usize)> = match &server.engine {
         Engine::Alone(store) => store.databases().collect(),

@@ -162,8 +162,8 @@ impl<'a> Turn<'a> {
                 } else if feature.is_named_in_script(spec, words)
                     && cluster.require(feature) == Err(Refusal::Later)
                 {
-                    // If the feature can't be enabled, the script still runs, because it may never call that
-                    // command.
+                    // Delay the script while a feature that it mentions is being enabled. If enabling fails,
+                    // the script runs anyway, because it may never use the feature.
                     return Err(Refusal::Later);
                 }
             }
@@ -189,7 +189,8 @@ impl<'a> Turn<'a> {
         done
     }
 
-    /// Executes a command of the client, of its transaction, or of its script.
+    /// Passes a command to its handler. The command may come directly from the client, or from a transaction
+    /// or script.
     fn execute(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Done {
         if let Some(since) = self.connection.failed_select
             && (spec.has(table::READS) || spec.writes() || spec.has(table::COUNTED_KEYS))

@@ -1,4 +1,4 @@
-//! `AUTH`, also as a part of `HELLO`.
+//! Authenticates clients, through `AUTH` or the `AUTH` option of `HELLO`.
 
 use std::sync::Once;
 

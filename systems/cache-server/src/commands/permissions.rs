@@ -73,7 +73,7 @@ impl Turn<'_> {
             return Ok(());
         }
 
-        // `SCAN` has its cursor before the array of keys.
+        // Skip the cursor, which precedes the keys in a `SCAN` reply.
         if spec.name == "scan" {
             let after_cursor =
                 split_string(reply::header(&replies[start..]).1).map_or(&[][..], |(_, rest)| rest);

@@ -31,8 +31,8 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Treats shard channels like a read of keys. That redirects the client to the shard's primary, and keeps
-    /// a deposed primary from replying.
+    /// Routes a sharded pub/sub command as if it read a key named like the channel. This redirects the client
+    /// to the shard's primary, and keeps a deposed primary from replying.
     fn route_shard_channels(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
         if let Some(channel) = spec.keys(words).next()
             && self.server.engine.cluster().is_some()
@@ -65,7 +65,8 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Ends these subscriptions, or all subscriptions of the command's kind if there are no names.
+    /// Unsubscribes the client from `names`. An empty list means all subscriptions that `command` covers,
+    /// such as all patterns for `PUNSUBSCRIBE`.
     fn unsubscribe(&mut self, command: &str, names: &[&[u8]]) {
         let client = self.connection.number;
         let kind = Kind::from_command(command, self.connection.is_sentinel);

@@ -17,7 +17,7 @@ use crate::topology::host_and_port;
 /// The replication state of this node.
 #[derive(Default)]
 pub(super) struct Role {
-    /// The last batch that this node has sent, or that it has received from `primary`.
+    /// The number of the last replication batch that this node has sent, or has received from `primary`.
     offset: u64,
     replicas: Vec<Replica>,
     /// The primary of an unsharded cluster, unless that is this node.
@@ -33,7 +33,7 @@ struct Primary {
 struct Replica {
     host: String,
     port: i64,
-    /// The last batch that the replica has acknowledged.
+    /// The number of the last replication batch that the replica has acknowledged.
     offset: u64,
 }
 

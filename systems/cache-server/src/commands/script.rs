@@ -186,7 +186,8 @@ impl Running<'_, '_> {
     /// 7.0 does.
     fn track_declared_keys(&mut self, spec: &Spec) {
         if spec.writes() {
-            // A write invalidates its keys, which ends their tracking.
+            // A write stops the tracking of the keys that it changes, so the next read must register them
+            // again.
             self.has_tracked = false;
         } else if spec.has(table::READS) && !self.has_tracked {
             self.has_tracked = true;

@@ -1,4 +1,4 @@
-//! Commands about the connection and the server.
+//! Executes the commands that manage the connection or the server, such as `HELLO`, `SELECT` and `CLIENT`.
 
 use std::time::Instant;
 

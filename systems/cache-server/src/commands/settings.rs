@@ -23,7 +23,8 @@ const ENCODING_HINTS: [(&[&str], i64); 5] = [
     (&["zset-max-listpack-value", "zset-max-ziplist-value"], 64),
 ];
 
-/// The settings that don't need a restart. Times are in milliseconds, and 0 is no limit.
+/// The settings that `CONFIG SET` can change at runtime. The two script timeouts are in milliseconds, and 0
+/// disables them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     pub(super) busy_reply_threshold: i64,
@@ -186,7 +187,7 @@ impl Turn<'_> {
         // earlier commands of the same transaction.
         self.server.needs_dispatch = true;
         if self.unit.is_none() && self.server.engine.cluster().is_none() {
-            // This evicts keys, so that a lower memory limit takes effect before the next write.
+            // Call `unit_for` only for its eviction, so that a lower memory limit takes effect immediately.
             self.unit_for([].into_iter(), false)?;
         }
         self.status("OK")

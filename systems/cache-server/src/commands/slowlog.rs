@@ -12,8 +12,8 @@ use super::{Done, Turn, error, is};
 /// The maximum number of arguments in a slow log entry, and the maximum bytes per argument.
 const WORDS: usize = 32;
 const BYTES: usize = 128;
-/// The words after which a request may have a password, for example in `ACL SETUSER` or
-/// `COMMAND GETKEYS AUTH`.
+/// Words that suggest that a request contains a password, as in `ACL SETUSER`. The slow log omits the
+/// arguments of such requests.
 const SECRET_WORDS: [&str; 5] = ["acl", "auth", "masterauth", "requirepass", "tls-key-file-pass"];
 
 /// The slow log. Entries are stored as encoded replies, newest first.

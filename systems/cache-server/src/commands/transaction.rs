@@ -82,8 +82,8 @@ impl Turn<'_> {
         self.connection.transaction.end(self.connection.number, &mut self.server.watches)
     }
 
-    /// Marks the open transaction as failed because command `name` was rejected. A rejected `EXEC` discards
-    /// it.
+    /// Marks the open transaction as failed because command `name` was rejected. If that command is `EXEC`,
+    /// discards the transaction.
     pub(super) fn fail_transaction(&mut self, name: &[u8], refusal: Refusal) -> Refusal {
         self.connection.transaction.has_failed = self.connection.transaction.is_open();
         match refusal {
@@ -196,7 +196,8 @@ impl Turn<'_> {
         if is_intact && !is_changed {
             reply::list(&mut self.connection.replies, commands.len());
             for (spec, words) in &commands {
-                // `ACL LOAD` or `AUTH` may have changed the permissions since the command was queued.
+                // Check the permissions again, because `ACL LOAD` or `AUTH` may have changed them since the
+                // command was queued.
                 match self.connection.login.check(spec, words) {
                     Ok(()) => self.execute_within(spec, words),
                     Err(denied) => self.reply_with_error(&denied_in_transaction(denied)),

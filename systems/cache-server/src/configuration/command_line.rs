@@ -27,7 +27,8 @@ pub(super) struct CommandLine {
 pub(super) fn split(command: &Command, arguments: Vec<OsString>) -> CommandLine {
     let mut rest = arguments.into_iter().peekable();
     let mut own: Vec<OsString> = rest.next().into_iter().collect();
-    // A subcommand has its own flags. For example, `status --user` isn't the `user` directive.
+    // Pass a subcommand's arguments through unchanged. For example, the `--user` in `status --user` isn't the
+    // Redis `user` directive.
     if rest.peek().is_some_and(|word| command.find_subcommand(word).is_some()) {
         own.extend(rest);
         return CommandLine { arguments: own, files: Vec::new(), directives: Vec::new() };

@@ -46,7 +46,7 @@ impl Reader {
                 location: Some(location),
             };
 
-            // Redis checks every line, including lines that a later line or a flag overrides.
+            // Validate every directive, even if a later line or a flag overrides it, as Redis does.
             if let Some(syntax) = Syntax::from_name(&directive.name) {
                 syntax.check(arguments).map_err(|problem| directive.error(problem))?;
             }
@@ -84,8 +84,8 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, Problem> {
 /// Splits a line into words. A comment or a blank line has none, and a directive has at least two.
 fn split_line(line: &[u8]) -> Result<Vec<String>, Problem> {
     let line = line.trim_ascii();
-    // These checks also apply to comments. Otherwise a file in the wrong format could pass as one long
-    // comment, and its password would be ignored.
+    // Check the encoding before skipping `#` lines. Otherwise, a UTF-16 file or one with CR line endings
+    // could pass as one long comment, and its password would be ignored.
     if line.contains(&0) {
         return Err(Problem::NulByte);
     }
@@ -96,7 +96,7 @@ fn split_line(line: &[u8]) -> Result<Vec<String>, Problem> {
         return Ok(Vec::new());
     }
 
-    // Redis uses the same quoting rules for configuration files and inline commands.
+    // Reuse the parser for inline commands, because Redis uses the same quoting rules in configuration files.
     let parsed = cache::request::typed(&[line, b"\n"].concat());
     let Ok(Some((words, _))) = parsed else { return Err(Problem::UnbalancedQuotes) };
     if words.len() < 2 {
@@ -133,7 +133,8 @@ fn expand(base: &Path, pattern: &Path) -> Result<Vec<PathBuf>, Problem> {
         }
         paths = matches;
     }
-    // A path that can't be examined stays in the list, so that its error is reported.
+    // Drop the paths that don't exist. Keep those with other errors, such as denied permission, so that the
+    // error is reported later.
     paths.retain(|path| fs::symlink_metadata(path).err().is_none_or(|error| !is_missing(&error)));
     paths.sort_by(|a, b| a.as_os_str().cmp(b.as_os_str()));
     Ok(paths)

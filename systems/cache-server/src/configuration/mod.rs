@@ -39,7 +39,7 @@ pub(crate) struct Configuration {
     /// A command line with only this server's flags.
     pub(crate) arguments: Vec<OsString>,
     pub(crate) settings: Settings,
-    /// The users of the `user` directives.
+    /// The ACL users that the `user` directives define.
     pub(crate) users: Users,
     /// The error to report if other hosts could connect without authentication. `None` if protected mode is
     /// off.
@@ -47,7 +47,7 @@ pub(crate) struct Configuration {
     pub(crate) warnings: Vec<String>,
 }
 
-/// A line of a file, or a Redis directive on the command line.
+/// A Redis setting such as `maxmemory 1gb`, from a configuration file or the command line.
 #[derive(Clone)]
 struct Directive {
     name: String,
@@ -72,7 +72,7 @@ impl Directive {
     }
 }
 
-/// The last directive with each name.
+/// Directives by name. If a name is repeated, the last directive wins.
 type Directives = BTreeMap<String, Directive>;
 
 /// Combines a command line with the files that it names.
@@ -204,8 +204,8 @@ impl Configuration {
         Ok(())
     }
 
-    /// Decides between the sources of `requirepass`: the flag, the environment, its directive and the default
-    /// user.
+    /// Chooses the default user's password from its possible sources: `--requirepass`, the environment, a
+    /// `requirepass` directive, and a `user default` directive.
     fn resolve_password(
         &mut self,
         command: &Command,
@@ -224,9 +224,8 @@ impl Configuration {
             return Err(directive.error(Problem::TwoPasswords));
         }
 
-        // An unrestricted default user with a single plaintext password is another way to write
-        // `requirepass`, so nodes also use that password with each other. As in Redis, it overrides
-        // `requirepass` in whichever order they appear.
+        // Treat an unrestricted `default` user with one plaintext password like `requirepass`, so that nodes
+        // also use that password with each other. As in Redis, it overrides any `requirepass` directive.
         let mut plaintexts = directive.arguments.iter().filter_map(|rule| rule.strip_prefix('>'));
         if let Some(password) = plaintexts.find(|text| user.passwords() == [Password::new(text)])
             && user.accepts(Some(Password::new(password)))
@@ -308,7 +307,7 @@ impl Configuration {
     /// Applies a `bind` directive. This server listens on only one address, so it picks the first that isn't
     /// a loopback address, if there is one.
     fn bind(&mut self, list: &str) -> Result<(), Problem> {
-        // A leading minus marks an address as optional.
+        // Strip any leading `-`, which marks an address as optional in Redis.
         let addresses = list.split_whitespace().map(|address| match address.trim_start_matches('-') {
             "*" => "0.0.0.0".parse(),
             "::*" => "::".parse(),
@@ -335,8 +334,8 @@ fn check_supervised(value: &str) -> Result<(), Problem> {
     }
 }
 
-/// Checks a value with its flag's parser, so that the error can name the line instead of a flag that nobody
-/// typed.
+/// Validates a directive's value with the parser of the equivalent flag. Checking it here lets the error
+/// point to the line in the file.
 fn check_flag_value(command: &Command, name: &str, value: &str) -> Result<(), Problem> {
     let arguments = ["cache-server".to_owned(), format!("--{name}={value}")];
     let Err(error) = command.clone().try_get_matches_from(arguments) else { return Ok(()) };

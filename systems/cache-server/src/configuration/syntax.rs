@@ -17,7 +17,7 @@ const BOOLEANS: &str = "\
     slave-lazy-flush slave-read-only slave-serve-stale-data stop-writes-on-bgsave-error syslog-enabled \
     tls-cluster tls-prefer-server-ciphers tls-replication tls-session-caching use-exit-on-panic";
 
-/// The other directives that take exactly one argument.
+/// The non-boolean directives that take exactly one argument.
 const SINGLE_VALUES: &str = "\
     acl-pubsub-default aclfile acllog-max-len active-defrag-cycle-max active-defrag-cycle-min \
     active-defrag-ignore-bytes active-defrag-max-scan-fields active-defrag-threshold-lower \
@@ -80,8 +80,8 @@ impl Syntax {
 
     /// Checks the arguments of a directive.
     pub(super) fn check(self, arguments: &[String]) -> Result<(), Problem> {
-        // Redis has no trailing comments. It rejects them as extra arguments, or as invalid ones. A user rule
-        // that starts with `#` is a password hash, which `acl` checks.
+        // Reject a trailing `# comment`, as Redis does. A `#` followed by a password hash is an ACL rule, not
+        // a comment.
         let has_comment = arguments.iter().skip(1).any(|argument| is_comment(argument));
         if has_comment {
             return Err(Problem::TrailingComment);

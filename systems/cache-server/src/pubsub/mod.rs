@@ -28,7 +28,8 @@ pub(crate) struct Publication {
     pub(crate) message: Bytes,
 }
 
-/// True unless the channel or the message is a keyspace notification about a key that the user may not read.
+/// True if this user may receive a message. Keyspace notifications are hidden if the user may not read their
+/// key.
 ///
 /// Other nodes forward notifications as ordinary messages, so only the channel's name identifies them.
 pub(crate) fn may_receive(login: &Login, channel: &[u8], message: Option<&[u8]>) -> bool {
@@ -46,7 +47,7 @@ pub(crate) fn may_receive(login: &Login, channel: &[u8], message: Option<&[u8]>)
     key.is_none_or(|key| login.may_read(key))
 }
 
-/// Begins a message with `count` elements. In RESP3, it is a push.
+/// Writes the header of a pub/sub message with `count` elements: an array in RESP2, or a push in RESP3.
 fn begin_push(connection: &mut Connection, count: usize) {
     let start = connection.replies.len();
     reply::list(&mut connection.replies, count);

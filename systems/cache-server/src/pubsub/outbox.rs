@@ -41,7 +41,8 @@ impl Outbox {
         self.bytes > MAX_BYTES
     }
 
-    /// Adds a message. `now` is the cluster's time, and only matters if there is a wait.
+    /// Queues a message until the replica acknowledgments in `wait` arrive. `now` starts the timeout for that
+    /// wait.
     pub(crate) fn push(&mut self, publication: Publication, wait: Option<Wait>, now: Duration) {
         let queued = Queued { publication, wait, since: now };
         self.bytes += queued.size();

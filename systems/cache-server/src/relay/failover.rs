@@ -1,4 +1,5 @@
-//! Closes the connections whose primary or relay is gone.
+//! Closes client connections in an unsharded cluster when the primary, or the node that relays them to it, is
+//! gone.
 //!
 //! A blocked or subscribed client sends nothing, so only a disconnect can tell it about a failover. Links
 //! need no heartbeats for this, because the replication streams between the same nodes already have them.
@@ -29,7 +30,7 @@ pub(crate) struct View {
     pub(super) primary: Option<Incarnation>,
     /// The other processes whose acknowledgments arrive in time.
     pub(super) responsive: BTreeSet<Incarnation>,
-    /// The other processes that are responsive, or have been silent only briefly.
+    /// The peers that are responsive, or have only recently stopped acknowledging messages.
     alive: BTreeSet<Incarnation>,
 }
 

@@ -1,4 +1,5 @@
-//! The relay's side of a link: copies requests to the primary, and responses to the client.
+//! Relays one client over a *link*, a dedicated connection to the primary. Copies requests to the primary,
+//! and responses to the client.
 //!
 //! Each direction stops reading while its buffer is full, independently of the other direction. If a client
 //! writes a huge pipeline before it reads, the requests therefore end up in the primary's backlog, as they do
@@ -35,9 +36,9 @@ pub(crate) struct Link {
     pub(super) primary: Incarnation,
     stream: Stream<TcpStream>,
     nonce: u64,
-    /// The bytes that the socket has yet to accept.
+    /// The request bytes that haven't been written to the primary yet.
     requests: Bytes,
-    /// The received bytes that `scanner` has yet to copy.
+    /// The response bytes from the primary that haven't been passed on to the client yet.
     responses: Vec<u8>,
     scanner: Scanner,
     /// True if there may be responses to copy. This is remembered because readiness events are
@@ -47,7 +48,7 @@ pub(crate) struct Link {
     is_shut_down: bool,
 }
 
-/// The state of a new link.
+/// The state of the handshake on a new connection to the primary.
 pub(super) enum Handshake {
     Pending,
     Accepted,
@@ -112,7 +113,8 @@ impl Link {
     /// Copies one chunk of requests from the client to the primary. Only errors on the client's socket are
     /// returned.
     fn copy_requests(&mut self, client: &mut Connection, piece: &mut [u8]) -> io::Result<()> {
-        // Check for a reset explicitly, because the client isn't read while the link to the primary is full.
+        // Check for a connection reset explicitly, because the client's socket isn't read while writes to the
+        // primary are blocked.
         if client.hung_up
             && let Some(error) = client.stream.socket().take_error()?
         {

@@ -69,8 +69,8 @@ impl Route {
 pub(crate) fn is_node_command(spec: &Spec, words: &[&[u8]]) -> bool {
     match spec.name {
         "info" | "role" | "slowlog" | "cache" | "cluster" => true,
-        // Libraries such as Spring Session check and enable keyspace notifications, which only the primary
-        // publishes.
+        // Run `CONFIG` on the primary if it concerns `notify-keyspace-events`, because only the primary
+        // publishes those events. Libraries such as Spring Session set this option.
         "config" => !words.iter().any(|word| is(word, NOTIFICATIONS)),
         "acl" => !is(words[1], "whoami"),
         _ => false,

@@ -32,7 +32,7 @@ pub(crate) struct Header {
     /// True if other hosts can connect to the relay without a certificate.
     #[prost(bool, tag = "4")]
     pub(super) is_exposed: bool,
-    /// True if the relay's own users don't admit anonymous clients.
+    /// True if the relaying node's ACL requires clients to log in.
     #[prost(bool, tag = "5")]
     pub(super) requires_login: bool,
     #[prost(message, required, tag = "6")]
@@ -88,7 +88,8 @@ impl Session {
     }
 }
 
-/// A command that the primary has permitted, and that the relay executes.
+/// A per-node command such as `INFO`. The primary checks the client's permissions, and sends the command back
+/// for the relaying node to execute.
 #[derive(Message)]
 pub(super) struct NodeCommand {
     #[prost(fixed64, tag = "1")]

@@ -24,7 +24,7 @@ use crate::topology::host_and_port;
 pub(crate) struct Sentinel {
     /// The name under which clients look up the primary.
     pub(crate) name: String,
-    /// The primary's host and port in the last event, separated by a space.
+    /// The primary's address in the last `+switch-master` event, as `host port`.
     announced: Option<String>,
 }
 

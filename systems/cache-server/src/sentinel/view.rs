@@ -14,7 +14,8 @@ const URL_PREFIX: &str = "redis-sentinel://";
 /// The description of one node. Sentinel sends all values as strings, even in RESP3.
 pub(super) type Fields = Vec<(&'static str, String)>;
 
-/// Returns the client URL with which a node publishes its Sentinel port in the Raft membership.
+/// Encodes a node's Sentinel address as a URL. The node publishes this URL in the Raft membership, so that
+/// its peers can list it.
 pub(crate) fn url(address: SocketAddr) -> String {
     format!("{URL_PREFIX}{address}")
 }
@@ -38,7 +39,8 @@ fn is_reachable(cluster: &Cluster, node: NodeId) -> bool {
     node == cluster.node.id() || cluster.hears(node)
 }
 
-/// True if this node can reach the primary, and would notice its replacement.
+/// True if this node can reach the primary, and enough other nodes to be sure that no failover has happened
+/// without it.
 pub(crate) fn is_primary_up(cluster: &Cluster) -> bool {
     let Some(primary) = primary(cluster) else { return false };
     let map = cluster.node.map();

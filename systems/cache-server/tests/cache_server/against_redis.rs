@@ -1,4 +1,5 @@
-//! Checks that this server's replies match Redis's byte for byte, including error messages.
+//! Checks that this server's replies match Redis's, including error messages. A few known differences, such
+//! as TTL rounding, are tolerated.
 //!
 //! Where Redis is not installed, this test reports that it was skipped, and passes.
 
@@ -365,7 +366,7 @@ fn replies_match_redis() {
     assert_eq!((found.len(), &found), (2, &counts(&mut redis)));
 }
 
-/// Covers the stream commands that the random test leaves out.
+/// Covers approximate stream trimming (`~`) and extreme IDs, which the tests in `random_commands.rs` omit.
 #[test]
 fn approximate_trimming_and_extreme_ids_match_redis() {
     let directory = tempfile::tempdir().unwrap();
@@ -401,7 +402,8 @@ fn invalidations_match_redis() {
     let count = if std::env::var_os("HARNESS_NIGHT").is_some() { 20_000 } else { 2_500 };
     for _ in 0..count {
         let (client, command) = (random.below(3), TRACKING[random.below(TRACKING.len())]);
-        // In broadcast mode, Redis ignores `NOLOOP` for the writes of a script.
+        // Skip a writing script if the client uses `NOLOOP`, because Redis ignores that option for scripts in
+        // broadcast mode.
         if command.contains("'set'") {
             let modes = [&mut ours, &mut redis].map(|clients| clients.ask(client, "CLIENT TRACKINGINFO"));
             if modes[0][client].contains("noloop") {

@@ -50,7 +50,8 @@ fn unsupported_client_reply_closes_the_connection() {
     assert_eq!(server.ask(b"GET a\r\n"), "$-1\r\n");
 }
 
-/// Simulates a browser's cross-origin request.
+/// A web page can make a browser send an HTTP request to the server. Commands in its body must not be
+/// executed.
 #[test]
 fn request_of_a_web_page_changes_nothing() {
     let server = Running::start();
@@ -85,7 +86,7 @@ fn client_that_closes_its_side_gets_all_replies() {
     assert_eq!(replies.matches("$20000\r\n").count(), 1_000);
 }
 
-/// The requests and the replies are both far larger than the buffers of the sockets.
+/// The server must not deadlock when a pipeline's requests and replies both exceed the socket buffers.
 #[test]
 fn pipeline_may_be_sent_whole_before_any_reply_is_read() {
     let server = Running::start();
@@ -101,7 +102,8 @@ fn client_that_reads_no_replies_is_closed_at_the_limit() {
     assert_eq!(server.ask(&[b"SET big ".to_vec(), vec![b'x'; 60_000], b"\r\n".to_vec()].concat()), "+OK\r\n");
     let mut greedy = server.connect();
     greedy.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
-    // Each of these requests has a long reply. At some point the server stops reading them.
+    // Send many requests with long replies, and read nothing. The server must stop reading, so the write
+    // fails.
     let many = b"GET big\r\n".repeat(4_000_000);
     assert!(greedy.write_all(&many).is_err());
     assert_eq!(server.ask(b"PING\r\n"), "+PONG\r\n");
@@ -157,7 +159,7 @@ fn memory_limit_is_kept_and_reported() {
     let server = Running::start_with(&flags);
     assert_eq!(server.ask(b"PING\r\n"), "+PONG\r\n", "it has started");
     let before = server.resident_kib();
-    // 60 MB in values of different lengths.
+    // Write about 60 MB, in values of varying lengths.
     let mut requests = Vec::new();
     for key in 0..30_000 {
         let value = vec![b'x'; key * 7919 % 4000];

@@ -1,4 +1,4 @@
-//! Tests of three processes in async mode.
+//! Tests of a three-node cluster with asynchronous replication.
 
 use crate::cluster::Cluster;
 use crate::fixtures::wait::until;

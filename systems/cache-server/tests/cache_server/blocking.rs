@@ -1,4 +1,4 @@
-//! Blocking commands on a single node.
+//! Tests of blocking commands, such as `BLPOP`, on a standalone server.
 
 use crate::client::Client;
 use crate::fixtures::wait::until;

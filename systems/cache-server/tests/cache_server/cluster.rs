@@ -135,7 +135,8 @@ impl Cluster {
         self.nodes[node].start_again(&self.flags[node]);
     }
 
-    /// Sends `CLUSTER FORGET` to node `asked`, retrying until a leader has decided it.
+    /// Asks the node at index `asked` to remove the node at index `forgotten`, and returns the reply. Retries
+    /// while the cluster is unavailable.
     fn forget(&self, asked: usize, forgotten: usize) -> String {
         let request = format!("CLUSTER FORGET n{}\r\n", forgotten + 1);
         until("the request is decided", || self.served_by(asked, request.as_bytes()))
@@ -151,7 +152,7 @@ impl Cluster {
         self.flags[node].drain(place..place + 2);
     }
 
-    /// A value in `CACHE STATUS`.
+    /// Returns the value of the field `name` in a node's `CACHE STATUS` reply.
     pub(crate) fn status(&self, node: usize, name: &str) -> String {
         let status = until("it knows its status", || self.served_by(node, b"CACHE STATUS\r\n"));
         let value = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
@@ -312,7 +313,7 @@ fn invalid_peer_streams_are_rejected() {
         b"cache/1\n".to_vec(),
         hello("another", (NodeId(1), own)),
         hello("cluster", (NodeId(1), Incarnation(7))),
-        // The sender is a process that the map does not name.
+        // A well-formed handshake, but from a process that isn't in the cluster map.
         hello("cluster", (NodeId(1), own)),
     ];
     for (number, stranger) in strangers.iter().enumerate() {
@@ -330,7 +331,7 @@ fn invalid_peer_streams_are_rejected() {
     assert_eq!(cluster.ask(b"SET key 1\r\n"), "+OK\r\n");
 }
 
-/// The messages that tell a client to discard the value of `key`, and all values.
+/// The invalidation messages for `key` alone (`DISCARD_KEY`), and for all keys (`DISCARD_ALL`).
 const DISCARD_KEY: &str = ">2\r\n$10\r\ninvalidate\r\n*1\r\n$3\r\nkey\r\n";
 const DISCARD_ALL: &str = ">2\r\n$10\r\ninvalidate\r\n_\r\n";
 
@@ -384,7 +385,8 @@ fn clients_learn_that_their_node_may_have_been_replaced() {
     until("the message is about all keys", || {
         let (node, mut client) = tracking(&cluster);
         let others = [(node + 1) % 3, (node + 2) % 3];
-        // The reply waits for the paused replicas, but the invalidation must not.
+        // Pause both replicas. The reply to `GET` then waits for them, but the invalidation must still
+        // arrive.
         for other in others {
             cluster.nodes[other].process.pause().unwrap();
         }

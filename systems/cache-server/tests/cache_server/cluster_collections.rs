@@ -74,7 +74,8 @@ fn collections_and_messages_work_across_the_cluster() {
         waiter.line_with("woken", ATTEMPT)
     });
 
-    // A planned stop redirects the waiter, and the collections move to another node.
+    // Stopping the primary gracefully must redirect a blocked client, and move the collections to another
+    // node.
     let members = (0..300).map(|number| format!(" {number}")).collect::<Vec<_>>().concat();
     cluster.write_to_all(&format!(
         "DEL {{jobs}}s {{jobs}}l\r\nSADD {{jobs}}s{members}\r\nSPOP {{jobs}}s 100\r\nRPUSH {{jobs}}l{members}\r\n\
@@ -126,8 +127,8 @@ fn million_members_are_copied_without_a_failover() {
     cluster.nodes[replica].process.stop(TIMEOUT).unwrap();
     cluster.restart(replica);
 
-    // Keep writing during the copy. A failover or a removal would interrupt the replies or demote the other
-    // replica.
+    // Keep writing while the restarted replica receives its copy. The transfer must not cause a failover, or
+    // push the other replica out of sync.
     let other = (primary + 2) % 3;
     let mut size = 1_000_000;
     until("the replica has its copy", || {

@@ -1,4 +1,4 @@
-//! Tests with enough data to expose fixed limits per tick, per round trip or per shutdown.
+//! Tests that replication, rolling restarts and expiry still work with large amounts of data.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -9,7 +9,8 @@ use crate::cluster::Cluster;
 use crate::fixtures::wait::{TIMEOUT, until};
 use crate::running::try_ask;
 
-/// Runs a Lua statement for each `i` below `count`. `key` returns `KEYS[1]` for each batch of 500.
+/// Loads data by running the Lua `statement` for each `i` below `count`, in batches of 500. `key` maps a
+/// batch's first `i` to its `KEYS[1]`.
 fn load(cluster: &Cluster, count: usize, key: impl Fn(usize) -> String, statement: &str) {
     for first in (0..count).step_by(500) {
         let script = format!("for i = ARGV[1], ARGV[1] + 499 do {statement} end return 1");
@@ -44,7 +45,7 @@ fn restart_under_load(cluster: &mut Cluster) {
             }
         });
         let push = |element: &usize| {
-            // Each request opens a connection, so a higher rate would use up the local ports.
+            // Throttle the requests. Each opens a connection, so a higher rate would exhaust the local ports.
             thread::sleep(Duration::from_millis(5));
             let request = format!("RPUSH {{large}}:log {element}\r\n");
             try_ask(addresses[element % addresses.len()], request.as_bytes())

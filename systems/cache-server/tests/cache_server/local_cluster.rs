@@ -1,4 +1,5 @@
-//! The subcommand `cluster`. The tests of `raft-node` cover the parts that all servers share.
+//! Tests of `cache-server cluster`, which runs a cluster on one machine. The launcher code that all our
+//! servers share is tested in `raft-node`.
 
 use std::io::{BufRead as _, BufReader, Lines, Write as _};
 use std::net::SocketAddr;
@@ -21,7 +22,8 @@ fn address_in(line: &str) -> SocketAddr {
     line.split(' ').find_map(|word| word.parse().ok()).unwrap()
 }
 
-/// Follows redirects as a cluster client does. A busy machine can cause a failover at any time.
+/// Sends a command and returns its reply. Follows redirects and retries errors, because a busy machine can
+/// cause a failover at any time.
 fn ask(entry: SocketAddr, command: &str) -> String {
     let start = Instant::now();
     loop {

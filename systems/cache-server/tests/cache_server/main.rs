@@ -1,4 +1,4 @@
-//! Tests of the program from outside: processes, sockets, signals and exit codes.
+//! Integration tests of `cache-server`. Most run it as a real process.
 #![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 mod acl;

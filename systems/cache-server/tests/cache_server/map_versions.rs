@@ -1,4 +1,4 @@
-//! Tests how the cluster map handles entries from a later version.
+//! Tests the compatibility of the cluster map's log entries and snapshots between releases.
 
 use cache::map::{Machine, Proposal};
 use raft::{Entry, EntryId, Payload, StateMachine as _, Wall};

@@ -47,7 +47,7 @@ fn script_cannot_publish_without_limit() {
         );
         format!("EVAL '{script} return 1' 0")
     };
-    // The limit applies to each request, and not to their sum.
+    // The 64 MiB limit on published data applies to each request separately.
     assert_eq!(publisher.ask(&publish(10)), ":1");
     assert_eq!(publisher.ask(&publish(60)), ":1");
     let mut second_subscriber = Client::of(server.address);

@@ -23,8 +23,9 @@ pub(crate) const OF_KEYS: &str = "GET key, SET key value, SET key value how, SET
     PEXPIREAT key time when, PEXPIRE key -1, PEXPIRETIME key, PERSIST key, DBSIZE, SELECT database, KEYS pattern, \
     SCAN 0 COUNT 10000 MATCH pattern, SCAN 0 COUNT 10000 TYPE HASH, GET, NOTHING key";
 
-/// Commands for lists, sets, sorted sets and bitmaps. Commands that pick random members request all or none.
-/// The key `lex` has equal scores, because lexicographic ranges are undefined otherwise.
+/// Commands for lists, sets, sorted sets and bitmaps. Commands such as `SPOP` request all members or none, so
+/// that their results aren't random. The key `lex` has equal scores, because lexicographic ranges are
+/// undefined otherwise.
 pub(crate) const OF_COLLECTIONS: &str = "LPUSH list member member, RPUSH list member member member, LPUSHX list member, \
     RPUSHX list member, LPOP list, RPOP list, LPOP list index, RPOP list index, LLEN list, LINDEX list index, \
     LSET list index member, LRANGE list index index, LRANGE list 0 -1, LTRIM list index index, LREM list number member, \
@@ -146,7 +147,7 @@ pub(crate) fn command(random: &mut Random, templates: &'static str) -> String {
     words.map(fill).collect::<Vec<_>>().join(" ")
 }
 
-/// Generates a step. Most steps use the templates in `focus`.
+/// Generates a random command for a random client, usually from the templates in `focus`.
 fn step(random: &mut Random, focus: &'static str) -> Step {
     let (client, kind) = (random.below(2), random.below(10));
     let templates = match kind {

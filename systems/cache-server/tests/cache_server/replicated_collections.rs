@@ -19,7 +19,7 @@ struct Pair {
     replica: Store,
     /// The primary's clock.
     now: Millis,
-    /// The changes of the last command.
+    /// The mutations that the last command produced on the primary.
     changes: Vec<Mutation>,
 }
 
@@ -222,7 +222,8 @@ fn stream_ids_keep_growing_on_a_primary_with_a_slower_clock() {
     std::mem::swap(&mut pair.primary, &mut pair.replica);
     assert_eq!(pair.run("XADD log MAXLEN 0 * f v"), ["900-1"]);
 
-    // The stream is empty, so the full copy has no entry from which to infer the last ID.
+    // Rebuild the primary from a snapshot of the replica. The stream's last ID must survive, although no
+    // entries are left.
     pair.primary = Store::default();
     pair.primary.apply_mutations(&pair.replica.mutations());
     pair.run("RENAME log renamed");

@@ -9,8 +9,8 @@ use nemesis_net::Launch;
 use crate::fixtures::server::{Program, Server, launch};
 use crate::fixtures::wait::{TIMEOUT, until};
 
-/// If a node's directory has a socket with this name, the node notifies that socket as it would notify
-/// systemd.
+/// The file name of a fake systemd socket. If it exists in a node's directory, the node sends its readiness
+/// notification there.
 pub(crate) const NOTIFY_SOCKET: &str = "notify";
 
 /// A running process that accepts connections.

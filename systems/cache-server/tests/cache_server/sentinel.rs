@@ -13,7 +13,7 @@ fn sentinel(cluster: &Cluster, node: usize) -> Client {
     Client::of(cluster.sentinels[node].address())
 }
 
-/// Returns a node's client address in the format of Sentinel.
+/// Returns a node's client address as `host port`, the format in Sentinel's replies.
 fn address(cluster: &Cluster, node: usize) -> String {
     cluster.nodes[node].address.to_string().replace(':', " ")
 }

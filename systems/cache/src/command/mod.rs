@@ -52,7 +52,7 @@ pub enum Command {
     MSet {
         /// The keys.
         keys: Vec<Bytes>,
-        /// Their values, in the same order.
+        /// The value for each key in `keys`.
         values: Vec<Bytes>,
     },
     /// Write a key if it does not exist.
@@ -67,7 +67,7 @@ pub enum Command {
     Ttl(Bytes, Unit),
     /// Count the keys.
     DbSize,
-    /// Remove all keys.
+    /// Remove all keys (`FLUSHALL`).
     FlushAll,
     /// Server information (`INFO`).
     Info,
@@ -139,11 +139,11 @@ pub struct Set {
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
-    /// What happens to the expiry time.
+    /// The key's expiry time after the write.
     pub expires: Expires,
     /// The condition for the write.
     pub condition: Condition,
-    /// Whether the reply is the old value.
+    /// True if the command replies with the key's old value (`GET`).
     pub get: bool,
 }
 
@@ -212,7 +212,7 @@ pub enum Refused {
     Unknown {
         /// The name that the client sent.
         name: String,
-        /// The first arguments.
+        /// The request's first few arguments, quoted for the error message.
         arguments: String,
     },
     /// Too few or too many arguments.

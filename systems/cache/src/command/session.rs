@@ -83,7 +83,7 @@ impl Mode {
 /// A subcommand of `CLUSTER`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Cluster {
-    /// Which node serves which slots.
+    /// List the slot ranges, and the node that serves each range.
     Slots,
     /// The slot assignment, in the newer per-shard format.
     Shards,
@@ -102,7 +102,7 @@ pub enum Cluster {
 pub enum Request {
     /// Remove the node with this ID once its shards have moved to other nodes.
     Forget(Bytes),
-    /// Make this node the sole member of each of its shards whose other members have all stopped responding.
+    /// Force this node to take over each shard that it holds and whose other holders are all unresponsive.
     TakeOver,
     /// Pause (`true`) or resume (`false`) rebalancing.
     PauseMoves(bool),
@@ -126,7 +126,7 @@ impl Preview {
     }
 }
 
-/// Parses `ADD weight[:zone]` and `REMOVE id`, repeated.
+/// Parses the arguments of `CACHE PLAN`: any number of `ADD weight[:zone]` and `REMOVE id` pairs.
 pub(super) fn preview(words: &[Bytes]) -> Result<Preview, Refused> {
     let mut preview = Preview::default();
     let (pairs, rest) = words.as_chunks::<2>();

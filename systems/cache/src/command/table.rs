@@ -103,7 +103,7 @@ pub enum Runner {
     Transaction,
     /// The Lua interpreter.
     Script,
-    /// The server.
+    /// The server itself, for connection, pub/sub and admin commands such as `HELLO` and `CONFIG`.
     Server,
 }
 
@@ -111,7 +111,7 @@ pub enum Runner {
 #[derive(Clone, Copy, Debug)]
 pub struct Function(pub(crate) fn(&mut Call<'_, '_>, &[&[u8]]) -> Done);
 
-/// The method for merging the replies from all shards.
+/// How a cluster node merges the per-shard replies to a command that covers all shards, such as `DBSIZE`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Combine {
     Status,
@@ -187,7 +187,8 @@ impl Spec {
         fixed.unwrap_or_default().iter().step_by(step.max(1)).chain(counted.unwrap_or_default()).copied()
     }
 
-    /// True if a request asks to [wait](BLOCKS) for its keys.
+    /// True if a request may [block](BLOCKS) until one of its keys has data. `XREAD` only blocks with the
+    /// `BLOCK` option.
     pub fn may_block(&self, words: &[&[u8]]) -> bool {
         if self.has(STREAM_READ) {
             StreamRead::split(&words[1..]).block().is_some()

@@ -8,7 +8,8 @@ use crate::reply::{self, Sink};
 use crate::store::{Context, Millis};
 
 impl Command {
-    /// Executes a store command with `call`. For any other command, writes a reply and returns `None`.
+    /// If this is a store command, converts it back to request arguments and passes them to `call`.
+    /// Otherwise, writes a reply to `out` and returns `None`.
     pub(crate) fn as_call<T>(
         &self,
         now: Millis,

@@ -26,7 +26,7 @@ pub struct AsyncMode {
     /// Replies don't wait for the replicas while the replication lag is below this limit. `None` if replies
     /// always wait.
     pub window: Option<Duration>,
-    /// The window that each node has requested. Only used until shards are assigned.
+    /// The replication lag limit that each node has requested. Only used until shards are assigned.
     wanted: BTreeMap<NodeId, Duration>,
     /// The shards that are paused after a failover, until their new primary reports the last replication
     /// record that it received.
@@ -43,14 +43,15 @@ pub struct AsyncMode {
 /// A process that was replaced as the primary of a shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Replaced {
-    /// The process.
+    /// The replaced primary's incarnation, which identifies its process.
     pub process: Incarnation,
-    /// The last record that the successor received from this process. `None` until the successor reports it.
+    /// The number of the last replication record that the new primary received from this process. `None`
+    /// until the new primary reports it.
     pub last: Option<u64>,
 }
 
-/// A number that is reported after a failover. It applies to one *primary term*, which is a period in which
-/// one process is a shard's primary.
+/// A per-shard value that a node reports after a failover, to count lost writes. It applies to one *primary
+/// term*, a period in which one process is the shard's primary.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct TermCount {
     /// The shard.
@@ -76,8 +77,8 @@ impl AsyncMode {
         self.unknown_losses + open.len() as u64
     }
 
-    /// Sets the window when shards are first assigned. Async mode can lose writes, so all of `nodes` must
-    /// have requested it.
+    /// Chooses the replication mode when shards are first assigned. Async mode can lose writes, so it is only
+    /// enabled if all of `nodes` requested it. The smallest requested lag limit applies.
     pub(super) fn found(&mut self, nodes: &[NodeId]) {
         let wanted: Option<Vec<Duration>> = nodes.iter().map(|node| self.wanted_by(*node)).collect();
         self.window = wanted.and_then(|windows| windows.into_iter().min());

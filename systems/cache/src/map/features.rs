@@ -1,4 +1,5 @@
-//! The features that earlier releases lack, including the unsharded mode.
+//! Cluster features that older releases don't support, and that a Raft log entry must therefore enable:
+//! collections, streams and the unsharded mode.
 //!
 //! An *unsharded* cluster keeps all keys in one shard, so that clients can treat its primary as a standalone
 //! Redis. The rules of the map and of replication are the same as for any other shard.
@@ -34,7 +35,7 @@ impl Map {
         self.feature >= Some(Feature::Collections)
     }
 
-    /// True if nodes may send each other streams. See
+    /// True if nodes may send each other changes to Redis streams. See
     /// [`Machine::enable_streams`](super::Machine::enable_streams).
     pub fn has_streams(&self) -> bool {
         self.feature >= Some(Feature::Streams)

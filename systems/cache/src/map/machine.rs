@@ -47,10 +47,10 @@ const SNAPSHOTS: [(u8, Strategy, Option<Feature>); 7] = [
     (9, Strategy::Balanced, Some(Feature::Unsharded)),
 ];
 const LATEST_SNAPSHOT: u8 = SNAPSHOTS[SNAPSHOTS.len() - 1].0;
-/// The feature level that introduced the ring.
+/// The feature level (protocol version) that introduced hash ring placement.
 const RING_LEVEL: u32 = 1;
 
-/// A snapshot of version 1.
+/// The layout of a cluster map snapshot in format version 1.
 #[derive(Deserialize)]
 struct First {
     version: Index,
@@ -128,7 +128,7 @@ pub struct Machine {
 pub enum Reply {
     /// True if the proposal changed the map.
     Changed(bool),
-    /// The map.
+    /// The current cluster map, in response to a query.
     Map(Arc<Map>),
 }
 
@@ -143,8 +143,8 @@ impl Machine {
         &self.map
     }
 
-    /// Returns the log entry that makes a new cluster use the ring. It has no effect once the shards are
-    /// assigned.
+    /// Returns the Raft log entry that makes a new cluster place its shards with the hash ring. It has no
+    /// effect once the shards are assigned.
     pub fn select_ring() -> Bytes {
         append(vec![RING_VERSION], &RingEntry::Select).into()
     }

@@ -1,7 +1,7 @@
 //! The log entries of a cluster that uses the hash ring.
 //!
-//! A release without the ring would compute different homes, so it must never take part in a ring cluster.
-//! Two rules ensure that:
+//! A release without the ring would assign shards to different nodes, so it must never take part in a ring
+//! cluster. Two rules ensure that:
 //!
 //! * [`RingEntry::Select`] has [feature level](raft::StateMachine::level) 1. It enters the log only if every
 //!   member supports it, and an older node that joins later halts when it reaches the entry.

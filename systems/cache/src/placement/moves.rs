@@ -6,7 +6,7 @@ use std::fmt;
 use raft::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// A change of one shard.
+/// One step of a rebalance, which changes a shard's nodes or its primary.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Move {
     /// A node gets a copy.

@@ -14,9 +14,9 @@ use super::flow::{self, Cost, DETAIL, Limits};
 /// The cost of one more slot range (`RANGE`), and of changing one shard's primary (`CHANGED`).
 const RANGE: i64 = 128;
 const CHANGED: i64 = 64;
-/// The number of price adjustments.
+/// The number of rounds in which `choose` adjusts each node's price per shard, to even out the primaries.
 const ROUNDS: i64 = 20;
-/// How far the price of a node moves in the first round if it leads twice its share.
+/// The first round's price increase for a node that leads twice its fair share of the shards.
 const FIRST_STEP: i64 = 64;
 
 /// Chooses the primary of each shard from its members. `limits` says how many shards a node should lead.
@@ -69,7 +69,8 @@ impl Shards<'_> {
         changes + signed(ends) * RANGE
     }
 
-    /// Returns the extra cost of making `node` the primary of `shard`, with the rest of the draft unchanged.
+    /// Returns the extra cost of making `node` the primary of `shard`, compared with the tentative primaries
+    /// in `draft`.
     fn deviation(&self, draft: &[usize], shard: usize, node: usize) -> i64 {
         if node == draft[shard] {
             return 0;

@@ -66,8 +66,8 @@ fn distances(node: NodeId, points: u32, shards: usize) -> Vec<u64> {
         *first = Some(first.map_or(point, |first| first.min(point)));
     }
 
-    // A shard whose arc is empty uses the point of the following shard. The last shards wrap around to the
-    // lowest point.
+    // If the node has no point in a shard's arc, use its next point clockwise. The last shards wrap around to
+    // the lowest point.
     let Some(mut nearest) = first_in_arc.iter().flatten().next().copied() else { return Vec::new() };
     let mut distances = vec![0; shards];
     for shard in (0..shards).rev() {

@@ -77,7 +77,8 @@ fn random_selector(random: &mut Random, commands: &[&str], categories: &[&str]) 
 fn denial(client: &mut Client, user: usize, request: &str) -> Option<String> {
     client.send(&format!("AUTH u{user} sesame\r\n{request}\r\nRESET"));
     assert_eq!(client.receive().0, "+OK");
-    // A request can have several replies, for example one for each subscription.
+    // Keep the first reply, and skip the rest up to `RESET`. For example, `SUBSCRIBE` replies once per
+    // channel.
     let reply = client.receive().0;
     while client.receive().0 != "+RESET" {}
     (reply.contains("NOPERM") || reply.contains("The user executing the script can't")).then_some(reply)
@@ -87,7 +88,8 @@ fn denial(client: &mut Client, user: usize, request: &str) -> Option<String> {
 fn random_requests_get_the_same_decisions_as_in_redis() {
     let random = &mut Random::seeded();
     let mut templates = Template::all();
-    // These commands would disrupt the connection that all requests share.
+    // Skip the commands that Redis lacks, and those that would disrupt the connection that all requests
+    // share.
     templates.retain(|template| {
         is_in_redis(&template.name()) && !matches!(template.0, "quit" | "reset" | "acl load")
     });

@@ -86,7 +86,7 @@ fn every_command_checks_the_login_and_the_permissions() {
         let expected = if REACH_ALL_KEYS.contains(&name.as_str()) { "NOPERM" } else { "allowed" };
         assert_eq!(decision(&mut node.log_in(&restricted), &request), expected, "+{name}: {request}");
 
-        // A single foreign key or channel in any position must be enough to deny the request.
+        // The request must be denied if any one of its keys or channels is outside the user's patterns.
         for foreign in 0..template.placeholders() {
             let mut positions = 0..;
             let request =

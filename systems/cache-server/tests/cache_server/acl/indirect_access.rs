@@ -1,4 +1,4 @@
-//! Tests of the ways to reach a key, or to learn its name, without naming it in a request.
+//! Tests that ACLs also protect keys that a request doesn't name, as in `SCAN` or `FLUSHALL`.
 
 use super::{Node, expect};
 use crate::client::Client;
@@ -28,7 +28,7 @@ fn scan_and_keys_list_only_readable_keys() {
     assert_eq!(shop.ask("EVAL \"return redis.call('keys', '*')\" 0"), "*1 shop:1");
     assert_eq!(shop.ask("SCAN x"), "-ERR invalid cursor");
 
-    // A key that looks like the protocol must not confuse the filter.
+    // A key name that contains RESP framing must not confuse the code that filters the `KEYS` reply.
     assert_eq!(admin.ask(r#"SET "x\r\n$6\r\nshop:2" 1"#), "+OK");
     assert_eq!(shop.ask("KEYS *"), "*1 shop:1");
 }
@@ -154,7 +154,7 @@ fn invalidations_are_never_redirected_to_another_user() {
     let redirect = format!("CLIENT TRACKING ON REDIRECT {}", &target.ask("HELLO 3; CLIENT ID")[1..]);
     expect(&mut shop, &[(&redirect, "-NOPERM")]);
 
-    // The target changes its user after the redirect is set up.
+    // The redirect must break if the connection that receives the invalidations switches to another user.
     expect(&mut admin, &[("HELLO 3", "%"), (&redirect, "+OK"), ("GET bank:1", "c")]);
     assert_eq!(target.ask("AUTH shop shop-sesame"), "+OK");
     assert_eq!(node.log_in("admin").ask("SET bank:1 x"), "+OK");

@@ -45,7 +45,7 @@ impl Node {
         log_in(self.running.address, user)
     }
 
-    /// Replaces the additional users in the file, without loading it.
+    /// Rewrites the ACL file with `BASE_USERS` and `users`, without making the server reload it.
     fn edit(&self, users: &str) {
         fs::write(&self.file, format!("{BASE_USERS}{users}")).unwrap();
     }

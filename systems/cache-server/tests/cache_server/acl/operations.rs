@@ -153,7 +153,7 @@ fn users_can_come_from_the_configuration_file() {
     let mut shop = super::log_in(running.address, "shop");
     expect(&mut shop, &[("GET shop:1", "$-1"), ("STRLEN other:1", ":0"), ("GET other:1", "-NOPERM")]);
 
-    // As in Redis, the default user stays open until it is defined.
+    // As in Redis, anonymous clients keep full access unless the configuration defines the `default` user.
     expect(&mut Client::of(running.address), &[("SET a 1", "+OK")]);
     running.until_logged("can still do everything as the user `default`");
 }
@@ -198,8 +198,8 @@ fn unsafe_setup_is_a_startup_error() {
     }
 }
 
-/// Follows the guide's migration: a node with users and a peer password works with a node that only has
-/// `requirepass`.
+/// Tests a rolling migration to ACLs. A node with ACL users and a peer password must work with a node that
+/// only has `requirepass`.
 #[test]
 fn cluster_moves_from_requirepass_to_users_one_node_at_a_time() {
     let directory = tempfile::tempdir().unwrap();
@@ -226,20 +226,21 @@ fn cluster_moves_from_requirepass_to_users_one_node_at_a_time() {
     assert!(stream.send("cache/1\n").is_closed());
     new.running.until_logged("stream rejected");
 
-    // Permissions come before redirects, and also apply to notifications from other nodes.
+    // A forbidden request gets `NOPERM` instead of a redirect. Permissions also filter notifications from
+    // other nodes.
     let mut shop = new.log_in("shop");
     expect(&mut shop, &[("GET a", "-NOPERM"), ("GET b", "-NOPERM"), ("CLUSTER FORGET n1", "-NOPERM")]);
     expect(&mut shop, &[("SUBSCRIBE __keyevent@0__:set", "*3 subscribe")]);
     let mut old_client = Client::of(old.address);
     old_client.ask("AUTH old-sesame");
-    // A node drops messages for a peer that has been slow to respond, so a single message may never arrive.
+    // Publish until a message arrives, because a node drops messages for a peer that is slow to respond.
     let first_message = until("a message reaches the other node", || {
         old_client.ask("PUBLISH __keyevent@0__:set bank:1; PUBLISH __keyevent@0__:set {shop}:1");
         Some(shop.ask("PING")).filter(|reply| !reply.contains("pong"))
     });
     assert_eq!(first_message, "*3 message __keyevent@0__:set {shop}:1");
 
-    // `SCAN` is filtered after the replies of all shards are combined.
+    // `SCAN` must hide forbidden keys in a cluster too, where it merges the replies of several shards.
     until("the node stores a key", || (0..20).find(|key| admin.ask(&format!("SET {key} x")) == "+OK"));
     assert_eq!(new.log_in("shop").ask("SCAN 0 COUNT 100"), "*2 0 *0");
 

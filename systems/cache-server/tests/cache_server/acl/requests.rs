@@ -1,4 +1,4 @@
-//! At least one valid request for every command and subcommand.
+//! Request templates for the ACL tests, with at least one valid request for every command and subcommand.
 
 use cache::command::table;
 

@@ -30,7 +30,7 @@ fn connection_is_closed_if_its_login_would_now_fail() {
         expect(&mut node.anonymous(), &[("AUTH shop shop-sesame", "-WRONGPASS")]);
     }
 
-    // A second password allows a rotation without downtime.
+    // Adding a second password keeps existing connections open, so passwords can be rotated without downtime.
     node.load(BEFORE);
     let mut shop = node.log_in("shop");
     node.load(&format!("{BEFORE} >new-sesame"));

@@ -8,8 +8,8 @@ fn want(node: u16, window: Option<u64>) -> Proposal {
     Proposal::WantAsync { node: NodeId(node), window: window.map(Duration::from_millis) }
 }
 
-/// Builds a map like [`founded`], with each node requesting the given async window. Entry 6 assigns the
-/// shards.
+/// Builds a three-node map like [`founded`], in which each node requests the given replication lag limit in
+/// milliseconds. The shards are assigned at log index 6.
 fn founded_with(windows: [Option<u64>; 3]) -> Map {
     let mut map = Map::new(4);
     for (node, window) in (1..).zip(windows) {
@@ -78,8 +78,8 @@ fn lost_writes_of_a_replaced_primary_count_once() {
     assert_eq!((map.async_mode.lost_writes, map.async_mode.unknown_losses()), (5, 0));
 }
 
-/// The second primary acknowledged nothing, so the third primary's report determines the first primary's
-/// losses.
+/// A shard fails over twice, and the second primary never serves it. The third primary's report must then
+/// determine which of the first primary's writes were lost.
 #[test]
 fn primary_replaced_before_its_report_loses_nothing() {
     let mut map = founded_async();
@@ -92,7 +92,8 @@ fn primary_replaced_before_its_report_loses_nothing() {
     assert_eq!(map.async_mode.replaced[&(0, Index(6))].last, Some(38));
 }
 
-/// The second primary acknowledged its own writes, so the third primary's report doesn't apply to the first.
+/// A shard fails over twice, and the second primary serves it in between. The third primary's report must not
+/// change the count of the first primary's surviving writes.
 #[test]
 fn later_report_does_not_change_an_earlier_one() {
     let survivors_of_the_first = |bugs| {
