@@ -31,7 +31,7 @@ pub enum Who {
     Majority,
     /// All nodes.
     All,
-    /// These nodes.
+    /// An explicit set of nodes.
     These(Nodes),
 }
 
@@ -39,7 +39,7 @@ impl Who {
     /// The selectors that schedules can refer to by name.
     pub const ROLES: [Who; 5] = [Who::Leader, Who::One, Who::Minority, Who::Majority, Who::All];
 
-    /// The nodes that currently match.
+    /// Selects the target nodes, given the current nodes and leader.
     pub fn resolve(
         &self,
         nodes: &Nodes,
@@ -88,24 +88,24 @@ pub enum Aim {
     },
     /// Degraded network links.
     Packets {
-        /// The links.
+        /// The rule that selects the links to degrade.
         route: Route,
-        /// The conditions.
+        /// The conditions to apply, such as delay and packet loss.
         weather: LinkConditions,
     },
     /// A fault that acts on nodes.
     Harm {
-        /// The nodes.
+        /// The rule that selects the target nodes.
         who: Who,
         /// The fault to apply to the nodes.
         harm: Harm,
     },
     /// Replaces one member. If several nodes match, one of them is chosen at random.
     Membership {
-        /// The nodes.
+        /// The rule that selects the candidates for replacement.
         who: Who,
     },
-    /// Exactly this fault.
+    /// A fault whose targets are already resolved.
     Exactly(Fault),
 }
 

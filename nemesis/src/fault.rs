@@ -64,24 +64,24 @@ pub enum Fault {
     /// The processes of these nodes are killed, and restarted by the heal. Everything that they wrote is
     /// kept, synced or not: the page cache survives a process.
     Kill {
-        /// The nodes.
+        /// The nodes to kill.
         nodes: Nodes,
     },
     /// The processes of these nodes are suspended at an arbitrary point, and resumed by the heal. Their view
     /// of leadership and leases may then be stale, and only their clocks show that time has passed.
     Pause {
-        /// The nodes.
+        /// The nodes to pause.
         nodes: Nodes,
     },
     /// These nodes lose power. They stop immediately, and some or all of their unsynced data is lost. The
     /// heal restarts them. Exposes nodes that acknowledge a write before they sync it.
     Power {
-        /// The nodes.
+        /// The nodes that lose power.
         nodes: Nodes,
     },
     /// Messages on these links are delayed, lost, duplicated, or reordered.
     Packets {
-        /// The links.
+        /// The one-way links to degrade.
         links: BTreeSet<Link>,
         /// The conditions to apply to the links.
         weather: LinkConditions,
@@ -89,48 +89,48 @@ pub enum Fault {
     /// The clocks of these nodes are wrong. Reveals nodes that rely on clocks to decide whether a lease has
     /// expired.
     Clock {
-        /// The nodes.
+        /// The nodes whose clocks are skewed.
         nodes: Nodes,
         /// The clock skew.
         skew: Skew,
     },
     /// The disks of these nodes are slow.
     SlowDisk {
-        /// The nodes.
+        /// The nodes whose disks are slow.
         nodes: Nodes,
-        /// The slowdown.
+        /// How much longer each sync takes, or whether the disk hangs.
         pace: Pace,
     },
     /// The disks of these nodes are full. A node that can't write must halt. The heal frees space, and
     /// restarts the nodes that exited.
     FullDisk {
-        /// The nodes.
+        /// The nodes whose disks are full.
         nodes: Nodes,
     },
     /// The next sync of each of these nodes fails, and the data that it should have made durable is lost. A
     /// node must halt, instead of retrying and trusting the second result. The heal restarts the nodes that
     /// exited.
     FailedSync {
-        /// The nodes.
+        /// The nodes whose next sync fails.
         nodes: Nodes,
     },
     /// These nodes are killed, one bit on the disk of each is flipped, and the heal restarts them. A node
     /// that detects the damage must exit during startup, and stays down for the rest of the run.
     BitFlip {
-        /// The nodes.
+        /// The nodes whose disks are corrupted.
         nodes: Nodes,
     },
     /// These nodes are killed, and restarted with empty disks. A protocol that persists its votes can't
     /// tolerate this, because a node can then vote twice. `all` therefore omits this fault, and it must be
     /// requested by name.
     Wipe {
-        /// The nodes.
+        /// The nodes whose disks are erased.
         nodes: Nodes,
     },
     /// These nodes shut down gracefully, and the heal restarts them. Tests the shutdown code, and the
     /// assumptions that a node makes after a clean shutdown.
     Restart {
-        /// The nodes.
+        /// The nodes to shut down and restart.
         nodes: Nodes,
     },
     /// One member is replaced. The other members are asked to remove it, then its process ends and its disk
@@ -144,7 +144,7 @@ pub enum Fault {
     /// maintenance. There is nothing to heal. Exposes delayed transfer messages that still take effect, and
     /// two nodes that both believe they are the leader.
     Transfer {
-        /// The nodes.
+        /// The nodes that are asked to give up leadership, if they have it.
         nodes: Nodes,
     },
 }
@@ -213,7 +213,7 @@ impl Fault {
         }
     }
 
-    /// Injects the fault into `target`, and returns the evidence.
+    /// Injects the fault into `target`, and returns evidence of its effect, such as the killed processes.
     pub fn inject(&self, target: &mut dyn Target) -> io::Result<Evidence> {
         let mut found = Evidence::default();
         match self {
@@ -245,7 +245,7 @@ impl Fault {
         Ok(found)
     }
 
-    /// Heals the fault, and returns the evidence.
+    /// Heals the fault, and returns evidence of its effect, such as the traffic that a partition blocked.
     pub fn heal(&self, target: &mut dyn Target) -> io::Result<Evidence> {
         let mut found = Evidence::default();
         match self {

@@ -1,4 +1,5 @@
-//! The addresses of hosts. The last byte of each is the number of the node.
+//! The IP and MAC addresses of the hosts in the private network. The last byte of a node's address is its
+//! node number.
 
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

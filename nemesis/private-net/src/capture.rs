@@ -1,6 +1,7 @@
 //! Records frames in pcapng format as they are delivered or dropped.
 //!
-//! Comments are attached to frames, so a comment about the run gets a synthetic frame that no host sees.
+//! In pcapng, a timestamped comment must be attached to a frame, so a comment about the run gets a synthetic
+//! frame that no host sees.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};

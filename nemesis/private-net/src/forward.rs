@@ -33,7 +33,8 @@ pub(crate) struct Forwarder {
 struct Shared {
     started: Instant,
     state: Mutex<State>,
-    /// Held while acquiring `state`, for fairness. Otherwise a busy thread could keep reacquiring that lock.
+    /// A mutex that is held while waiting for `state`, so that a busy thread can't keep reacquiring `state`
+    /// and starve other threads.
     turn: Mutex<()>,
 }
 
@@ -79,7 +80,7 @@ impl Forwarder {
         self.change_state(|state, now| change(&mut state.switch, now))
     }
 
-    /// Like [`Forwarder::change`], for a change that sends frames.
+    /// Like [`Forwarder::change`], but `change` also gets access to the ports, so that it can send frames.
     pub(crate) fn change_state<T>(&self, change: impl FnOnce(&mut State, Duration) -> T) -> io::Result<T> {
         let changed = change(&mut self.lock(), self.shared.started.elapsed());
         // Wake the forwarding thread, because the change may have made queued frames due.

@@ -50,8 +50,8 @@ impl<'a> Segment<'a> {
         self.tcp[13] & flags != 0
     }
 
-    /// Returns the number of sequence numbers that the segment uses. If nonzero, it is retransmitted until
-    /// acknowledged.
+    /// Returns how many sequence numbers the segment uses. TCP only retransmits segments for which this is
+    /// nonzero.
     pub(crate) fn length(self) -> usize {
         self.data.len() + usize::from(self.has(SYN)) + usize::from(self.has(FIN))
     }
@@ -96,7 +96,7 @@ impl<'a> Segment<'a> {
         })
     }
 
-    /// Joins the parts, and fills in the length and the checksums.
+    /// Serializes the headers and data as an Ethernet frame, with the correct IP length and checksums.
     fn frame(self) -> Vec<u8> {
         let mut ip = self.ip.to_vec();
         let mut segment = [self.tcp, self.data].concat();

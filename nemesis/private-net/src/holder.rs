@@ -21,7 +21,8 @@ use crate::{cannot, netlink, sys};
 /// The path of this executable inside a holder, the helper container that owns a host's network namespace.
 pub const HOLDER: &str = "/private-net-holder";
 
-/// The tables of a namespace's TCP sockets. The second one is missing if the kernel has no IPv6.
+/// The `/proc` files that list a network namespace's TCP sockets. `tcp6` is missing if the kernel has no
+/// IPv6.
 const SOCKET_TABLES: [&str; 2] = ["/proc/self/net/tcp", "/proc/self/net/tcp6"];
 
 /// A containerized host. Its network namespace is owned by a helper container, the *holder*.
@@ -39,8 +40,8 @@ impl HeldHost {
     /// The address at which programs on the host must look for their DNS server.
     pub const DNS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
-    /// Returns the arguments of the [`HOLDER`] for a host, which must find the harness's Unix socket at
-    /// `socket`.
+    /// Returns the command-line arguments for a host's [`HOLDER`] process. `socket` is the path of the
+    /// harness's Unix socket, as that process sees it.
     pub fn arguments(socket: &str, id: NodeId, addresses: &[Ipv4Addr]) -> Vec<String> {
         let addresses = addresses.iter().map(ToString::to_string);
         [socket.to_owned(), id.0.to_string()].into_iter().chain(addresses).collect()

@@ -40,8 +40,8 @@ pub const FILES_HELPER: &str = "private-files";
 pub(crate) const HOSTS: &str = "/etc/hosts";
 const FOR_PROGRAM: &str = "PRIVATE_NET_";
 
-/// The user and group ID that root is mapped to. Some programs need a user name, and this ID has one
-/// everywhere.
+/// The UID and GID that root is mapped to. It belongs to `nobody` on most systems, which matters because some
+/// programs need a user name.
 const UNPRIVILEGED: u32 = 65_534;
 
 /// The exit code if the program can't be started. This workspace also uses it for usage errors.
@@ -81,8 +81,8 @@ fn exec(program: &mut Command) -> ExitCode {
     NOT_STARTED.into()
 }
 
-/// Runs [`FILES_HELPER`]. The program keeps this process's ID, because a tracer must be able to find it by
-/// that ID.
+/// Runs [`FILES_HELPER`]. It executes the program without forking, because a tracer must be able to find the
+/// program by this PID.
 pub(crate) fn run_with_own_files(words: &[OsString]) -> io::Result<ExitCode> {
     let [_, folder, program, name, arguments @ ..] = words else {
         return Err(io::Error::other("expected a host, a directory, a program and its name"));
@@ -101,7 +101,8 @@ pub(crate) fn run_with_own_files(words: &[OsString]) -> io::Result<ExitCode> {
     Ok(exec(&mut command(program, name, arguments)))
 }
 
-/// Runs the helper process.
+/// Runs `HELPER`: creates the host's namespaces, starts the program under an init process, and exits with the
+/// program's status.
 pub(crate) fn run(words: &[OsString]) -> io::Result<ExitCode> {
     let [host, folder, program, name, arguments @ ..] = words else {
         return Err(io::Error::other("expected a host, a directory, a program and its name"));

@@ -50,8 +50,9 @@ pub use network::{Network, Settings};
 pub use requests::{Excerpt, Release};
 pub use wire::Disturbed;
 
-/// Runs a helper and returns its exit code if the command line asks for one. A helper is this executable, run
-/// again under another name, because it needs a single-threaded process.
+/// Acts as one of this crate's helper programs if `argv[0]` names one, and returns its exit code. Otherwise
+/// returns `None`. A helper is this executable started again, because entering a user namespace requires a
+/// single-threaded process.
 #[expect(clippy::print_stderr, reason = "the parent of a helper reads its standard error")]
 pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     let done = match arguments {

@@ -142,7 +142,8 @@ fn prepare_network() -> io::Result<()> {
     netlink::set_up(LOOPBACK).map_err(cannot("configure a network namespace"))
 }
 
-/// A network namespace. It exists as long as this value, or a socket or thread in it.
+/// A handle to a network namespace. The namespace exists as long as this handle does, or any socket or thread
+/// uses it.
 pub(crate) struct Namespace(OwnedFd);
 
 impl Namespace {

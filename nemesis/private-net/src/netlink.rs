@@ -74,7 +74,7 @@ pub(crate) fn add_address(index: u16, address: Ipv4Addr) -> io::Result<()> {
     request(libc::RTM_NEWADDR, CREATE, &parts)
 }
 
-/// Sends multicasts through an interface.
+/// Adds a route that sends multicast traffic through this interface.
 pub(crate) fn route_multicasts(index: u16) -> io::Result<()> {
     add_route(index, Ipv4Addr::new(224, 0, 0, 0), 4)
 }

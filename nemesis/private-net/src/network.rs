@@ -30,7 +30,7 @@ use crate::{addresses, cannot, netlink};
 pub struct Settings {
     /// The delay between nodes in each direction, without any fault.
     pub delay: Duration,
-    /// The seed for the conditions of links.
+    /// The random seed for link faults such as packet loss and jitter.
     pub seed: u64,
     /// The pcapng file to record all frames in.
     pub capture: Option<File>,
@@ -65,8 +65,8 @@ impl Network {
         for node in nodes {
             hosts.insert(*node, Namespace::new()?);
         }
-        // The ports need their own namespace. In a host's namespace, the kernel would accept that host's
-        // frames from any port, bypassing the switch.
+        // Put the switch's ports in their own namespace. In a host's namespace, the kernel would accept that
+        // host's frames from any port, bypassing the switch.
         let ports = Namespace::new()?;
         let sockets = ports.within(|| {
             hosts.iter().map(|(id, host)| Ok((*id, host.connect(*id, address(*id), &ports)?))).collect()
@@ -140,12 +140,12 @@ impl Network {
         self.on_each(links, |switch, _, link| switch.wire(link).disturb(*conditions)).map(drop)
     }
 
-    /// Returns counts of how the conditions have affected each link.
+    /// Returns, for each link, counts of the packets and connections that `disturb` has affected.
     pub fn disturbed(&self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, Disturbed>> {
         self.on_each(links, |switch, _, link| switch.wire(link).counts().copied().unwrap_or_default())
     }
 
-    /// Ends the conditions of these links.
+    /// Removes the conditions that `disturb` applied to these links.
     pub fn calm(&self, links: &BTreeSet<Link>) -> io::Result<()> {
         self.on_each(links, Switch::calm).map(drop)
     }
@@ -192,14 +192,14 @@ impl Network {
             .collect()
     }
 
-    /// Adds a comment to the capture, if there is one.
+    /// Adds a comment to the packet capture, if capturing is enabled.
     pub fn comment(&self, comment: &str) {
         if let Some(capture) = &mut self.forwarder.lock().ports.capture {
             capture.comment(comment);
         }
     }
 
-    /// Finishes the capture. Fails if it is incomplete.
+    /// Flushes and closes the packet capture. Fails if it was truncated or a write failed.
     pub fn finish_capture(&self) -> io::Result<()> {
         self.forwarder.lock().ports.capture.take().map_or(Ok(()), Capture::finish)
     }
@@ -238,7 +238,8 @@ fn start_switch(
     Forwarder::start(Switch::new(&hosts, settings.delay, settings.seed), ports, capture)
 }
 
-/// The interface and the `/etc/hosts` of this process. Dropping it frees them for the next network.
+/// A guard for this process's `eth0` interface and `/etc/hosts` mount. Dropping it removes both, so that the
+/// next network can be opened.
 struct OwnHost {
     has_names: bool,
 }

@@ -21,7 +21,8 @@ use self::excerpt::Exchanges;
 use crate::frame::{ACK, FIN, Ports, RST, SYN, Segment};
 use crate::naming::Conversation;
 
-/// The maximum number of connections to track. At the limit, an idle connection is evicted.
+/// The maximum number of connections to track. At the limit, the least recently used connection is evicted,
+/// preferring those that aren't fully open.
 const MAX_CONNECTIONS: usize = 8192;
 /// The maximum number of frames to buffer per held connection. Further frames are dropped, and TCP
 /// retransmits them.

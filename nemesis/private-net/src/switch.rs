@@ -33,7 +33,7 @@ pub(crate) struct Switch {
     wires: BTreeMap<Link, Wire>,
     /// The frames in flight, ordered by arrival time and then by number.
     waiting: BTreeMap<(Duration, u64), Waiting>,
-    /// The number of the latest frame.
+    /// The sequence number that the switch assigned to the latest frame.
     number: u64,
     /// The highest frame number delivered on each link, ignoring duplicates. It is used to detect reordering.
     arrived: BTreeMap<Link, u64>,
@@ -115,7 +115,7 @@ impl Switch {
         }
     }
 
-    /// Delivers the frames that are due, and returns when the next one is.
+    /// Delivers the queued frames that are due, and returns the arrival time of the next frame, if any.
     pub(crate) fn advance(&mut self, now: Duration, out: &mut impl Output) -> Option<Duration> {
         loop {
             let first = self.waiting.first_entry()?;
@@ -130,7 +130,7 @@ impl Switch {
         }
     }
 
-    /// Heals a severed link.
+    /// Heals a partitioned link, and returns counts of the traffic that it blocked.
     pub(crate) fn mend(&mut self, now: Duration, link: Link) -> LinkCounts {
         self.deliver_lost(now, link);
         self.wire(link).mend()

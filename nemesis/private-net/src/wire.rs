@@ -15,7 +15,8 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::frame::{ACK, FIN, Ports, SYN, Segment, is_udp};
 
-/// The maximum number of connections that a wire tracks. Others recover through normal retransmission.
+/// The maximum number of TCP connections to track per link. After a heal, any further connections recover
+/// through normal retransmission.
 const MAX_CONNECTIONS: usize = 4096;
 /// The maximum queueing delay on a rate-limited link. Excess frames are dropped, as in a router.
 const MAX_BACKLOG: Duration = Duration::from_millis(500);
@@ -43,7 +44,7 @@ pub(crate) enum Fate {
     Arrives { at: Duration, slice: Option<usize>, again: Option<Duration> },
 }
 
-/// One direction between two hosts.
+/// A one-way link between two hosts, and its active faults.
 pub(crate) struct Wire {
     /// The delay without any fault.
     pub(crate) length: Duration,
@@ -138,7 +139,8 @@ impl Wire {
         self.disturbance.as_mut().map(|disturbance| &mut disturbance.counts)
     }
 
-    /// The segments to deliver after a heal.
+    /// Removes and returns the latest dropped TCP segments of each connection, so that they can be delivered
+    /// after a heal.
     pub(crate) fn take_lost(&mut self) -> Vec<Vec<u8>> {
         mem::take(&mut self.lost).into_values().collect()
     }
@@ -227,7 +229,8 @@ impl Disturbance {
         })
     }
 
-    /// The state of this segment's connection.
+    /// Returns whether the fault affects, spares or has reset this segment's connection. For a new
+    /// connection, decides at random whether it is affected.
     fn connection(&mut self, now: Duration, segment: Segment<'_>, rng: &mut ChaCha8Rng) -> Connection {
         let LinkConditions { connections: share, reset, .. } = self.conditions;
         if self.connections.len() > MAX_CONNECTIONS {

@@ -1,4 +1,4 @@
-//! Real sockets and programs on the hosts of a network.
+//! Tests the private network with real sockets and programs on its hosts.
 #![expect(
     clippy::unwrap_used,
     clippy::print_stdout,

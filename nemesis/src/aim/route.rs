@@ -18,9 +18,9 @@ use crate::ids::{Link, NodeId, Nodes};
 pub enum Route {
     /// All links.
     All,
-    /// To and from the current leader.
+    /// All links to and from the current leader.
     Leader,
-    /// To and from one random node.
+    /// All links to and from one random node.
     OneNode,
     /// One random link, in one direction.
     OneLink,
@@ -35,7 +35,7 @@ impl Route {
         self.into()
     }
 
-    /// The links that currently match.
+    /// Selects the target links, given the current nodes and leader.
     pub fn links(
         self,
         nodes: &Nodes,

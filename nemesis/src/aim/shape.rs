@@ -40,13 +40,13 @@ pub enum Shape {
     OneWay,
 }
 
-/// Why an aim cannot be resolved.
+/// The reason that a fault's targets can't be selected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Impossible {
     /// The shape needs more nodes.
     #[error("a partition of shape `{shape}` needs {} nodes, but there are {nodes}", shape.least())]
     TooFew {
-        /// The shape.
+        /// The requested partition shape.
         shape: Shape,
         /// The number of nodes.
         nodes: usize,

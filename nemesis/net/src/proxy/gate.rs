@@ -16,7 +16,7 @@ use super::ways::Ways;
 /// The maximum number of open or held connections per link. Peers need only a few.
 pub(super) const MAX_CONNECTIONS: u64 = 256;
 
-/// Toxics, each with a number that identifies it.
+/// A link's toxics (Toxiproxy-style faults, such as latency), each with a unique ID.
 pub(super) type Toxics = Arc<[(u64, Toxic)]>;
 
 /// Whether bytes may pass.
@@ -57,7 +57,8 @@ pub(super) struct Counters {
     pub(super) waiting: AtomicU64,
     /// How often toxics have delayed the end of a stream.
     pub(super) ended_late: AtomicU64,
-    /// Whether toxicity is sampled once per connection instead of once per toxic.
+    /// True if one random sample per connection decides which toxics affect it, instead of one sample per
+    /// toxic.
     pub(super) samples_once: AtomicBool,
     /// The random seed for toxics.
     pub(super) seed: AtomicU64,
@@ -84,7 +85,7 @@ pub struct Disturbed {
     pub connections: u64,
     /// Bytes that are held back now, on open connections.
     pub held: u64,
-    /// How often the end of a stream arrived late.
+    /// The number of times that a toxic delayed the end of a stream (EOF).
     pub ended_late: u64,
 }
 
@@ -149,7 +150,7 @@ pub struct LinkGate {
 }
 
 impl LinkGate {
-    /// Creates an open gate.
+    /// Creates a gate that lets all traffic through.
     pub fn open() -> LinkGate {
         let (gate, _) = watch::channel(GateState { state: State::Open, cuts: 0 });
         let (toxics, _) = watch::channel(Arc::from([]));
@@ -172,7 +173,8 @@ impl LinkGate {
         (self.counters.entered.load(Ordering::SeqCst), alive)
     }
 
-    /// Delays all bytes by this time, in each direction, for as long as the link exists.
+    /// Sets the link's base latency in each direction, which `set_toxics` preserves. Removes all other
+    /// toxics.
     pub fn lengthen(&self, delay: Duration) {
         let effect = Effect::Latency { latency: delay, jitter: Duration::ZERO };
         let toxic = |direction| Toxic { direction, toxicity: 1.0, effect };
@@ -185,7 +187,8 @@ impl LinkGate {
         &self.counters.ways
     }
 
-    /// Makes each future connection sample toxicity once, for all toxics and both directions.
+    /// Makes each future connection use a single random sample to decide which toxics affect it, in both
+    /// directions.
     pub fn sample_once(&self) {
         self.counters.samples_once.store(true, Ordering::Relaxed);
     }
@@ -226,7 +229,7 @@ impl LinkGate {
         });
     }
 
-    /// Stops all traffic from now on.
+    /// Partitions the link. `how` selects whether its traffic is held back or its connections are reset.
     pub fn sever(&self, how: Sever) {
         self.gate.send_modify(|gate| {
             let alive = self.counters.alive.load(Ordering::Relaxed);

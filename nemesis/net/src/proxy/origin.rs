@@ -40,7 +40,7 @@ const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 /// read can miss a socket.
 const TABLE_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// The interval between checks.
+/// The interval between attempts to find the process that owns a connection.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The mount point of procfs.
@@ -51,7 +51,7 @@ const PROC: &str = "/proc";
 pub struct Owners(Arc<Mutex<BTreeMap<NodeId, u32>>>);
 
 impl Owners {
-    /// Sets the process of a node, and replaces the former one.
+    /// Sets a node's PID, replacing any previous PID.
     pub fn insert(&self, node: NodeId, pid: u32) {
         self.lock().insert(node, pid);
     }
@@ -160,7 +160,7 @@ fn origin(
     read_error.map_or(Ok(Origin::Stranger), Err)
 }
 
-/// Whether a process has this file open. Ended processes have none.
+/// True if the process with this `/proc` directory has `file` open. False if the process has exited.
 fn holds(process: &Path, file: &str) -> io::Result<bool> {
     let open = match unless_missing(fs::read_dir(process.join("fd"))) {
         Ok(Some(open)) => open,
@@ -195,8 +195,8 @@ fn is_gone(error: &io::Error) -> bool {
     error.raw_os_error() == Some(nix::errno::Errno::ESRCH as i32)
 }
 
-/// The inode of the socket with these two ends, in the kernel's table. None if there is no such socket, or if
-/// no process holds it any more.
+/// Looks up the inode of the socket with these addresses in `table`, the contents of `/proc/net/tcp` or
+/// `tcp6`. Returns `None` if there is no such socket, or no process has it open.
 fn inode(table: &str, local: SocketAddr, remote: SocketAddr) -> Option<u64> {
     table.lines().find_map(|line| {
         // The columns are: slot, local address, remote address, state, queues, timer, retransmissions, user,
@@ -272,7 +272,8 @@ mod tests {
         }
     }
 
-    /// A `/proc` with one connection, inode 4711, and two processes.
+    /// A fake `/proc` with one connection, whose socket has inode 4711. Tests add the files of PIDs 11 (n1)
+    /// and 12 (n2).
     struct FakeProc {
         proc: tempfile::TempDir,
     }

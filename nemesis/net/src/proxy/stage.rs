@@ -15,7 +15,7 @@ const OVERHEAD: usize = 64;
 const RETRANSMISSION: Duration = Duration::from_millis(200);
 /// The maximum number of retransmissions of a segment.
 const RETRANSMISSIONS: u32 = 6;
-/// The shortest delay that counts as a disturbance.
+/// The shortest delay that is counted as an effect of the toxic in the link's statistics.
 const NOTICEABLE: Duration = Duration::from_millis(1);
 /// The minimum number of chunks per second on a busy rate-limited link, so that data arrives gradually.
 const PIECES: u64 = 10;
@@ -171,7 +171,7 @@ impl Stage {
         self.left(Passing { at: due, disturbed: first.disturbed || due >= at + NOTICEABLE, ..first })
     }
 
-    /// Takes up to `size` bytes from the first item, which the caller knows to be bytes.
+    /// Removes up to `size` bytes from the first queued item, which must be an `Item::Bytes`.
     fn take(&mut self, size: usize) -> Passing {
         let first = self.queue.front_mut().expect("there are bytes");
         match &mut first.item {

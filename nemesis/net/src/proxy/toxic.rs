@@ -11,7 +11,7 @@ pub enum Direction {
     Downstream,
 }
 
-/// A disturbance of one direction of connections.
+/// A fault, such as latency, that affects one direction of a link's connections.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Toxic {
     /// The direction that is disturbed.
@@ -37,7 +37,7 @@ pub enum Effect {
         /// Bytes per second.
         rate: u64,
     },
-    /// The end of the stream arrives later.
+    /// Delays the end of the stream (EOF), but not the data.
     SlowClose {
         /// The length of the delay.
         delay: Duration,
@@ -48,7 +48,7 @@ pub enum Effect {
         /// The idle time after which the connection is closed.
         timeout: Duration,
     },
-    /// The connection is reset this long after its first bytes.
+    /// Stops forwarding data, and resets the connection `timeout` after the next data arrives.
     ResetPeer {
         /// The delay before the reset.
         timeout: Duration,

@@ -1,4 +1,4 @@
-//! The environment of a started process.
+//! Tests the environment variables of a process that the supervisor starts.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! The proxies, with real sockets.
+//! Tests the link proxies with real sockets.
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::BTreeSet;
@@ -22,7 +22,7 @@ const DEADLINE: Duration = Duration::from_mins(2);
 const N1_TO_N2: Link = Link { from: NodeId(1), to: NodeId(2) };
 const N2_TO_N1: Link = Link { from: NodeId(2), to: NodeId(1) };
 
-/// Echoes all bytes.
+/// Starts a TCP echo server, and returns its address.
 async fn echo() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

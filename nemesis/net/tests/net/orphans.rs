@@ -23,7 +23,7 @@ const DEADLINE: Duration = Duration::from_mins(2);
 /// started.
 const ROLE: &str = "NEMESIS_NET_TEST_HARNESS";
 
-/// Starts a process in a session of its own, as `postgres` does, and prints its id.
+/// A shell script that starts a child in its own session, as `postgres` does, and prints the child's PID.
 const OUTSIDE: &str = "setsid sh -c 'echo $$; exec sleep 600' & wait";
 
 fn shell(folder: &Path, script: &str) -> Launch {

@@ -1,7 +1,7 @@
-//! Runs a test in a process of its own.
+//! Runs a test in its own process.
 //!
-//! Between its `fork` and its `exec`, a process that another test starts has a copy of every socket of this
-//! program. A socket that a test closes meanwhile stays open.
+//! When another test spawns a child, that child holds a copy of every socket in this process between `fork`
+//! and `exec`. A test that needs a socket to close immediately must therefore run alone.
 
 use std::process::Command;
 

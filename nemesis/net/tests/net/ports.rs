@@ -1,4 +1,4 @@
-//! Reserved ports.
+//! Tests port reservation.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

@@ -15,7 +15,7 @@ pub(super) struct Http {
     server: Messages,
     /// True once a request line has shown that this is HTTP.
     recognized: bool,
-    /// The requests without a response. The last one may be incomplete.
+    /// The requests that await a response, oldest first. The client may still be sending the newest request.
     pending: VecDeque<Request>,
 }
 

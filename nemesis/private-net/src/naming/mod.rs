@@ -1,7 +1,7 @@
 //! Names the requests on a TCP connection, so that a schedule can inject a fault at one of them.
 //!
 //! A name is a request with its values removed, such as `POST /orders/?/pay`, so it is the same in every run.
-//! Each distinct name is another fault target to test, so logins, `BEGIN`, `PING` and the like get no name,
+//! Each distinct name is another fault target to test. Logins, `BEGIN`, `PING` and the like get no name,
 //! because a fault there has the same effect as a fault at the next request.
 //!
 //! The first byte selects a parser for HTTP/1, PostgreSQL, MySQL or Redis. The parsers use bounded memory,

@@ -51,8 +51,8 @@ pub(super) struct Mysql {
     session: Session,
     statements: Prepared,
     pending: VecDeque<Command>,
-    /// True if the sequence number just wrapped around in a long response, so that 1 doesn't begin a new
-    /// response.
+    /// True if the packet sequence number has just wrapped around within a long response. The next packet
+    /// then has the number 1, but doesn't begin a new response.
     wrapped: bool,
 }
 

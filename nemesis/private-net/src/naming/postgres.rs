@@ -74,30 +74,33 @@ impl Parser for Postgres {
         while let Some(message) = read_message(&mut self.server, &mut input)? {
             let body = &message[HEADER..];
             match message[0] {
-                // `DataRow`.
+                // A `DataRow` message: the result isn't empty.
                 b'D' => self.has_rows = true,
-                // `CommandComplete`, with a tag such as `UPDATE 0` or `BEGIN`.
+                // A `CommandComplete` message. A nonzero count in its tag, as in `UPDATE 3`, means that rows
+                // were affected.
                 b'C' => self.has_rows |= body.iter().any(|byte| matches!(byte, b'1'..=b'9')),
-                // `ErrorResponse`. Some drivers act on it without waiting for `ReadyForQuery`.
+                // An `ErrorResponse` message. Report the response now, because some drivers don't wait for
+                // `ReadyForQuery`.
                 b'E' => {
                     if let Some(request) = self.pending.front_mut().and_then(Option::take) {
                         responses.push(request.name, false);
                     }
                 }
-                // `ReadyForQuery`.
+                // A `ReadyForQuery` message, which ends the response to the oldest pending request.
                 b'Z' => {
                     let has_rows = mem::take(&mut self.has_rows);
                     if let Some(request) = self.pending.pop_front().ok_or(ParseError)? {
                         responses.push(request.name, request.counts_rows && !has_rows);
                     }
                 }
-                // `ParameterStatus`.
+                // A `ParameterStatus` message. Track whether backslashes are escapes in string literals.
                 b'S' => {
                     if let Some(value) = body.strip_prefix(b"standard_conforming_strings\0") {
                         self.dialect.backslash_escapes = value == b"off\0";
                     }
                 }
-                // `CopyBothResponse` starts a replication stream.
+                // A `CopyBothResponse` message starts a replication stream, which this parser doesn't
+                // support.
                 b'W' => return Err(ParseError),
                 _ => {}
             }
@@ -137,12 +140,12 @@ impl Postgres {
         let first = strings.next().unwrap_or_default();
         let second = strings.next().unwrap_or_default();
         match kind {
-            // `Query`.
+            // A simple `Query` message, which is a complete request.
             b'Q' => {
                 self.session.execute_text(first, self.dialect);
                 self.end_request(Boundary::Query, names)?;
             }
-            // `Parse`, `Bind`, `Execute` and `Close`.
+            // The `Parse`, `Bind`, `Execute` and `Close` messages of the extended query protocol.
             b'P' => self.statements.insert(first, Statement::parse(second, self.dialect)),
             b'B' => self.portals.insert(first, self.statements.get(second)),
             b'E' => self.session.execute(self.portals.get(first)),
@@ -151,10 +154,11 @@ impl Postgres {
                 [b'P', name @ ..] => self.portals.remove(name),
                 _ => return Err(ParseError),
             },
-            // `Sync` and `FunctionCall`.
+            // A `Sync` or `FunctionCall` message ends a request, except for the extra `Sync` after `COPY`
+            // data.
             b'S' if self.last_boundary == Boundary::IgnoredSync => self.last_boundary = Boundary::Sync,
             b'S' | b'F' => self.end_request(Boundary::Sync, names)?,
-            // `CopyDone` and `CopyFail`.
+            // After `CopyDone` or `CopyFail`, expect a second `Sync` for the same request.
             b'c' | b'f' if self.last_boundary == Boundary::Sync && !self.pending.is_empty() => {
                 self.last_boundary = Boundary::IgnoredSync;
             }

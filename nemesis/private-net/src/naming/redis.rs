@@ -9,8 +9,8 @@ use std::mem;
 use super::stream::{ParseError, Parser, Reader, Responses, decimal, enqueue, require};
 use super::values;
 
-/// The maximum number of words to keep per command. It is generous because a script's first argument can
-/// follow many keys.
+/// The maximum number of words to keep per command. A script call is named after the argument that follows
+/// its keys, so the limit must leave room for many keys.
 const MAX_WORDS: usize = 32;
 const MAX_WORD_LENGTH: usize = 256;
 /// The maximum number of commands to include in a transaction's name.
@@ -159,7 +159,7 @@ struct Elements {
     reader: Reader,
     /// The number of elements that the current top-level value still lacks.
     remaining: usize,
-    /// The string whose header has been read, and its length.
+    /// A bulk string whose header has been read but whose contents are incomplete, and its length.
     string: Option<(Element, usize)>,
 }
 

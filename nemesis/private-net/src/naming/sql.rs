@@ -234,7 +234,8 @@ impl Shape {
     }
 
     fn finish(self) -> String {
-        // The point at which a bulk insert was truncated depends on its values, so drop the incomplete row.
+        // If a long bulk insert was truncated, drop its incomplete last row. Otherwise the shape would depend
+        // on where the text was cut.
         let incomplete_row =
             self.open.iter().copied().find(|&start| self.text[..start].trim_end().ends_with("),"));
         let end = incomplete_row.unwrap_or(self.text.len());

@@ -22,7 +22,7 @@ pub(super) trait Parser: Debug + Send + Sync {
     fn server_sent(&mut self, input: &[u8], responses: &mut Responses) -> Result<(), ParseError>;
 }
 
-/// The responses found in one segment.
+/// The responses found in one TCP segment, each identified by the name of its request.
 #[derive(Default)]
 pub(super) struct Responses {
     pub(super) names: Vec<String>,
@@ -37,7 +37,7 @@ impl Responses {
     }
 }
 
-/// Collects one message across segments. It keeps a prefix and only counts the rest.
+/// Reassembles a message from TCP segments. Keeps only the first `MAX_PREFIX` bytes, and counts the rest.
 #[derive(Debug, Default)]
 pub(super) struct Reader {
     prefix: Vec<u8>,

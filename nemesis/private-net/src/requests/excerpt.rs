@@ -8,7 +8,7 @@ use std::mem;
 /// The maximum number of bytes to keep of a request, and of its response.
 const MAX_BYTES: usize = 2048;
 
-/// Raw bytes from the exchange that a fault has hit.
+/// The first bytes of a request that a fault affected, and of its response.
 ///
 /// They may contain secrets and must stay in memory, so this type implements neither `Debug` nor `Serialize`.
 pub struct Excerpt(Vec<u8>);
@@ -27,7 +27,8 @@ struct Exchange {
     response: Vec<u8>,
 }
 
-/// The current exchange of a connection, and the last named exchange before it.
+/// A connection's current exchange (a request and its response), and the latest earlier exchange whose
+/// request has a name.
 #[derive(Clone, Default)]
 pub(super) struct Exchanges {
     current: Exchange,

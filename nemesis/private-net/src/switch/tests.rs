@@ -8,7 +8,7 @@ const LINK: Link = Link { from: NodeId(1), to: NodeId(2) };
 const NOW: Duration = Duration::ZERO;
 const LATER: Duration = Duration::from_hours(1);
 
-/// The receiver and the number of each frame that has arrived.
+/// Records each delivered frame's receiver, and the number in the frame's last two bytes.
 impl Output for Vec<(NodeId, u16)> {
     fn deliver(&mut self, to: NodeId, frame: &[u8], _: Option<&str>) {
         self.push((to, u16::from_be_bytes(*frame.last_chunk().unwrap())));

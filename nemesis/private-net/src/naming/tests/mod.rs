@@ -1,4 +1,5 @@
-//! Scripted conversations. Each script is also replayed with random splits and random corruption.
+//! Tests request naming with scripted client-server conversations. `check` also replays a script with random
+//! TCP segment sizes and random corruption.
 
 mod protocols;
 mod removal;
@@ -37,7 +38,7 @@ impl Turn {
     }
 }
 
-/// Checks the expected results, with each turn in one segment.
+/// Feeds the script to a new `Conversation`, one TCP segment per turn, and checks the reported request names.
 fn play(script: &[Turn]) -> Conversation {
     let mut conversation = Conversation::default();
     for (index, turn) in script.iter().enumerate() {

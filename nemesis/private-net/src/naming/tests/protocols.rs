@@ -1,4 +1,4 @@
-//! Conversations in each protocol.
+//! Tests request naming with HTTP, PostgreSQL, MySQL and Redis conversations.
 
 use super::{Turn, check, client, empty_response, play, server};
 use crate::naming::UNNAMED;

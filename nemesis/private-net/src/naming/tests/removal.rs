@@ -1,4 +1,4 @@
-//! The removal of values from SQL, paths and keys.
+//! Tests that request names omit the values in SQL statements, URL paths and Redis keys.
 
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
