@@ -78,14 +78,14 @@ pub struct Coverage {
     pub transfers: u64,
     /// Members that joined later, and began with a received snapshot.
     pub joined_by_snapshot: u64,
-    /// Event files that a node wrote.
+    /// The number of event files that event store nodes wrote to disk themselves.
     pub files_stored: u64,
     /// Event files that a node fetched from a peer.
     pub files_fetched: u64,
     /// By kind: how many faults were injected, and how many of them had an effect.
     #[serde(skip)]
     pub faults: BTreeMap<Kind, (u64, u64)>,
-    /// Counts of system-specific situations.
+    /// Counts of notable events that are specific to the system under test, such as `lease expired`, by name.
     #[serde(skip)]
     pub special: BTreeMap<&'static str, u64>,
 }
@@ -144,7 +144,7 @@ impl Coverage {
         std::array::from_fn(|index| (SITUATIONS[index], met[index]))
     }
 
-    /// Counts the differences between two memberships.
+    /// Updates the counters for added, removed and promoted members after a Raft membership change.
     pub(crate) fn members_changed(&mut self, before: &Membership, now: &Membership) {
         let (old, new) = (before.nodes(), now.nodes());
         self.removed += old.difference(&new).count() as u64;
@@ -154,14 +154,14 @@ impl Coverage {
         self.joint += u64::from(now.is_joint());
     }
 
-    /// Records system-specific situations.
+    /// Adds one to the count of each named system-specific event.
     pub(crate) fn occurred(&mut self, situations: &[&'static str]) {
         for situation in situations {
             *self.special.entry(situation).or_default() += 1;
         }
     }
 
-    /// Counts a fault of this kind.
+    /// Counts an injected fault. `effective` is true if it had an effect.
     pub(crate) fn fault(&mut self, kind: Kind, effective: bool) {
         let entry = self.faults.entry(kind).or_default();
         entry.0 += 1;
@@ -183,7 +183,7 @@ pub struct CoverageTable {
 }
 
 impl CoverageTable {
-    /// Adds a run.
+    /// Adds one run's coverage to the totals.
     pub fn add(&mut self, coverage: &Coverage) {
         self.runs += 1;
         self.events += coverage.events;

@@ -9,7 +9,7 @@
 use std::fmt;
 use std::hash::Hasher;
 
-/// A running hash.
+/// A running hash of a run's events, which is the same on every platform.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Digest(u64);
 

@@ -1,4 +1,4 @@
-//! Checks that all nodes execute the log in the same way, and every request once.
+//! Checks that all nodes execute the log in the same way, and that no request is executed twice.
 //!
 //! Nodes with identical logs can still diverge: a node may skip an entry, execute a retried request again, or
 //! depend on its own clock or on hash map order. Clients would notice late, or never if they don't use that
@@ -30,7 +30,8 @@ use crate::checks::outcome::Breach;
 /// The number of entries between comparisons of the full state.
 pub(crate) const INTERVAL: u64 = 64;
 
-/// The reference results so far, and each node's progress through the log.
+/// The results of each log entry's first execution, which later executions must match, and each node's
+/// progress through the log.
 #[derive(Default)]
 pub(crate) struct Executions {
     /// For each log entry, the running hash of all entries and results up to it, and the node that executed

@@ -68,7 +68,7 @@ pub(crate) struct Observer<'a> {
     replies: usize,
     /// The first violation that this observer found.
     pub(crate) breach: Option<Breach>,
-    /// Fetched snapshots that were discarded, and why.
+    /// The snapshots that the node fetched but discarded, each as its last entry and the reason.
     pub(crate) discarded: Vec<(EntryId, Discarded)>,
     /// The event files that were stored, each as (origin, file number, description).
     pub(crate) attached: Vec<(Source, u64, Attachment)>,

@@ -1,4 +1,4 @@
-//! How a run ended.
+//! The possible outcomes of a simulated run, and the violations that can cause it to fail.
 
 use std::fmt;
 
@@ -15,7 +15,7 @@ pub enum Breach {
     Invariant(Violation),
     /// A node served a read from a state that lacked entries committed before the read arrived.
     StaleRead {
-        /// The node.
+        /// The node that served the read.
         node: NodeId,
         /// The last index that the node had applied.
         applied: Index,
@@ -25,16 +25,16 @@ pub enum Breach {
     /// A node got a different result for a log entry than the entry's first execution did. The first
     /// execution may have been on the same node, before a restart.
     DifferentExecution {
-        /// The node.
+        /// The node that got the different result.
         node: NodeId,
         /// The node that executed the entry first.
         first: NodeId,
-        /// The entry.
+        /// The log entry whose results differ.
         entry: EntryId,
     },
     /// Two nodes executed the same entries and have different states.
     DifferentState {
-        /// The node.
+        /// The node whose state differs from the state of `first`.
         node: NodeId,
         /// The node that reached index `upto` first.
         first: NodeId,
@@ -43,7 +43,7 @@ pub enum Breach {
     },
     /// Two nodes have different event files with the same number.
     DifferentFile {
-        /// The node.
+        /// The node whose file differs from the file on `first`.
         node: NodeId,
         /// The node that stored the file first.
         first: NodeId,
@@ -52,9 +52,9 @@ pub enum Breach {
     },
     /// A node executed one request twice.
     ExecutedTwice {
-        /// The node.
+        /// The node that executed the request again.
         node: NodeId,
-        /// The request.
+        /// The ID of the duplicated request.
         request: RequestId,
         /// The log entry at which the request was first executed.
         first: EntryId,
@@ -68,30 +68,30 @@ pub enum Breach {
     },
     /// A node halted because its own disk, or another node, has lost entries.
     Diverged {
-        /// The node.
+        /// The node that halted.
         node: NodeId,
         /// The node's reason for halting.
         why: String,
     },
     /// A projection does not match the events that it was computed from.
     Projection {
-        /// The node.
+        /// The node with the incorrect projection.
         node: NodeId,
-        /// What is wrong.
+        /// A description of the mismatch.
         why: String,
     },
     /// A cache node violated an invariant, or cannot continue.
     Cache {
-        /// The node.
+        /// The node on which the problem was detected.
         node: NodeId,
-        /// What is wrong.
+        /// A description of the violation or error.
         why: String,
     },
     /// A node failed to start, although no fault had damaged its disk.
     RefusedToStart {
-        /// The node.
+        /// The node that failed to start.
         node: NodeId,
-        /// The error.
+        /// The startup error message.
         why: String,
     },
 }
@@ -169,7 +169,7 @@ pub enum RunOutcome {
     },
     /// There is no verdict, for this reason.
     Unknown(String),
-    /// The run was stopped.
+    /// The run was interrupted before it reached a verdict.
     Stopped,
 }
 
@@ -195,7 +195,7 @@ pub enum Missing {
 /// The reason why a run failed, without details. Reducing a failing case must preserve it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Reason {
-    /// This property was violated.
+    /// This Raft invariant was violated.
     Property(Property),
     /// A [`Breach`] other than a Raft invariant occurred. Holds the variant's name.
     Breach(&'static str),
@@ -237,7 +237,7 @@ pub enum OutcomeKind {
     Panicked,
     /// A violation was visible to clients.
     Invalid,
-    /// There was no progress.
+    /// The cluster made no progress after all faults were healed.
     Stuck,
     /// There is no verdict.
     Unknown,

@@ -1,4 +1,5 @@
-//! Recognizes the commands that need collections to be enabled, and the commands that block.
+//! Classifies cache commands: those that write to a collection (a list, set or sorted set), and those that
+//! block.
 
 use std::time::Duration;
 
@@ -6,7 +7,7 @@ use cache::Command;
 use cache::command::table::{self, Spec};
 use replica::CallId;
 
-/// A blocking command that waits for an element.
+/// A blocking command, such as `BLPOP`, that is waiting for an element to pop.
 pub(super) struct Blocked {
     pub(super) call: CallId,
     pub(super) command: Command,

@@ -11,7 +11,8 @@ use cache::reply::{Counted, Counts};
 use cache::store::{Context, Packing};
 use cache::watches::Watches;
 
-/// Executes one of several writes, or none, depending on the event loop's iteration count `pass`.
+/// Executes a write in database 1 or 2, or does nothing. The event loop's iteration count `pass` selects the
+/// write.
 pub(super) fn write(node: &mut Node, key: &[u8], pass: u64, now: Millis) {
     let (database, words): (usize, &[&[u8]]) = match pass % 16 {
         0..=2 => (1, &[b"SET", key, b"other"]),

@@ -27,7 +27,7 @@ pub(crate) struct Cluster {
 pub(crate) enum Query {
     /// A client command. [`CacheProcess`] executes it without going through Raft.
     Command(Asked),
-    /// `CACHE STATUS`.
+    /// The `CACHE STATUS` command, which reports the async replication window and the number of lost writes.
     Status,
 }
 
@@ -46,7 +46,7 @@ pub(crate) enum Reply {
 }
 
 impl Cluster {
-    /// The current map.
+    /// Returns this node's current cluster map, which assigns shards to nodes.
     pub(super) fn map(&self) -> &Arc<Map> {
         self.machine.map()
     }
@@ -136,7 +136,8 @@ impl Machine for Cluster {
         Call::Write { request: None, command: vec![0; length].into() }
     }
 
-    /// Writes a key with a short TTL.
+    /// Returns a call that sets a key with a short TTL. It is a `Call::Read`, because cache commands bypass
+    /// the Raft log.
     fn other_write(length: usize) -> Call<Query> {
         let key = format!("expires-{}", length % 20);
         let time = (length * 7).to_string();
@@ -175,8 +176,8 @@ impl Machine for Cluster {
     }
 }
 
-/// Describes the map rule (C1 to C4) that this change violates, if any. The check is independent of the map's
-/// own code, which may have a bug.
+/// Checks a change to the cluster map against the safety rules labeled C1 to C4 below, and describes the
+/// first violation. It doesn't reuse the map's own validation, which may have a bug.
 fn broken_rule(before: &Map, proposal: &Proposal, after: &Map) -> Option<String> {
     let (by, is_forced) = match proposal {
         Proposal::Change { by, .. } => (by, false),

@@ -28,7 +28,7 @@ pub(crate) use machine::Cluster;
 use machine::{Query, Reply};
 pub use settings::CacheSettings;
 
-/// How many shards a simulated cluster has, unless it is unsharded.
+/// The number of shards in a simulated cache cluster. An unsharded cluster has one instead.
 const SHARDS: usize = 8;
 
 /// A client command.

@@ -103,7 +103,7 @@ fn process(node: &Node<Cluster>) -> Option<&CacheProcess> {
     node.second.as_ref().map(|second| &second.core)
 }
 
-/// The newest map that any node has.
+/// Returns the newest cluster map that any running node has applied.
 fn newest(nodes: &[Node<Cluster>]) -> Arc<Map> {
     let maps = nodes.iter().filter_map(|node| node.replica.as_ref()).map(|replica| replica.machine().map());
     maps.max_by_key(|map| map.version).map_or_else(|| Arc::new(Map::new(SHARDS)), Arc::clone)

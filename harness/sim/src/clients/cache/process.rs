@@ -48,9 +48,10 @@ pub(crate) struct CacheProcess {
     /// The shard placement strategy that this process was configured with. `None` for nodes that joined
     /// later.
     placement: Option<Placement>,
-    /// When this process may next propose its placement.
+    /// The earliest time at which this process may again propose its `placement` strategy for the cluster
+    /// map.
     selects_at: Duration,
-    /// When this process may next propose to enable collections.
+    /// The earliest time at which this process may again propose to enable lists, sets and sorted sets.
     enables_collections_at: Duration,
     outgoing: LiteMap<NodeId, Outgoing>,
     incoming: Incoming,
@@ -71,7 +72,7 @@ pub(crate) struct CacheProcess {
     has_left: bool,
 }
 
-/// A response that can't be sent yet.
+/// A client response that is held until replication has reached the point in `wait`.
 struct Held {
     call: CallId,
     wait: Wait,
@@ -120,7 +121,7 @@ impl CacheProcess {
         Ok(())
     }
 
-    /// Adopts the latest map, and creates streams to new processes.
+    /// Adopts the latest cluster map, and creates a replication stream to each new peer process.
     fn learn(&mut self, cluster: &Cluster) -> Result<(), String> {
         if let Some(why) = cluster.violation() {
             return Err(why.to_owned());
@@ -210,7 +211,8 @@ impl CacheProcess {
         }
     }
 
-    /// Retries parked commands, and fails those that have waited too long.
+    /// Retries the commands that are waiting for a shard handover or for collections to be enabled. Fails
+    /// those that have waited longer than `PARKED`.
     fn retry(&mut self, now: (Duration, Millis), out: &mut Output<Cluster>) {
         for (call, command, since) in mem::take(&mut self.parked) {
             if now.0.saturating_sub(since) > PARKED {

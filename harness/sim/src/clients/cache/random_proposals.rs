@@ -23,7 +23,7 @@ const AGAIN: f64 = 0.3;
 /// The delay of a late proposal, in milliseconds.
 const LATE: std::ops::Range<u64> = 10..5_000;
 
-/// The random proposals of one process.
+/// Generates one process's random changes to the cluster map, and delays or duplicates its real proposals.
 pub(super) struct RandomProposals {
     rng: ChaCha8Rng,
     next: Duration,

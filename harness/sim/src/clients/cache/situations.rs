@@ -1,4 +1,5 @@
-//! Tracks coverage of multi-step situations in which a broken rule would make the cache lose data.
+//! Detects rare multi-step scenarios in which a replication bug could lose data or serve stale values, so
+//! that coverage reports can show whether they occurred.
 
 use cache::map::{Change, Map, Proposal};
 use cache::replication::{Action, Frame, Parcel, Update};
@@ -28,7 +29,7 @@ pub(super) fn all(is_async: bool) -> &'static [&'static str] {
 /// Detects rare scenarios in one cache process, for coverage reporting.
 #[derive(Debug, Default)]
 pub(super) struct Situations {
-    /// The last copy of each shard that this process received.
+    /// The progress of the latest incoming transfer of each shard.
     copies: LiteMap<usize, Copy>,
     /// The situations that occurred in the current event loop iteration.
     pub(super) occurred: Vec<&'static str>,
@@ -81,7 +82,8 @@ impl Situations {
         }
     }
 
-    /// Records a late addition if this delayed proposal adds a node and is now out of date.
+    /// Counts a `LATE_ADDITION` if this delayed proposal adds a node to a shard, but the shard has since
+    /// changed or the node has restarted.
     pub(super) fn arrives_late(&mut self, proposal: &Proposal, now: &Map) {
         let Proposal::Change { shards, .. } = proposal else { return };
         let is_late = |Change { shard, epoch, added, .. }: &Change| {

@@ -87,7 +87,7 @@ fn effect_of(mutation: &Mutation, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 pub(super) struct Outgoing {
     pub(super) incarnation: Incarnation,
     batches: VecDeque<(u64, Frame)>,
-    /// The number of the current connection.
+    /// The ID of the current connection, or `None` while disconnected.
     connection: Option<u64>,
     dialled: Option<Duration>,
     /// The number of the oldest unacknowledged batch, and the time at which it became the oldest.

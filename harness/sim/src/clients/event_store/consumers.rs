@@ -18,7 +18,7 @@ use super::on_disk::OnDisk;
 use super::retry_budget::RetryBudget;
 use crate::cluster::disk::SimDisk;
 
-/// The connection of a client that makes no call for this long counts as broken.
+/// A consumer is disconnected if it doesn't ask for an event for this long.
 const KEEPALIVE: Duration = Duration::from_millis(1500);
 /// The maximum number of unacknowledged events per consumer.
 const MAX_BUFFER: usize = 4;
@@ -38,7 +38,7 @@ pub(super) struct Consumers {
     now: Now,
     pub(super) leader: Option<NodeId>,
     leadership: Option<Term>,
-    /// The latest view that the dispatcher has seen.
+    /// The latest snapshot of the event store that the dispatcher has seen.
     view: Option<View>,
     running: Option<Running>,
 }
@@ -77,7 +77,7 @@ impl Running {
         }
     }
 
-    /// Sends a consumer the events that are assigned to it.
+    /// Advances the dispatcher, and returns the events that it delivers to consumer `id`.
     fn take(&mut self, id: ConsumerId, view: &View, now: Now) -> Result<Vec<Delivery>, Damaged> {
         self.step(view, now)?;
         let page = self.dispatcher.take(id, view, &self.archive, now)?;

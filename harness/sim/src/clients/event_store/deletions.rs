@@ -1,4 +1,5 @@
-//! Clients that delete streams and set their metadata.
+//! Builds the calls that delete a stream or set its metadata, and finds deletion scenarios in a history for
+//! coverage reporting.
 
 use std::collections::BTreeMap;
 

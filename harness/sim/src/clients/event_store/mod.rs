@@ -100,12 +100,12 @@ fn to_log(append: Append) -> Call<()> {
 /// The client's state while a call is in flight.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Open {
-    /// The call executes the op itself.
+    /// The client is waiting for the response to the op's main call.
     Asked,
     /// The call reads local state to check an append's expected revision (`Bug::ExpectationBeforeLog`).
     Checking,
-    /// The call checks whether a rejected append had already been applied. The fields come from the
-    /// rejection.
+    /// The client is reading the stream to find out whether a rejected append had already been applied. The
+    /// fields come from the rejection.
     Looking { last: Option<u64>, since: u64 },
 }
 
@@ -259,7 +259,8 @@ impl Simulated for Events {
         let is_look = matches!(open, Open::Looking { .. });
         let reply = match outcome {
             replica::Outcome::Done(reply) => reply,
-            // If the read after a rejected append fails, the outcome of the append is still unknown.
+            // A failed call normally means that the op had no effect. But if the call was the read that
+            // follows a rejected append, the append's outcome is still unknown.
             replica::Outcome::Failed(why) if !is_look => {
                 return Ok(Next::Over(Outcome::Fail(why.to_string())));
             }
@@ -269,7 +270,8 @@ impl Simulated for Events {
             }
             other => return Err(InvalidResponse(format!("{other:?}"))),
         };
-        // The process exited before it could read the events from its files.
+        // Treat the call as unanswered if the server process has exited, because it can no longer read the
+        // events from its files.
         if matches!(reply, Reply::View(_)) && responder.is_none() {
             return Ok(Next::Over(unanswered(changes || is_look, "the connection broke".to_owned())));
         }

@@ -49,7 +49,7 @@ const OLD: &str = "1";
 /// each new version replays all events.
 const CHANGED_EVERY: u64 = 25;
 
-/// The projection of balances.
+/// A projection that computes account balances, and emits two receipts per transfer.
 struct Balances;
 
 /// Returns the Rust projections that are registered on simulated servers.
@@ -98,7 +98,7 @@ pub(super) fn receipt_of(event: &Event) -> Option<(u64, bool)> {
 /// The client's state while a call is in flight.
 #[derive(Clone, Debug)]
 pub(crate) enum Open {
-    /// The call executes the op itself.
+    /// The client is waiting for the response to the op's main call.
     Asked,
     /// The call creates the projection, or changes it so that it can serve queries. The query then restarts.
     Creating,

@@ -43,7 +43,7 @@ pub(crate) enum Open {
     Enqueuing { rest: Vec<MultiAppend>, is_begun: bool },
     /// Making a consumer call. A call follows at most one redirect.
     Consuming { is_redirected: bool },
-    /// Changing the group. The consumer then retries its call.
+    /// Creating the consumer group or replaying its parked events. The consumer then retries its call.
     Changing,
 }
 

@@ -30,7 +30,7 @@ const PAGES: u32 = 2;
 const APPENDS: usize = 2;
 const SUFFIX: &str = ".state";
 
-/// The projections of a process.
+/// The projections (read models) that one simulated event store process maintains.
 pub(crate) struct ReadModels {
     pub(super) runner: Runner<SecondDisk>,
     /// The number of attempts to serve a query.

@@ -9,7 +9,8 @@ use workload::Name;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EventStoreSettings {
-    /// Whether there is a projection that skips events which lack one of several fields.
+    /// True if the run includes a projection with `on_error = 'skip'`, which skips transfers without
+    /// metadata.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips: bool,
     /// Whether clients delete streams, set stream metadata and repeat earlier appends.

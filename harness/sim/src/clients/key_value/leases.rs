@@ -1,8 +1,9 @@
 //! Checks that no lease expires early, measured in true time rather than on a node's clock.
 //!
 //! A lease must last for its full TTL after its last renewal. The TTL also restarts after each election,
-//! because a client can't renew without a leader. Clients can only check the first rule. This audit replays
-//! the log to find the entry that ends each lease, and counts situations for the coverage report.
+//! because a client can't renew without a leader. Clients don't see elections, so they can't check that
+//! restart. This audit replays the log to find the entry that ends each lease, and counts situations for the
+//! coverage report.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -48,7 +48,8 @@ pub(crate) fn call(request: Request) -> Call {
         }
         Request::Revoke(lease) => write(&Command::Lease(LeaseCommand::Revoke(LeaseId(lease.0)))),
         Request::Compact(revision) => write(&Command::Compact(kv::Revision(revision.0))),
-        // This call only checks that the node is running. The events come from the `server` module.
+        // For a watch, make a local read that only checks that the node is running. The `server` module
+        // supplies the events.
         Request::Watch(_) => Call::Stale(Query::Size),
     }
 }

@@ -39,7 +39,7 @@ struct Stream {
 
 #[derive(Default)]
 pub(crate) struct Server {
-    /// The store, as of the last step.
+    /// A copy of the node's key-value store, from which watches are served. `work` keeps it up to date.
     store: Store,
     watchers: Watchers,
     /// The open streams, least recently used first.

@@ -1,4 +1,4 @@
-//! Tests of the workloads against a small store: whole runs, and single ops.
+//! Tests the key-value workloads against a single in-memory store, both as whole runs and op by op.
 
 mod ops;
 mod store;

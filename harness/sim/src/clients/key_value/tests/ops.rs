@@ -27,7 +27,7 @@ fn execute(store: &mut Store, call: &Call) -> Reply {
     }
 }
 
-/// Executes an op to its end. `between` runs before every call but the first.
+/// Executes all calls of an op. Runs `between` between consecutive calls, to simulate a concurrent client.
 fn ask_while<W: Asking>(
     workload: &W,
     store: &mut Store,

@@ -1,4 +1,4 @@
-//! A single store, and clients whose calls reach it in any order.
+//! A test fixture that runs a workload's concurrent clients against one in-memory key-value store.
 //!
 //! The request, the execution and the reply of a call happen at different times, with other calls in between.
 //! Some calls are rejected. Some replies are lost; such a call may have been executed, may be executed later,
@@ -145,7 +145,8 @@ pub(super) struct Sent<'a, W: Asking> {
     pub open: &'a W::Open,
 }
 
-/// Runs a number of ops, then the final reads.
+/// Runs `ops` ops of a workload against a test store with this bug, followed by the final reads. Returns the
+/// history.
 pub(super) fn play<W: Asking>(workload: &W, seed: u64, bug: StoreBug, ops: usize) -> History<W::Op, W::Ret> {
     play_and_watch(workload, seed, bug, ops, &mut |_| {})
 }
