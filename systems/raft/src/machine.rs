@@ -7,12 +7,13 @@ use bytes::Bytes;
 use crate::entry::{Command, Entry};
 use crate::membership::Membership;
 
-/// An immutable part of the state, stored in its own file. Attachments are numbered from 1.
+/// An immutable part of a state machine's data, stored in its own file so that snapshots only have to refer
+/// to it. Attachments are numbered from 1.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Attachment {
-    /// Its length in bytes.
+    /// The attachment's length in bytes.
     pub length: u64,
-    /// The SHA-256 hash of its content.
+    /// The SHA-256 hash of the attachment's content.
     pub hash: [u8; 32],
 }
 
@@ -56,7 +57,7 @@ pub trait StateMachine {
     /// the same error reply on every node, because it is already in the log.
     fn apply(&mut self, entry: &Entry, command: &Command) -> Self::Reply;
 
-    /// Applies a membership change, and returns the reply to the request for it.
+    /// Applies a committed membership change, and returns the reply for the client that requested it.
     fn membership(&mut self, entry: &Entry, membership: &Membership) -> Self::Reply;
 
     /// Answers a query from the current state.

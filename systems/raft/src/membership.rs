@@ -53,7 +53,7 @@ pub struct Membership {
     learners: BTreeSet<NodeId>,
     /// Application data about each member, such as its address. Raft doesn't interpret this data.
     contexts: BTreeMap<NodeId, Bytes>,
-    /// The greatest ID ever assigned.
+    /// The highest node ID that has ever been assigned, including to nodes that were removed.
     last: NodeId,
 }
 
@@ -78,7 +78,7 @@ pub enum Change {
     Remove(NodeId),
     /// Replaces a member's context, which is application data such as its address.
     Describe {
-        /// The member.
+        /// The member to update.
         node: NodeId,
         /// Application data about the member, such as its address.
         context: Bytes,
@@ -194,7 +194,7 @@ impl Membership {
         self
     }
 
-    /// The greatest ID ever assigned.
+    /// Returns the highest node ID that has ever been assigned, including to nodes that were removed.
     pub fn last_id(&self) -> NodeId {
         self.last
     }

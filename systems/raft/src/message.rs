@@ -75,7 +75,7 @@ pub enum Message {
     /// Sent by a leader at regular intervals, so that no follower starts an election (§5.2). Replies also
     /// confirm reads (dissertation §6.4).
     Heartbeat {
-        /// The number of this broadcast; it grows within a term.
+        /// The sequence number of this round of heartbeats. It increases within a term.
         round: u64,
         /// The commit index, but at most the last index that the follower has acknowledged.
         commit: Index,
@@ -89,26 +89,26 @@ pub enum Message {
     Outdated,
     /// Forwards client proposals from a follower to the leader. The receiver never forwards them again.
     Forward {
-        /// The proposals.
+        /// The proposals that the follower received from its clients.
         proposals: Vec<Proposal>,
     },
     /// Asks the leader for a read index, on behalf of a follower's clients.
     ForwardRead {
-        /// The reads.
+        /// The IDs of the read requests.
         ids: Vec<RequestId>,
     },
     /// Rejects forwarded proposals or reads.
     Refused {
-        /// The requests.
+        /// The IDs of the rejected requests.
         ids: Vec<RequestId>,
-        /// The reason.
+        /// The reason for the rejection.
         why: Refusal,
     },
     /// The reply to `ForwardRead`. The receiver can serve the reads once it has applied `index`.
     ReadAt {
-        /// The requests.
+        /// The IDs of the read requests.
         ids: Vec<RequestId>,
-        /// The index to apply first.
+        /// The log index that the receiver must apply before serving the reads.
         index: Index,
     },
     /// Tells the target of a leadership transfer to start an election immediately (dissertation §3.10).
@@ -123,7 +123,7 @@ pub enum Message {
     Fetch {
         /// The last entry that the snapshot covers.
         id: EntryId,
-        /// The first byte wanted.
+        /// The byte offset of the requested chunk.
         offset: u64,
     },
     /// A chunk of a snapshot.
@@ -141,7 +141,7 @@ pub enum Message {
     FetchAttachment {
         /// The number of the attachment, from 1.
         number: u64,
-        /// The first byte wanted.
+        /// The byte offset of the requested chunk.
         offset: u64,
     },
     /// A chunk of an attachment.

@@ -35,7 +35,8 @@ enum Flow {
     Probe { waiting: bool },
     /// The leader pipelines appends. `window` has the last index and byte size of each unacknowledged append.
     Replicate { window: VecDeque<(Index, usize)> },
-    /// Fetching a snapshot that ends at `upto`. `offered` is whether the offer was sent.
+    /// The follower is fetching a snapshot that ends at index `upto`. `offered` is true once the leader has
+    /// sent the offer.
     Snapshot { upto: Index, offered: bool },
 }
 

@@ -1,4 +1,4 @@
-//! Majorities.
+//! Voter sets and their majority quorums.
 //!
 //! Any two majorities of the same voters have a voter in common. All safety arguments of Raft rest on that:
 //! the common voter remembers the vote, the entry or the term.
@@ -43,7 +43,8 @@ impl Voters {
         self.nodes.intersection(nodes).count() >= self.quorum()
     }
 
-    /// The greatest value that a quorum has reached, where `of(voter)` is what each voter has reached.
+    /// Returns the highest value that a quorum has reached, where `of` gives each voter's value. For example,
+    /// if three voters have the values 9, 7 and 5, the result is 7.
     pub fn reached<T: Ord + Default>(&self, of: impl Fn(NodeId) -> T) -> T {
         let mut values: Vec<T> = self.nodes.iter().map(|node| of(*node)).collect();
         values.sort_unstable_by(|a, b| b.cmp(a));

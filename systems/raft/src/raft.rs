@@ -1,4 +1,4 @@
-//! The state of a node, and `step`, the one function that changes it.
+//! The state of a node, and `step`, the function that processes each input.
 //!
 //! `step` dispatches each input to a handler in `election.rs`, `leader.rs`, `follower.rs` or another module.
 //! This file has the logic that all steps share. A higher term turns any node into a follower (§5.1). A
@@ -80,7 +80,7 @@ impl Config {
 /// The persistent state of a node, as read from its disk.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Restored {
-    /// Term and vote.
+    /// The node's persisted term and vote.
     pub hard: HardState,
     /// The log. It begins after the snapshot that the state machine was restored from.
     pub log: Log,
@@ -113,8 +113,8 @@ pub struct Raft {
     pub(crate) standing: Standing,
     /// The leadership transfer in progress.
     pub(crate) transfer: Option<Transfer>,
-    /// When this node last heard from a leader. It grants no votes for one shortest election timeout after
-    /// that.
+    /// The time at which this node last heard from a leader. For the minimum election timeout after that, it
+    /// ignores vote requests, unless they are part of a leadership transfer.
     pub(crate) leader_heard_at: Option<Mono>,
     /// After a restart, the node grants no votes until this time, because it may have heard from a leader
     /// just before it stopped.
@@ -479,12 +479,12 @@ impl Raft {
         self.commit
     }
 
-    /// The log.
+    /// Returns this node's in-memory log, which may include entries that aren't durable yet.
     pub fn log(&self) -> &Log {
         &self.log
     }
 
-    /// Term and vote.
+    /// Returns the current term, and this node's vote in that term.
     pub fn hard(&self) -> HardState {
         self.hard
     }

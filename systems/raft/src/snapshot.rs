@@ -19,7 +19,8 @@ use crate::interface::{Diverged, Offer, Output};
 use crate::message::Message;
 use crate::raft::{Raft, Standing};
 
-/// The amount of snapshotted log to retain, in entries or in bytes.
+/// The amount of log to keep even though a snapshot covers it, so that lagging followers can catch up from
+/// the log. The unit is either entries or bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Tail {
     /// The amount that is normally retained.

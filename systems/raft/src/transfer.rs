@@ -15,10 +15,10 @@ use crate::leader::Leader;
 use crate::message::Message;
 use crate::raft::{Raft, Standing};
 
-/// A transfer in progress.
+/// A leadership transfer in progress.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Transfer {
-    /// The target.
+    /// The node that should become the leader.
     to: NodeId,
     /// The requests that wait for the outcome.
     ids: Vec<RequestId>,
@@ -42,7 +42,7 @@ impl Raft {
             }
             (_, Some(to)) if self.membership.votes(to) => self.begin_transfer(id, to, out),
             (_, Some(to)) => self.reject(None, vec![id], Refusal::BadTransferee(to), out),
-            // There is no other live voter.
+            // The request named no target, and there is no other live voter to choose.
             (_, None) => self.reject(None, vec![id], Refusal::Untransferred, out),
         }
     }

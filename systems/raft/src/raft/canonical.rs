@@ -1,4 +1,4 @@
-//! Normalised states, for a model checker.
+//! Normalizes a node's state, so that a model checker can recognize equivalent states.
 //!
 //! Two nodes that will always behave alike should be one state to a model checker: the more states it
 //! recognises as equal, the deeper it can search. These differences are removed:

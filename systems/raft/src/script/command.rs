@@ -8,7 +8,8 @@ use crate::bug::Bug;
 use crate::ids::NodeId;
 use crate::membership::Change;
 
-/// The time that `wait` and `timeout` let pass by default, which is the minimum election timeout.
+/// The time that the script commands `wait` and `timeout` let pass by default. It equals the default minimum
+/// election timeout.
 const DEFAULT_WAIT: Duration = Duration::from_millis(300);
 
 /// One line of a script.
@@ -88,13 +89,13 @@ pub struct Shape {
     pub tail: Option<u64>,
     /// The assumed clock drift in thousandths, or `None` to disable lease reads.
     pub lease: Option<u32>,
-    /// When writes complete.
+    /// Whether disk writes complete immediately or wait for a `persist` command.
     pub disks: Disks,
     /// The bugs that are switched on.
     pub bugs: Vec<Bug>,
 }
 
-/// When writes complete.
+/// Whether a simulated disk completes writes immediately, or only when the script says so.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Disks {
     /// Writes complete immediately.
@@ -116,7 +117,7 @@ pub enum Malformed {
     /// A word is invalid.
     #[error("`{word}` is not {what}")]
     Word {
-        /// The word.
+        /// The invalid word.
         word: String,
         /// A description of the expected input.
         what: &'static str,
@@ -304,7 +305,8 @@ impl Command {
             | Command::Snapshot(node)
             | Command::Fetch(node)
             | Command::Hurry(node, _)
-            // The target of a transfer need not exist.
+            // Include only the node that is asked to transfer leadership, because a script may name a target
+            // that doesn't exist.
             | Command::Transfer(node, _)
             | Command::Log(node) => (Some(*node), None),
             Command::Deliver(link)

@@ -1,4 +1,5 @@
-//! Turns the recorded inputs of all cores in a run into a script with the same result.
+//! Converts the inputs that each Raft node received in a failed simulation into a script that reproduces the
+//! failure.
 //!
 //! The simulator records each core's inputs with timestamps, and this module replays them in a [`Cluster`]. A
 //! received message is matched with an in-flight message, and a completed write is persisted. A restart keeps
@@ -26,11 +27,11 @@ use crate::raft::Raft;
 /// A recorded event on one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Move {
-    /// The time, in nanoseconds.
+    /// The time of the event in the recorded run, in nanoseconds.
     pub at: u64,
-    /// The node.
+    /// The node on which the event occurred.
     pub node: NodeId,
-    /// The event.
+    /// The event: a start, a stop, or an input to the Raft core.
     pub what: What,
 }
 
@@ -251,8 +252,8 @@ fn reduce(
     }
 }
 
-/// Formats the script. Each paragraph has the commands that trigger something, followed by the resulting
-/// deliveries and writes.
+/// Formats the script. Each paragraph has the initiating commands, such as timeouts and proposals, followed
+/// by the resulting deliveries and writes.
 fn text(shape: &Shape, replayed: &Replayed) -> String {
     let mut text = String::new();
     if let Some(broken) = &replayed.violation {

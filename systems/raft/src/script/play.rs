@@ -28,7 +28,7 @@ pub struct Played {
 pub struct ScriptError {
     /// The line number, from 1.
     pub line: usize,
-    /// The line.
+    /// The text of the line that failed.
     pub command: String,
     /// The cause of the error.
     pub why: Wrong,

@@ -1,6 +1,6 @@
 //! Checks that every switchable bug in this crate is found by a random run or a golden script.
 //!
-//! Each bug is tested with the same seeds. A run finds a bug if it violates a property, fences a node, or
+//! Each bug is tested with the same seeds. A run finds a bug if it violates a property, makes a node halt, or
 //! makes no progress after all faults are healed. A failed assertion in the core doesn't count, because the
 //! checks must detect the bug's effect.
 #![cfg(all(feature = "bugs", feature = "script"))]

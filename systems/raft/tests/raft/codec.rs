@@ -1,4 +1,4 @@
-//! Encoding and decoding of messages.
+//! Tests the encoding and decoding of Raft messages.
 #![cfg(feature = "script")]
 
 use std::time::Duration;

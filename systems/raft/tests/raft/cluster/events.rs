@@ -98,7 +98,7 @@ impl Weights {
     }
 }
 
-/// Random events on a cluster.
+/// Extension methods that apply randomly chosen events to a test cluster, and check that it recovers.
 pub trait RandomEvents {
     fn apply(&mut self, event: Event);
     /// Heals all faults and lets time pass until a leader commits a new entry on all members. Returns whether

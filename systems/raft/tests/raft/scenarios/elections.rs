@@ -193,7 +193,8 @@ fn cut(cluster: &mut Cluster, pairs: &[(u16, u16)]) {
     }
 }
 
-/// All nodes reach only n3. The leader n1 has lost its quorum and steps down; only n3 can be elected.
+/// The network is partitioned so that every other node can reach only n3. The leader n1 loses its quorum and
+/// steps down, and only n3 can be elected.
 #[test]
 fn partition_elects_the_node_with_a_quorum() {
     let mut cluster = Cluster::new(5, |_| {});

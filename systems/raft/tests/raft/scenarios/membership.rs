@@ -1,4 +1,4 @@
-//! Membership changes (§6) that are interrupted at any point.
+//! Tests membership changes (§6), including changes that are interrupted partway.
 
 use std::collections::BTreeSet;
 

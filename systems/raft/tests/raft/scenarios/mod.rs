@@ -1,4 +1,5 @@
-//! Scenarios with many cases, which would need many similar scripts. `tests/README.md` lists them.
+//! Table-driven Raft tests, for scenarios with too many cases to write as golden scripts. `tests/README.md`
+//! lists them.
 #![cfg(feature = "script")]
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 

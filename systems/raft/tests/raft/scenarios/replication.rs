@@ -1,4 +1,4 @@
-//! Replication (§5.3) and commitment (§5.4).
+//! Tests log replication (§5.3) and the commit rules (§5.4).
 
 use std::collections::BTreeMap;
 
@@ -246,7 +246,8 @@ fn with_an_older_disk() -> Cluster {
     cluster
 }
 
-/// The next heartbeat shows that acknowledged entries are missing, and the node stops.
+/// A node that restarts from an old copy of its disk must halt, because the next heartbeat shows that
+/// acknowledged entries are missing.
 #[test]
 fn restored_old_disk_fences_node() {
     let mut cluster = with_an_older_disk();
@@ -262,7 +263,8 @@ fn restored_old_disk_fences_node() {
     assert_eq!(core(&cluster, NodeId(2)).commit(), Index(5), "the others go on");
 }
 
-/// A lost entry that was acknowledged but not committed is noticed when it is committed.
+/// If a node loses an entry that it acknowledged but that isn't committed yet, the node must halt once the
+/// entry is committed.
 #[test]
 fn lost_entry_fences_node_once_committed() {
     let mut cluster = Cluster::new(5, |_| {});

@@ -1,4 +1,5 @@
-//! Terms and roles (§5.1, §5.2): every role receives every message, of every term.
+//! Tests terms and roles (§5.1, §5.2), by sending each kind of message, with different terms, to a node in
+//! each role.
 
 use raft::script::Cluster;
 use raft::{
