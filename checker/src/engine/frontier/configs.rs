@@ -100,6 +100,11 @@ impl<'m, const W: usize> Configs<'m, W> {
         self.all.iter().filter(|entry| !entry.dominated).map(|entry| entry.config)
     }
 
+    /// Iterates over the trace nodes of the configurations, so that they can be renumbered.
+    pub(crate) fn nodes_mut(&mut self) -> impl Iterator<Item = &mut u32> {
+        self.all.iter_mut().map(|entry| &mut entry.config.node)
+    }
+
     /// Removes all configurations.
     pub(crate) fn clear(&mut self) {
         self.reset([0; W]);

@@ -35,9 +35,9 @@
 //!    [`reachable`] looks for a result that is impossible in every state, and then the depth-first search is
 //!    tried.
 //!
-//! A *valid* verdict needs a linearization as proof. The sweep checkpoints the frontier about every √n
-//! events. A second pass replays the segments from last to first, records the parent of each configuration,
-//! and follows one path back to the start. Memory therefore grows with √n.
+//! A *valid* verdict needs a linearization as proof. The sweep usually builds it on the way (see
+//! [`settled`]). In case that takes too much memory, it also checkpoints the frontier about every √n events.
+//! A second pass can then replay the segments from last to first, and follow one path back to the start.
 //!
 //! This engine doesn't find the shortest invalid prefix. It uses each op's eventual result from the moment of
 //! invocation, which is correct for the verdict. But the prefix that ends where the frontier became empty may
@@ -68,6 +68,7 @@ mod configs;
 mod open;
 mod reachable;
 mod routes;
+mod settled;
 mod sweep;
 mod trace;
 mod transitions;

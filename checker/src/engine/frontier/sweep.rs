@@ -180,11 +180,16 @@ impl<'a, const W: usize> Sweep<'a, W> {
     /// Restores the open ops of a checkpoint and clears the frontier. The caller inserts the configurations.
     pub(crate) fn resume(&mut self, open: Open<W>) {
         self.open = open;
-        self.nodes = None;
-        self.meter.release(std::mem::take(&mut self.traced));
+        self.stop_tracing();
         self.changes += 1;
         self.routes.forget();
         self.now.clear();
+    }
+
+    /// Drops the trace, and releases its memory.
+    pub(crate) fn stop_tracing(&mut self) {
+        self.nodes = None;
+        self.meter.release(std::mem::take(&mut self.traced));
     }
 
     /// Processes an invocation.

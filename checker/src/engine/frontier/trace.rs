@@ -4,6 +4,7 @@ use rustc_hash::FxHashMap;
 
 use super::configs::Config;
 use super::open::Open;
+use super::settled::Settled;
 use super::sweep::{Precision, Progress, Sweep, TraceStep};
 use crate::engine::events::Event;
 use crate::engine::meter::{Reserved, Stop};
@@ -46,6 +47,11 @@ pub(crate) fn sweep<const W: usize>(
     // Skip checkpoints and tracing in a relaxed sweep. It may use an op twice, so it can't produce a
     // linearization.
     let traces = precision != Precision::Relaxed;
+    // Without a limit on the frontier, a single event could fill the memory with trace nodes.
+    if traces && limited {
+        sweep.nodes = Some(vec![(0, TraceStep::Root)]);
+    }
+    let mut settled = Settled::default();
     let interval = (2 * problem.ops.len()).isqrt().max(1);
     let mut checkpoints = Vec::new();
     let mut reserved = Reserved::none(meter);
@@ -54,7 +60,7 @@ pub(crate) fn sweep<const W: usize>(
             checkpoints.push(Checkpoint::new(&sweep, next, &mut reserved)?);
         }
         match apply(&mut sweep, problem, *event)? {
-            Progress::Explained => {}
+            Progress::Explained => settled.trim(&mut sweep),
             Progress::TooLarge => return Ok(Swept::TooLarge),
             Progress::Stuck => {
                 let (Event::Invoked(op) | Event::Acknowledged(op)) = *event;
@@ -64,6 +70,9 @@ pub(crate) fn sweep<const W: usize>(
                 return Ok(Swept::Stuck(op));
             }
         }
+    }
+    if let Some(steps) = settled.finish(&sweep) {
+        return Ok(Swept::Order(spans_of(&steps, &sweep.unanswered_spans)));
     }
     if traces { order(sweep, problem, &checkpoints).map(Swept::Order) } else { Ok(Swept::TooLarge) }
 }
