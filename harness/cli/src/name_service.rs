@@ -11,8 +11,8 @@
 
 use std::ffi::{CStr, c_char, c_int};
 
-/// The sources of each database in nsswitch.conf(5). All databases are listed, because a dependency may use
-/// any.
+/// Each NSS database in nsswitch.conf(5), and the built-in sources that it is restricted to. All databases
+/// are listed, because a dependency may query any of them.
 const SOURCES: &[(&CStr, &CStr)] = &[
     (c"aliases", c"files"),
     (c"ethers", c"files"),
@@ -36,8 +36,8 @@ unsafe extern "C" {
     fn __nss_configure_lookup(database: *const c_char, sources: *const c_char) -> c_int;
 }
 
-/// Restricts a static program to the built-in sources. A dynamically linked program keeps the machine's
-/// configuration.
+/// Restricts a static program to the NSS sources that are built into glibc. A dynamically linked program
+/// keeps the machine's configuration.
 ///
 /// Must be called before the program starts a thread.
 pub(crate) fn restrict_if_static() {

@@ -25,7 +25,8 @@ use crate::case::{Case, resolved_value};
 
 const SYNC_DELAY_MS: u64 = 1;
 const DISK_SIZE_MIB: u64 = 2048;
-/// The default time limit for `--nemesis requests`. It allows each fault once at about 25 distinct requests.
+/// The default time limit for `--nemesis requests`. It is long enough to inject each kind of request fault
+/// once into about 25 distinct requests.
 const REQUESTS_TIME_LIMIT: Duration = Duration::from_mins(2);
 
 /// The settings that a case resolves to, in addition to its [`Plan`].

@@ -1,4 +1,4 @@
-//! Tells the user of a slow command that the installed binary is faster.
+//! Suggests installing a release build when a command runs slowly in the debug build.
 //!
 //! `cargo harness` optimizes only a few crates, so that it builds quickly. That hardly matters for a single
 //! run, but a long check takes about twice as long, and a search executes fewer operations.

@@ -99,7 +99,8 @@ fn explain_coverage(record: &RealRun, summary: &mut TerminalSummary) {
     for line in logs.lines() {
         summary.field("log", line);
     }
-    // Omit the outage if there are coverage notes. The summary has limited rows, and the notes matter more.
+    // Mention the longest time without a successful write only if there are no notes about coverage. The
+    // summary has limited rows, and those notes matter more.
     let has_notes = !coverage_notes.is_empty() || !untested.is_empty();
     let outage = writes.longest_outage().unwrap_or_default();
     if outage >= MIN_OUTAGE && !has_notes {

@@ -1,6 +1,8 @@
-//! Finds the findings and failed runs that a path names, for `recheck` and `search --known`.
+//! Finds the saved findings and failed runs under the paths given to `harness recheck` or
+//! `harness search --known`.
 //!
-//! A directory that can't be understood is an error. If it were skipped, CI would pass without testing it.
+//! An unrecognized directory is an error. If it were skipped, CI could pass without testing the finding in
+//! it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -49,7 +51,8 @@ fn wrong(path: &Path, why: &dyn std::fmt::Display) -> Refusal {
 }
 
 fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(), Refusal> {
-    // Prefer the run's reduced case, which is faster and has a measured failure rate.
+    // If `harness reduce` has reduced this run, use the reduced case. It is faster and has a measured failure
+    // rate.
     let reduced = directory.join("reduced");
     let directory = if reduced.join(SavedFinding::FILE).exists() { &reduced } else { directory };
     if let Some(saved) = SavedFinding::read(directory)? {
@@ -152,8 +155,8 @@ fn without_file(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
     Ok(Some(with_any_threads(conditions::finding_of(name, &Observed::read(directory)?))))
 }
 
-/// Sets the finding's concurrency to the maximum. Real runs mostly wait, so they need no limit of one per
-/// core.
+/// Allows the maximum number of concurrent runs when this finding is rechecked. Real runs mostly wait, so
+/// there can be more of them than cores.
 fn with_any_threads(mut saved: SavedFinding) -> SavedFinding {
     saved.threads = frontend::threads::MOST;
     saved

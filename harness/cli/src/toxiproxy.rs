@@ -1,4 +1,4 @@
-//! `harness toxiproxy`: a proxy for the tests of other projects, controlled by any client of Toxiproxy.
+//! `harness toxiproxy`: a Toxiproxy-compatible fault-injecting proxy, for use in other projects' tests.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};

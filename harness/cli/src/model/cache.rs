@@ -10,7 +10,7 @@ use model::{Figures, Limits, Step, Verdict};
 use super::{Core, SearchResult, Searched, table};
 use crate::args::ModelArgs;
 
-/// The requested profiles and bugs.
+/// The profiles (bounded scenarios) to model-check, and the known bugs to enable in the cache.
 pub(super) struct Request {
     profiles: Vec<Profile>,
     bugs: Vec<cache::Bug>,
@@ -85,7 +85,7 @@ impl Core for Request {
     }
 }
 
-/// Describes a step.
+/// Describes one step of a counterexample in plain English.
 fn meaning(step: cache_model::Step) -> String {
     use cache_model::Step as S;
     match step {

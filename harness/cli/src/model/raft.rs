@@ -11,7 +11,7 @@ use model::{Bounds, Explorer, Figures, Limits, Profile, RaftModel, Verdict};
 use super::{Core, SearchResult, Searched, table};
 use crate::args::ModelArgs;
 
-/// The requested profiles and bugs.
+/// The profiles (bounded scenarios) to model-check, and the known bugs to enable in Raft.
 pub(super) struct Request {
     profiles: Vec<Profile>,
     bugs: Vec<raft::Bug>,

@@ -32,7 +32,7 @@ fn rounded(value: f64) -> String {
     format!("{value:.0}").parse().map_or_else(|_| "?".to_owned(), grouped)
 }
 
-/// A row of the table.
+/// Formats one profile's search statistics as a table row under `HEADING`.
 pub(super) fn row(searched: &Searched) -> String {
     let Figures { unique, generated, depth, .. } = searched.figures;
     let speed = per_second(searched.figures, searched.took);
@@ -67,7 +67,7 @@ pub(super) fn progress(profile: &str, figures: Figures, took: Duration) -> Strin
     format!("{profile}: {} states, {depth} steps deep, {speed} states/s", grouped(unique))
 }
 
-/// A row as JSON.
+/// Returns one profile's verdict and search statistics as JSON.
 pub(super) fn object(searched: &Searched) -> Value {
     let Figures { unique, generated, depth, .. } = searched.figures;
     json!({

@@ -51,8 +51,8 @@ fn recheck_all(args: &RecheckArgs, password: Option<&Password>) -> Result<Result
         )));
     }
     findings.iter().try_for_each(|located| check_flags(args, located))?;
-    // Findings of other engines need the full build. Switch to it before any run, because switching restarts
-    // the command.
+    // Findings that aren't from `harness run`, such as simulations, need the `full` feature. Switch to the
+    // full build before any run starts, because switching restarts the command.
     #[cfg(not(feature = "full"))]
     if findings.iter().any(|located| located.saved.engine != SavedEngine::Run) {
         return Err(crate::partial_build::build_and_continue("recheck"));
@@ -68,8 +68,8 @@ fn recheck_all(args: &RecheckArgs, password: Option<&Password>) -> Result<Result
             if located.saved.engine == SavedEngine::Run { threads::MOST } else { threads::count() };
         located.saved.threads = args.threads.unwrap_or(located.saved.threads.min(max_threads));
         let result = recheck_one(args, &located, password, budget);
-        // Stop after a harness failure, because it may have left a fault active. Continue after a usage
-        // error.
+        // Skip the remaining findings after a harness failure, because it may have left a fault active. A
+        // usage error affects only this finding.
         let must_stop = result.as_ref().is_err_and(|error| !error.is_wrong());
         results.push((name, result));
         if must_stop {

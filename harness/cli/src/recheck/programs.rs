@@ -22,8 +22,8 @@ pub(super) enum ProgramCase {
     Node(NodeCase),
 }
 
-/// Calls `work` with the variations of a finding. If the saved command's files aren't in the current
-/// directory, temporarily changes to the command's original directory.
+/// Loads the finding's test case, and calls `work` with a `Variations` object that reruns it. If the saved
+/// command's files aren't in the current directory, temporarily changes to the command's original directory.
 pub(super) fn with_variations<T>(
     Located { directory, saved }: &Located,
     changes: &Changes,

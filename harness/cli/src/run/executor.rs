@@ -20,18 +20,19 @@ use crate::case::Case;
 use crate::logging::log_warnings;
 use crate::plan::{self, Settings};
 
-/// A case, and what to do with its results. A parent process sends this to its child.
+/// A test case, together with options for running it and storing its results. It is serializable, so that a
+/// child process can execute it.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Job {
     pub(crate) case: Case,
-    /// The directory for run directories.
+    /// The output directory, in which each run gets a subdirectory.
     pub(crate) out: PathBuf,
     pub(crate) keep: KeepArg,
-    /// True for `--check`.
+    /// True if the run is only a smoke test of the system (`--check`).
     pub(crate) is_trial: bool,
     /// True to execute a failed run in virtual time a second time, to verify that it is deterministic.
     pub(crate) repeats_failures: bool,
-    /// The images that the parent process has [prepared](Job::prepare_system), by service.
+    /// The container image ID of each Compose service, as [built](Job::prepare_system) by the parent process.
     pub(crate) images: BTreeMap<String, String>,
     /// The command line that the run records.
     pub(crate) argv: Vec<String>,
@@ -99,8 +100,8 @@ impl Executor {
         if case.flags().seed != Some(plan.seed) {
             case = case.with_seed(plan.seed);
         }
-        // Save the rate explicitly if it came from the environment's default. For example, a run in virtual
-        // time would otherwise be replayed in real time at a different rate.
+        // Save the rate explicitly if it is the default of a special mode such as virtual time. Otherwise, a
+        // replay in real time would use a different rate.
         if self.settings.place.default_rate().is_some() && case.flags().common.rate.is_none() {
             case.generated.common.rate = Some(plan.rate);
         }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::{Executor, describe, series, trial};
 use crate::case::run_command;
 
-/// A run that has a verdict.
+/// The result of a run that reached a verdict.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Finished {
     pub(super) record: RealRun,

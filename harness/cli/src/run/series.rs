@@ -79,7 +79,7 @@ pub(super) fn run(
     Ok(error.map_or(exit, |error| error.tell().worse(exit)))
 }
 
-/// Returns the line that follows each run, such as `seed 2: invalid: stale read of k0`.
+/// Returns the line to print after each run of a series, such as `seed 2: invalid: stale read of k0`.
 fn line(outcome: &Outcome) -> String {
     let result = match &outcome.finding {
         None => Verdict::Valid.to_string(),
@@ -111,13 +111,13 @@ impl Engine for Processes<'_> {
     }
 
     fn outcome(&self, _: u64, finished: &Finished) -> Option<Outcome> {
-        // An interrupted run counts only if it has found something.
+        // Leave an interrupted run out of the series' totals, unless it is invalid.
         let counts = !self.executor.cancel.is_cancelled() || finished.verdict() == Verdict::Invalid;
         counts.then(|| finished.outcome.clone())
     }
 }
 
-/// Returns what a run adds to its series, except for its findings.
+/// Extracts a run's statistics and coverage for the totals of a series of runs. The caller adds the findings.
 pub(super) fn outcome(settings: &Settings, plan: &Plan, record: &RealRun) -> Outcome {
     let observed = &record.details;
     let ops = observed.figures.ops;
@@ -137,8 +137,8 @@ pub(super) fn outcome(settings: &Settings, plan: &Plan, record: &RealRun) -> Out
     }
     let note = runner::report::note_on_service(&observed.nodes_without_service);
     outcome.notes.extend(note.map(|note| (note.clone(), note)));
-    // Key each note by the command's name, so that notes from different runs merge. The error itself may
-    // contain a port that differs in each run.
+    // Key each error by the name of its maintenance command, so that errors from different runs are merged.
+    // The message can't be the key, because it may contain a port that differs in each run.
     for (name, note) in &observed.maintenance_errors {
         outcome.notes.insert(format!("maintenance:{name}"), note.clone());
     }
@@ -172,7 +172,8 @@ fn definition(executor: &Executor, plan: &Plan, seeds: Range<u64>) -> Definition
     let command = portable_command("run", plan, executor.job.case.flags());
     let files = checksum_of_files(plan, &executor.settings.overrides);
 
-    // Require every run to be conclusive, because a series has few real runs and reports each separately.
+    // Make the series unknown if any run is inconclusive. A series of real runs is short, and each run is
+    // reported separately.
     let mut rule = Rule::default();
     rule.requires_every_run = true;
     Definition::new(command, files, seeds, rule)

@@ -21,8 +21,8 @@ use workload::application::{Finding, Ruling};
 
 use crate::plan::Settings;
 
-/// Reads count as broken if none has returned a value, and at least this many returned nothing for a key that
-/// was written.
+/// The number of empty reads of previously written keys at which `--check` reports that reads don't work.
+/// Only applies if no read has returned a value.
 const EMPTY_READS: u64 = 3;
 
 /// The plan for a short run without faults.
@@ -57,8 +57,8 @@ pub(super) fn report(plan: &Plan, settings: &Settings, record: &RealRun) -> (Str
     }
     let mut works = !ops.is_empty() && ops.values().all(|nodes| nodes.values().any(Attempts::works));
     works &= !reads.find_nothing();
-    // Fail the check if an op was never invoked. This isn't bad luck, because the run explicitly tries rare
-    // ops.
+    // Fail the check if an op of the system file was never invoked. Random sampling can't be the cause,
+    // because the run deliberately tries rare ops too.
     for sentence in layout.missing_ops(&|f| ops.contains_key(f)) {
         let _ = writeln!(out, "{}", printable(&sentence));
         works = false;
@@ -119,7 +119,8 @@ impl Attempts {
         }
     }
 
-    /// Transactions work only if both reads and writes do. For other ops, one success is enough.
+    /// True if this op has succeeded at this node. For transactions, both a read and a write must have
+    /// succeeded.
     fn works(&self) -> bool {
         self.has_read && self.has_written
     }

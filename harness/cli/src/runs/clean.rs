@@ -131,8 +131,8 @@ fn update_references(directory: &OutputDirectory, removed: &[&PastRun]) -> Resul
 
     for run in removed {
         let group: PathBuf = out.join(run.name.parent().unwrap_or(&run.name));
-        // Remove the group's own `latest` symlink if it points to the deleted run. `harness maelstrom test`
-        // creates these links.
+        // Remove the `latest` symlink in the run's parent directory if it points to the deleted run.
+        // `harness maelstrom test` creates these links.
         let link = group.join(Folder::LATEST);
         if fs::read_link(&link).is_ok_and(|target| Some(target.as_os_str()) == run.name.file_name()) {
             let _ = fs::remove_file(link);

@@ -21,7 +21,7 @@ pub(crate) use self::open::{OpenArgs, open};
 pub(crate) use self::show::{ShowArgs, show};
 
 const DEFAULT_OUT: &str = "histories/runs";
-/// The table shortens a summary to this many characters.
+/// The maximum number of characters of a run's one-line summary in the `harness runs` table.
 const MAX_SUMMARY: usize = 92;
 
 /// List past runs and searches, with their verdicts and sizes.

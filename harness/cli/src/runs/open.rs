@@ -77,7 +77,7 @@ fn report(mut run: PathBuf, out: &Path) -> Result<PathBuf, Refusal> {
     })
 }
 
-/// Writes the index into the output directory, and returns its path.
+/// Writes `index.html`, which lists all runs, into the output directory. Returns its path.
 pub(super) fn write_index(out: &Path, runs: &[PastRun]) -> Result<PathBuf, Refusal> {
     let path = out.join(INDEX);
     if path.symlink_metadata().is_ok() && !is_own_index(&path) {

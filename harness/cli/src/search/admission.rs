@@ -15,12 +15,13 @@ use std::time::Duration;
 
 use super::cpu::{Sample, Ticks};
 
-/// How long the cores are observed before each start. This gives the previous run time to get busy.
+/// How long CPU usage is measured before another run is started. This gives the previous run time to get
+/// busy.
 const OBSERVATION: Duration = Duration::from_millis(400);
 const POLL: Duration = Duration::from_millis(20);
 /// The minimum CPU idle time, in percent, for starting another concurrent run. See also `FAIR_SHARE_PERCENT`.
 const MIN_IDLE_PERCENT: u64 = 25;
-/// On average, all runs together should keep the cores about this busy.
+/// The target for the average CPU utilization of all concurrent runs together, in percent.
 const MAX_BUSY_PERCENT: u64 = 95;
 /// The share of the CPU that the runs may use even if other programs keep all cores busy.
 const FAIR_SHARE_PERCENT: u64 = 40;
@@ -28,7 +29,7 @@ const FAIR_SHARE_PERCENT: u64 = 40;
 /// needs.
 const FIRST_RUNS_PER_CORE: u64 = 2;
 
-/// Admits runs in the order of their seeds.
+/// Admission control for concurrent runs: lets them start in seed order, as CPU time becomes available.
 pub(super) struct Admission {
     next_seed: AtomicU64,
     usage: Mutex<Usage>,
@@ -44,7 +45,7 @@ pub(super) struct Ticket<'a> {
     started: u64,
 }
 
-/// How busy the cores have been, and with how many runs.
+/// The number of active runs, and accumulated CPU statistics for estimating the cost of one run.
 #[derive(Default)]
 struct Usage {
     running: u64,
@@ -55,7 +56,7 @@ struct Usage {
     /// The available CPU time, weighted by the number of active runs. `busy_ticks / run_ticks` is the average
     /// share of the CPU that one run uses.
     run_ticks: u64,
-    /// The CPU time that was available so far.
+    /// The total CPU time, busy or idle, since admission control began.
     all_ticks: u64,
     /// The available CPU time, summed over the lifetimes of all finished runs. `finished_busy_ticks` is the
     /// part that they used.

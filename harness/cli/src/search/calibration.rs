@@ -1,4 +1,5 @@
-//! Measures how fast the system starts, fails over and recovers, so that the search can fit its faults to it.
+//! Measures how fast the system starts, fails over and recovers, so that the search can time its faults to
+//! match.
 //!
 //! A fault that ends before the system has replaced its leader doesn't test the failover, which is when most
 //! writes get lost. So before the first seed, one extra run isolates or stops the leader until another node
@@ -20,8 +21,8 @@ use super::recorded::record_of;
 use crate::args::KeepArg;
 use crate::run::Job;
 
-/// Unless a failover timeout is set, calibration waits for a failover for the search's `--for` time, clamped
-/// between `MIN_WAIT` and `MAX_WAIT`.
+/// The lower bound on how long the calibration run waits for a failover. Without a failover timeout, the wait
+/// is the search's `--for` time, clamped between `MIN_WAIT` and `MAX_WAIT`.
 const MIN_WAIT: Duration = Duration::from_secs(4);
 const MAX_WAIT: Duration = Duration::from_mins(1);
 /// The time that the calibration run gets in addition to its wait for a failover.

@@ -9,12 +9,12 @@ use crate::case::Case;
 use crate::conditions::requests::MAX_REDUCED_STEPS;
 use crate::long_faults::span;
 
-/// The longest time without a fault that a reduced schedule keeps.
+/// The longest gap between faults in a reduced schedule. The reducer shortens longer gaps.
 pub(super) const MAX_GAP: Duration = Duration::from_secs(1);
 pub(super) const SCHEDULE: &str = "schedule.toml";
 
-/// The largest number of request faults that a case still injects for at least two rounds. Larger groups only
-/// get time for one round.
+/// A case with at most this many request faults runs long enough to inject each of them at least twice. A
+/// case with more faults may only have time to inject each once.
 pub(super) const SMALL_GROUP: usize = 8;
 /// The minimum time limit of a case with repeating steps. Its last `COOL_DOWN` has no faults.
 const MIN_TIME_LIMIT: Duration = Duration::from_secs(13);
@@ -22,7 +22,8 @@ const COOL_DOWN: Duration = Duration::from_secs(3);
 /// The delay before the next step after a network fault. `RESTART_GAP` applies after a killed node restarts.
 const NETWORK_GAP: Duration = Duration::from_millis(500);
 const RESTART_GAP: Duration = Duration::from_millis(2500);
-/// The pause before the steps repeat, in which a retry can succeed or a timer can fire.
+/// The pause between two rounds of repeating faults. It gives the system time to complete a retry or fire a
+/// timer.
 const ROUND_GAP: Duration = Duration::from_secs(1);
 
 pub(super) fn repeats_at_request(step: &AnyStep) -> bool {
@@ -37,11 +38,11 @@ pub(super) fn lasting(step: &AnyStep) -> Duration {
     }
 }
 
-/// A case whose faults are a list of steps.
+/// A test case that the reducer edits, with its faults as a list of schedule steps.
 #[derive(Clone)]
 pub(super) struct Candidate {
-    /// Everything but the faults and the time limit. The reducer changes only its generated flags and its
-    /// operations.
+    /// The case without its faults and time limit. The reducer may change the harness-generated flags and the
+    /// operations in it, but not the user's flags.
     pub(super) base: Case,
     pub(super) steps: Vec<AnyStep>,
     /// The roles of the original cluster. The node IDs in `steps` refer to these, even after the reducer has

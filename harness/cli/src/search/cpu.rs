@@ -11,10 +11,11 @@ use std::path::{Path, PathBuf};
 const MICROS_PER_TICK: u64 = 10_000;
 /// The cores are saturated if they are idle for less than this share of the time.
 const SATURATED_IDLE_PERCENT: u64 = 5;
-/// With this many runnable threads per saturated core, even a correct system may miss any deadline.
+/// The load average per core above which the machine counts as overloaded. Even a correct system may then
+/// miss its deadlines.
 const MAX_LOAD_PER_CORE: f64 = 5.0;
 
-/// The kernel's counters at one moment. They are all 0 if the kernel doesn't provide them.
+/// A snapshot of the kernel's CPU counters. Counters that the kernel doesn't provide are 0.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Sample {
     /// The number of cores that this process may run on. `ticks` is their total CPU time since boot.

@@ -42,8 +42,8 @@ pub(super) fn without_known_faults(
     Ok(Some(candidate.to_case()))
 }
 
-/// Returns the case of a run without flipped bits, and without the `posix` crash model if the search chose
-/// it.
+/// Returns the run's case without the disk damage that many systems don't promise to survive: bit flips, and
+/// the `posix` crash model unless the user chose it.
 pub(super) fn without_damage(case: &Case, run: &RealRun) -> Result<Case, Refusal> {
     let (mut candidate, ..) = first_candidate(case, run)?;
     let mut steps = candidate.steps.clone();
@@ -86,8 +86,8 @@ fn remainder(step: &AnyStep, roles: &Roles, run: &RealRun, known: &[&SavedFindin
     if rest == Targets::default() {
         return None;
     }
-    // Narrow only built-in faults. A custom fault keeps all its targets, which at worst reports a known
-    // finding as new.
+    // Remove individual targets only from built-in faults. A custom fault keeps all its targets, so at worst
+    // a known finding is reported as new.
     if rest != all
         && let Some(fault) = fault.built_in()
     {

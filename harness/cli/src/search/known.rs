@@ -34,7 +34,7 @@ struct KnownFinding {
     identity: Identity,
 }
 
-/// The result of repeating a run without the known faults.
+/// The result of repeating a run without the faults that trigger the known findings.
 enum Repetition {
     Passed,
     Failed(Box<(Case, Outcome)>),
@@ -78,8 +78,9 @@ impl KnownFindings {
                 saved.name = name;
                 let path = directory.to_string_lossy().into_owned();
                 let mut identity = Identity::read(&directory)?;
-                // Ignore sampled settings for reports from 0.1.5, as that release did, so that searches that
-                // passed with it still pass.
+                // For a bug report from 0.1.5, don't require the settings that a search sampled to match.
+                // That release didn't compare them, and a `search --known` that passed with it must still
+                // pass.
                 identity.requires_sampled = saved.naming != Naming::Former;
                 known.push(KnownFinding { path, saved, identity });
             }
@@ -267,8 +268,8 @@ impl KnownFindings {
         let mut new =
             outcome.findings().filter(|finding| !is_matched(finding, matches)).cloned().collect_vec();
 
-        // If the run hit a known bug, drop its inconclusive results. If that bug is an outage, also drop
-        // undecided results, such as failed final reads.
+        // If the run hit a known bug, drop its `Inconclusive` entries, such as a fault without effect. If the
+        // bug is a crash or an outage, also drop its `Undecided` entries, such as failed final reads.
         let known: Vec<&Finding> = outcome.findings().filter(|finding| !new.contains(finding)).collect();
         let has_outage =
             known.iter().any(|finding| matches!(finding.kind, Kind::Crash | Kind::Restart | Kind::Liveness));

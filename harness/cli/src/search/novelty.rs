@@ -26,7 +26,7 @@ pub(super) struct Novelty {
     line_kinds: BTreeSet<String>,
     requests: RequestTable,
     pub(super) runs: u64,
-    /// The number of the last run that reached something new.
+    /// The 1-based number of the last run that had a new fault, situation, request fault or kind of log line.
     pub(super) last_new_run: u64,
 }
 
@@ -50,7 +50,7 @@ impl Novelty {
         (self.faults_and_facts.len() + self.line_kinds.len()) as u64 + self.requests.totals().tested_faults
     }
 
-    /// Suggests a longer search if the second half of the runs has still reached something new.
+    /// Suggests a longer search if a run in the second half of this search still covered something new.
     pub(super) fn hint(&self) -> Option<String> {
         let Novelty { runs, last_new_run, .. } = *self;
         (2 * last_new_run > runs).then(|| {

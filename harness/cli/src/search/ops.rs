@@ -11,7 +11,7 @@ use serde::Deserialize;
 pub(super) const REDUCIBLE: [&str; 6] =
     ["cas-register", "counter", "list-append", "register", "set", "unique-ids"];
 
-/// A client's line of a history.
+/// A history line that records a client's invocation or completion.
 #[derive(Deserialize)]
 struct Line {
     index: u64,

@@ -65,12 +65,13 @@ pub(super) fn print_text(
     for (signature, attempt) in attempts {
         terminal.field("note", format!("`{signature}` {attempt}"));
     }
-    // Note a missing failover in a valid search. If the system were required to fail over, the verdict would
-    // already be unknown.
+    // Tell the user if a valid search never saw a failover. This is only a note, because a search of a system
+    // that is required to fail over would be unknown instead of valid.
     if summary.verdict() == Verdict::Valid && summary.totals().lacks_failover() {
         terminal.field("note", "faults hit the leader, but no other node took over while they lasted");
     }
-    // Report whether the search was long enough only if it found no bug.
+    // If the search found no bug, say when it last covered something new, so that the user can judge whether
+    // it ran long enough.
     if summary.verdict() != Verdict::Invalid && novelty.last_new_run > 0 {
         let _ = writeln!(details, "{novelty}");
         if summary.verdict() == Verdict::Valid

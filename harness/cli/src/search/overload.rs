@@ -8,8 +8,8 @@ use engine::{Finding, Kind, Outcome, Verdict};
 
 use super::process::{Ended, Response};
 
-/// Returns the result of a seed, given its `first` run on an overloaded machine and its `rerun` with no other
-/// runs.
+/// Combines the two results of a seed: its `first` run, which timed out on an overloaded machine, and its
+/// `rerun`, which ran alone.
 pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
     let Ended::Outcome(mut first) = first else { return first };
     let Ended::Outcome(mut second) = rerun.ended else {

@@ -22,8 +22,8 @@ use crate::plan::{Settings, resolve};
 /// In virtual time, any change to a case changes its timing. So each list of operations is tried with this
 /// many seeds.
 const SEEDS: u64 = 2;
-/// The lower bound when shortening the first attempt without faults. The original failure may have come early
-/// by luck.
+/// The minimum time limit to which the reducer shortens its first attempt without faults. A shorter run might
+/// miss the bug, because the original failure may have come early by luck.
 const MIN_TIME_WITHOUT_FAULTS: Duration = Duration::from_secs(10);
 
 /// Applies all reduction passes that the run's environment supports.
@@ -45,7 +45,7 @@ pub(super) fn run_all(reducer: &mut Reducer<'_, Tries<'_>>, settings: &Settings)
     }
 }
 
-/// Tries fewer faults, and less time.
+/// Reduces the case by removing faults. If no fault is needed, also lowers the time limit.
 fn drop_faults(reducer: &mut Reducer<'_, Tries<'_>>) {
     let steps = reducer.case().steps.clone();
     let failed = &reducer.run().failed[0];
@@ -68,7 +68,7 @@ fn drop_faults(reducer: &mut Reducer<'_, Tries<'_>>) {
     }
 }
 
-/// Tries subsets of the steps, including the empty one.
+/// Removes as many steps of the fault schedule as possible, possibly all of them.
 fn drop_steps(reducer: &mut Reducer<'_, Tries<'_>>) {
     let steps = reducer.case().steps.clone();
     let durations =
@@ -79,8 +79,8 @@ fn drop_steps(reducer: &mut Reducer<'_, Tries<'_>>) {
 
 fn keep_steps(case: &mut Candidate, kept: &[AnyStep], longest_failed_run: Duration) {
     case.set_steps(kept);
-    // Cap the time limit of an attempt without faults. It may be far longer than the bug needs, and a passing
-    // run would use all of it.
+    // Cap the time limit of an attempt without faults. The original limit may be far longer than the bug
+    // needs, and a passing run would use all of that time.
     if kept.is_empty() {
         let limit = MIN_TIME_WITHOUT_FAULTS.max(2 * longest_failed_run);
         case.time_limit = case.time_limit.min(limit);
@@ -156,8 +156,8 @@ pub(super) fn aimed_at_leader(step: &AnyStep, layout: &Layout) -> Option<Aim> {
     })
 }
 
-/// Tries to do without the settings, the latency, the crash model and the kind of disk that a search has
-/// sampled.
+/// Tries to remove the flags that the search sampled: `--set` values, link latency, the `posix` crash model
+/// and the kind of disk.
 pub(super) fn drop_sampled_flags(reducer: &mut Reducer<'_, Tries<'_>>) {
     let sampled = reducer.case().base.generated.clone();
     reducer.drop_items(&sampled.settings, |_| 1, |case, kept| case.base.generated.settings = kept.to_vec());

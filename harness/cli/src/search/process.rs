@@ -1,4 +1,5 @@
-//! Runs one case in its own process, because a private network applies to a whole process.
+//! Runs each case of a search in a child process, because entering a private network (a network namespace)
+//! affects the whole process.
 //!
 //! The child is this program under the name [`NAME`]. It reads a [`Request`] from its input, and prints a
 //! [`Response`] as JSON. It stops its run when its input is closed, so no cluster outlives a search that was
@@ -161,7 +162,7 @@ fn execute() -> Result<Response, Refusal> {
         Err(failure) => return Ok(Ended::Failure(failure).into()),
     };
     finished.check_cleanup()?;
-    // An interrupted run counts only if it has found something.
+    // Discard the result of an interrupted run, unless it is invalid.
     if executor.cancel.is_cancelled() && finished.verdict() != Verdict::Invalid {
         return Ok(Ended::Interrupted.into());
     }
@@ -173,8 +174,8 @@ fn execute() -> Result<Response, Refusal> {
     Ok(Response { ended: Ended::Outcome(Box::new(outcome)), may_be_overload: has_timeout && was_overloaded })
 }
 
-/// Turns the bugs that `is_discounted` selects into notes. A run without any other finding is then
-/// inconclusive.
+/// Downgrades each finding that `is_discounted` selects from invalid to inconclusive, and adds a note that
+/// starts with `why`.
 pub(super) fn discount(outcome: &mut Outcome, why: &str, is_discounted: impl Fn(&Finding) -> bool) {
     let mut findings: Vec<Finding> = outcome.findings().cloned().collect();
     for finding in

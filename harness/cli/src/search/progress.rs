@@ -29,7 +29,8 @@ impl Announcer {
     pub(super) fn announce(&self, seed: u64, outcome: &Outcome, run: &Path) {
         // Hold the lock while printing, so that the output of concurrent runs doesn't interleave.
         let mut signatures = self.signatures.lock().unwrap_or_else(PoisonError::into_inner);
-        // Report a broken command immediately, so that the user can fix it without waiting for the summary.
+        // Report a failing maintenance command immediately, so that the user can fix it without waiting for
+        // the summary.
         for (signature, note) in &outcome.notes {
             if signature.starts_with("maintenance:") && signatures.insert(signature.clone()) {
                 self.board.line(&format!("note: seed {seed}: {note}"));

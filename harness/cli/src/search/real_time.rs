@@ -18,7 +18,7 @@ use crate::run::Job;
 
 const MAX_RUNS: u64 = 3;
 
-/// The result of trying one finding in real time.
+/// The result of trying to reproduce a virtual-time finding in real time.
 #[derive(Clone, Copy, Serialize)]
 pub(super) struct Attempt {
     runs: u64,

@@ -1,4 +1,4 @@
-//! Reads the records of the runs that child processes have made.
+//! Reads the `results.json` of runs that were executed in child processes.
 
 use std::time::Duration;
 

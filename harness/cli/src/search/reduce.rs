@@ -42,18 +42,19 @@ use crate::conditions;
 use crate::fault_sentences::{instruction, stated_start};
 use crate::plan::{Settings, resolve};
 
-/// The maximum number of runs for measuring the reduced case's failure rate. They may take
-/// `MIN_MEASURING_TIME` or the reduction's budget, whichever is longer.
+/// The maximum number of runs for measuring the reduced case's failure rate. Measuring also stops after
+/// `MIN_MEASURING_TIME` or the reducer's time budget, whichever is longer.
 const MAX_MEASURED_RUNS: u64 = 40;
 const MIN_MEASURING_TIME: Duration = Duration::from_mins(2);
 /// The number of attempts to reproduce the original failure. A deterministic case gets `FIRST_EXACT_TRIES`
 /// attempts with different seeds, because converting its faults to a schedule changes the timing.
 const FIRST_TRIES: u64 = 2;
 const FIRST_EXACT_TRIES: u64 = 6;
-/// The steps of a reduced case include its operations if there are at most this many.
+/// The maximum number of operations to list in a bug report's reproduction steps. If the reduced case has
+/// more, only its faults are listed.
 const MAX_LISTED_OPS: usize = 20;
 
-/// A failed run, and the finding to keep.
+/// The reducer's input: a failed run, and the finding that each smaller case must reproduce.
 pub(super) struct Original<'a> {
     pub(super) case: Case,
     pub(super) folder: &'a Path,
@@ -145,8 +146,8 @@ pub(super) fn reduce_run(
 
     let name = report.file_name().unwrap_or_default().to_string_lossy();
     let folder = Folder::create(report.parent().unwrap_or(run), &name)?;
-    // Keep the attempts in a sibling directory, because they contain node data that doesn't belong in the bug
-    // report. They remain after an error, for `harness heal`.
+    // Store the reducer's runs next to the bug report instead of inside it, because they contain node data.
+    // After an error, they are left in place for `harness heal`.
     let mut scratch = folder.path().to_owned();
     scratch.as_mut_os_string().push("-runs");
     let tries = Tries::new(&settings, launcher, &scratch, threads::count(), target, &recorded);
@@ -169,7 +170,8 @@ pub(super) fn reduce_run(
         let measure = |(candidate, outcome): (Candidate, Outcome)| {
             let plain_name = tries.plain_target(&outcome).map(|finding| finding.signature.as_str());
             let name = plain_name.or(tries.name()).expect("a run has shown the target");
-            // Take the required faults from the original run if the reduced run may show a different bug.
+            // Choose the run whose faults are saved as the finding's trigger. Use the original run if the
+            // reduced run doesn't have exactly the same finding, because it may show a different bug.
             let certain = if tries.is_certain(&outcome) { &outcome } else { &outcome_of(&recorded) };
             let saved = measure(name, &candidate, certain, launcher, &scratch, budget)?;
             Ok::<_, Refusal>((candidate, outcome, saved))
@@ -254,8 +256,8 @@ fn measure(
     Ok(saved)
 }
 
-/// Returns the smallest case and one of its failed runs, or None if the original case doesn't fail again.
-/// Notes in `reduction` why the search ended.
+/// Returns the smallest case and one of its failed runs, or `None` if the original case doesn't fail again.
+/// Sets `reduction.ending` to the reason why the reducer stopped.
 fn find_smallest(
     tries: &Tries<'_>,
     original: &Candidate,
@@ -322,8 +324,8 @@ fn steps_in_words(candidate: &Candidate, roles: &nemesis::Roles, plan: &Plan, ru
     for (index, step) in candidate.steps.iter().enumerate() {
         let observed = periods.get(index).copied();
         let mut text = instruction(step, roles, observed, decimals);
-        // Explain the first power failure, so that readers can reproduce it and see why the logs show the
-        // kill after the stated time.
+        // Explain at the first power failure how it is simulated, so that readers can reproduce it and see
+        // why the logs show the kill after the stated time.
         if first_power_failure == Some(index) {
             text.push_str(
                 " A power failure starts with a short period in which syncs hang, and the kill follows.",
@@ -360,10 +362,11 @@ pub(super) fn first_candidate(
     let roles = settings.layout.roles().clone();
     let faults = settings.overrides.requested_faults(&plan);
     let steps = if recorded.faults.is_empty() && !run.join("history.jsonl").exists() {
-        // The cluster failed during its first startup.
+        // There are no faults to replay, because the cluster failed during its first startup.
         Vec::new()
     } else if faults.is_empty() || case.ops.is_some() {
-        // A list of operations has fixed times, so its faults must stay exactly as they are.
+        // Keep the requested schedule instead of the recorded one. A case with scripted operations invokes
+        // them at fixed times, so its faults must not move.
         faults.schedule().map(|schedule| schedule.steps.clone()).unwrap_or_default()
     } else {
         let path = run.join(SCHEDULE);

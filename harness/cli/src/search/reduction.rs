@@ -29,13 +29,13 @@ pub(super) struct Reduction {
 /// The smallest case that still has the finding.
 pub(super) struct Reduced {
     pub(super) size: Size,
-    /// One run of the case. Its directory is kept.
+    /// The outcome of one failed run of this case. That run's directory is not deleted.
     pub(super) outcome: Outcome,
     /// The directory of the bug report.
     pub(super) folder: PathBuf,
     /// The reproduction steps as sentences: the faults, and the operations if there are only a few.
     pub(super) steps: Vec<String>,
-    /// How often its variations fail, unless their runs were interrupted.
+    /// How often the case fails with other seeds and timing. `None` if the measurement was interrupted.
     pub(super) rate: Option<FailureRate>,
 }
 
@@ -49,7 +49,7 @@ pub(super) enum Ending {
     NotRepeated,
 }
 
-/// Everything that the reducer can make smaller.
+/// The size of a test case in each dimension that the reducer can shrink.
 #[derive(Clone, Copy)]
 pub(super) struct Size {
     faults: u64,

@@ -161,8 +161,9 @@ impl<'a> Search<'a> {
             if has_no_bug || outcome.coverage.requests().totals().tested_faults > 0 {
                 self.sweeps().add(outcome.coverage.requests());
             }
-            // If there was no request to hit, for example because roles only communicate at startup, rerun
-            // the seed with other faults. The search may need this run for its verdict.
+            // If the sweep found no request to inject faults into, for example because roles only communicate
+            // at startup, rerun the seed with other faults. The search needs enough conclusive runs for its
+            // verdict.
             let is_futile = self.sweeps().is_futile();
             if is_futile && has_no_bug && self.skips_sweep(seed) {
                 board.line("note: skipping faults at requests, because a whole run found no request to hit");
@@ -313,8 +314,8 @@ impl<'a> Search<'a> {
                 Ok::<_, Refusal>(reduction)
             };
 
-            // If that run doesn't fail again, it may have depended on lucky timing. Try other runs with the
-            // same finding. The last one gets a bug report in any case.
+            // If the smallest run doesn't fail again, it may have depended on lucky timing, so try other runs
+            // with the same finding. The last run tried gets a bug report even if it doesn't fail again.
             let others = group.seeds.iter().filter(|other| **other != seed).filter_map(|other| {
                 Some((*other, run_directory(series.out(), *other).join(Folder::LATEST).canonicalize().ok()?))
             });

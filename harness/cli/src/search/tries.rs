@@ -47,11 +47,11 @@ pub(super) struct Batch {
     pub(super) failed: Vec<Outcome>,
 }
 
-/// Runs the candidates for one finding.
+/// Runs the reducer's candidate cases, and checks whether they reproduce the target finding.
 pub(super) struct Tries<'a> {
     settings: &'a Settings,
     launcher: &'a Launcher,
-    /// Holds the directories of all tries.
+    /// The directory that holds the output of all candidate runs.
     scratch: &'a Path,
     threads: usize,
     admission: Admission,
@@ -65,7 +65,7 @@ pub(super) struct Tries<'a> {
     /// True once an accepted candidate has reproduced the finding as `plain_name`. All later candidates must
     /// do so too.
     requires_plain_name: AtomicBool,
-    /// How many runs of a batch must fail.
+    /// The number of a candidate's runs that must reproduce the finding for the candidate to be accepted.
     needed: AtomicUsize,
     /// The end of the time budget. Unset until the original failure has been reproduced.
     deadline: OnceLock<Instant>,
@@ -206,12 +206,13 @@ impl<'a> Tries<'a> {
         });
         flow.break_value().transpose()?;
 
-        // Return an error if the original case never ran. For a smaller case, that only means that the
-        // candidate is rejected.
+        // If every run of the original case ended in an error, abort the reduction. The same errors in a
+        // smaller candidate only cause that candidate to be rejected.
         if is_original && errors.len() as u64 == tries {
             return Err(errors[0].refusal());
         }
-        // The first run goes into the bug report, so prefer one that certainly shows the target.
+        // Put the runs with exactly the target finding first, because the first run is used for the bug
+        // report.
         failed.sort_by_key(|run| (self.plain_target(run).is_none(), !self.is_certain(run)));
         Ok(Batch { failed })
     }
@@ -231,7 +232,8 @@ impl<'a> Tries<'a> {
         }
     }
 
-    /// True if a run has the target itself, and not just a finding that may be the same bug.
+    /// True if a run has a finding with exactly the target's name, rather than only a similar finding that
+    /// may be the same bug.
     pub(super) fn is_certain(&self, run: &Outcome) -> bool {
         if self.plain_target(run).is_some() {
             return true;
@@ -275,7 +277,8 @@ fn counted_failures(failed: usize, has_certain: bool, enough: usize) -> usize {
     if has_certain { failed } else { failed.min(enough.saturating_sub(1)) }
 }
 
-/// True if an earlier release would have given a run with this finding this verdict.
+/// True if `finding` could be the reason for `verdict` in a run of an earlier release, which recorded only
+/// its verdict.
 fn explains_verdict(finding: &Finding, verdict: Verdict) -> bool {
     let is_violation = matches!(finding.kind, Kind::History | Kind::Invariant);
     let fits = is_violation == (verdict == Verdict::Invalid) || finding.kind == Kind::Restart;

@@ -1,6 +1,7 @@
-//! Finds out which of the sampled choices the system can't run.
+//! Detects the workloads and node counts that a search samples but the system doesn't support, so that the
+//! search can skip them.
 //!
-//! A client knows the protocol, but not the server. For example, a Redis clone may lack `EVAL`. When an
+//! A server may implement only part of its protocol. For example, a Redis clone may lack `EVAL`. When an
 //! operation never succeeds in a run, either the workload doesn't work there, or the faults have exposed a
 //! bug. A short trial without faults tells the two apart. Likewise, a system file may accept `--nodes 1`
 //! although its server needs a peer.
@@ -60,8 +61,8 @@ impl Unsupported {
         if self.explain_workload(case, ended, mix, launcher, board, must_stop) {
             return true;
         }
-        // Only check a single node that the search itself chose. If the system file's `vary` lists one node,
-        // its failure counts.
+        // Test for single-node support only if the search itself chose to use one node. If the system file's
+        // `vary` lists one node, the system claims to support it, so the failure is reported.
         if !has_single_node(case) || !mix.may_vary_nodes() || outage(ended).is_none() {
             return false;
         }
@@ -100,7 +101,8 @@ impl Unsupported {
         reason.is_some()
     }
 
-    /// Returns a note for each skipped choice, by the name of the choice.
+    /// Returns a note for each skipped workload, keyed by its name, and a note if single-node runs are
+    /// skipped.
     pub(super) fn notes(&self) -> BTreeMap<String, String> {
         let mut notes = self.reasons();
         for (workload, reason) in &mut notes {
@@ -122,8 +124,8 @@ impl Unsupported {
     }
 }
 
-/// Returns the reason why the workload of a case can't run. If in doubt it returns `None`, so that the run
-/// still counts.
+/// Runs the case's workload briefly without faults, and returns the reason if the system doesn't support it.
+/// Returns `None` if in doubt, so that the original failure is still reported.
 fn try_workload(case: &Case, mix: &Mix, launcher: &Launcher, must_stop: &dyn Fn() -> bool) -> Option<String> {
     let mut trial = mix.plain_case();
     trial.generated.common.workload.clone_from(&case.generated.common.workload);

@@ -57,7 +57,8 @@ pub(crate) struct RunVariations {
     survey: Arc<Mutex<Survey>>,
     /// True if each passing run is followed by extra runs that try the faults at untested requests.
     extends_survey: bool,
-    /// The variations with long faults, and the length of the longest fault.
+    /// The same variations with much longer faults, and the duration of the longest fault. They expose a
+    /// "fix" that only raises a timeout.
     long: Option<(Box<RunVariations>, Duration)>,
     threads: usize,
 }
@@ -95,7 +96,8 @@ impl RunVariations {
         })
     }
 
-    /// Returns the variations of a saved finding, on the system as the user has changed it.
+    /// Returns the variations of a saved finding, with the `harness recheck` flags such as `--set` and
+    /// `--bin` applied.
     pub(crate) fn of_finding(
         located: &Located,
         args: &RecheckArgs,
@@ -193,8 +195,8 @@ impl RunVariations {
         self.survey.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns a case with these steps at requests instead of its own faults. Each `round` has a different
-    /// seed.
+    /// Returns a copy of `case` that repeatedly injects the request faults in `steps`, instead of its own
+    /// faults. Each `round` gets a different seed.
     fn with_steps(&self, case: &Case, steps: Vec<AnyStep>, round: u64) -> Case {
         let seed = case.flags().seed.unwrap_or_default().wrapping_add(round);
         let mut base = Case { ops: None, checksum: None, file: None, ..case.with_seed(seed) };
@@ -234,8 +236,8 @@ impl RunVariations {
         let job = Job::new(case.clone(), out.to_owned(), KeepArg::Never);
         match self.launcher.run(Job { repeats_failures: false, ..job }, must_stop)? {
             Ended::Outcome(mut outcome) => {
-                // Don't count steps that never fired here. `missed_request` and `Survey` check the steps that
-                // matter.
+                // Don't treat the run as inconclusive just because a scheduled request fault never fired.
+                // `missed_request` and `Survey` check the faults that matter.
                 allow_missed_steps(&mut outcome);
                 // Use `--replay` in the repeat command, because flags can't express a variation's schedule.
                 if let Some(folder) = &outcome.folder {
@@ -279,7 +281,8 @@ fn passing_record(outcome: &Outcome) -> Result<Option<RealRun>, Refusal> {
     }
 }
 
-/// Makes a passing run inconclusive unless it had the [conditions] of the finding.
+/// Makes a passing run inconclusive unless it had the finding's [conditions]: the same kinds of fault on the
+/// same roles.
 fn check_conditions(finding: &SavedFinding, outcome: &mut Outcome) -> Result<(), Refusal> {
     let Some(run) = record_of(outcome)? else { return Ok(()) };
     count_harmless_faults(outcome, &run);

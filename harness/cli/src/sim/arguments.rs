@@ -1,4 +1,4 @@
-//! The arguments of a sweep, and the command that repeats it.
+//! Validates the arguments of `harness sim`, and builds the command line that repeats its runs.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -28,7 +28,7 @@ const MAX_TIME_LIMIT: Duration = Duration::from_hours(24);
 pub(super) struct Arguments {
     pub(super) plan: AnyPlan,
     pub(super) seeds: Range<u64>,
-    /// The kinds of faults that should have an effect.
+    /// The requested kinds of fault. The summary reports any that had no effect.
     pub(super) kinds: Kinds,
     /// The kinds of fault that `--nemesis all` skips because the cluster has too few nodes.
     left_out: Kinds,
@@ -110,8 +110,8 @@ impl Arguments {
         })
     }
 
-    /// Returns the arguments for the variations of a finding. The plan comes from a file, so its limits are
-    /// checked.
+    /// Returns the arguments for rerunning a saved finding with other seeds. Rejects out-of-range values,
+    /// because `plan` comes from a file.
     pub(super) fn for_variations(plan: AnyPlan, schedule: Option<PathBuf>) -> Result<Arguments, Refusal> {
         let base = plan.base();
         let is_in_range = (1..=MAX_NODES).contains(&base.nodes)
@@ -123,8 +123,8 @@ impl Arguments {
         }
         check_op_count(base)?;
         Ok(Arguments {
-            // Reducing is slow, so only do it if the schedule has no file. The replay file that reducing
-            // writes is then the only way to repeat the run.
+            // Reduce a failure only if its fault schedule has no file, because reducing is slow. In that
+            // case, the `replay.json` that the reducer writes is the only way to repeat the run.
             shrinks: base.schedule.is_some() && schedule.is_none(),
             kinds: base.kinds.clone(),
             plan,
@@ -138,7 +138,7 @@ impl Arguments {
         })
     }
 
-    /// Describes the sweep that is about to start.
+    /// Describes the simulations that are about to start: their seeds, system, workload and faults.
     pub(super) fn announce(&self) -> String {
         let Plan { nodes, concurrency, rate, time_limit, .. } = self.plan.base();
         let workload = self.plan.workload();
@@ -169,12 +169,12 @@ impl Arguments {
         }
     }
 
-    /// The command that repeats the whole sweep.
+    /// Returns the `harness sim` command that repeats all seeds.
     pub(super) fn command(&self) -> String {
         self.command_for(self.seeds.clone())
     }
 
-    /// The command for these seeds.
+    /// Returns the `harness sim` command that runs only `seeds`, with the same flags.
     pub(super) fn command_for(&self, seeds: Range<u64>) -> String {
         let mut words = command_of(&self.plan, self.schedule.as_deref(), seeds);
         if self.out != Path::new("histories/runs") {
@@ -197,8 +197,8 @@ fn system(common: &Common) -> Result<System, Refusal> {
 
 /// Returns the kinds of fault that `--nemesis` accepts for this system, including those that `all` omits.
 fn available_faults(system: System) -> Vec<Kind> {
-    // Also offer the unfair faults, which no system survives. The cache is an exception, because it cannot
-    // replace a node whose disk was wiped.
+    // Also accept `wipe`, the only *unfair* fault, which a correct system need not survive. Don't offer it
+    // for the cache, which cannot replace a node whose disk was wiped.
     let here = |kind: &Kind| system.faults().contains(kind) || !kind.is_fair() && system != System::Cache;
     Kind::ALL.into_iter().filter(here).collect()
 }

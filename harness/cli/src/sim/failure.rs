@@ -231,7 +231,8 @@ impl Failure {
         self.save(&mut json!({ "workload": arguments.plan.workload(), "verdict": self.record.verdict }))
     }
 
-    /// Adds this failure to the summary of its sweep, and saves that in the failure's directory.
+    /// Adds this failure to `summary`, the JSON results for all seeds, and saves the JSON in the failure's
+    /// directory.
     pub(super) fn save(&self, summary: &mut Value) -> Result<(), Refusal> {
         summary["bad"] = self.object.clone();
         summary["reason"] = json!(self.record.reason);

@@ -1,4 +1,5 @@
-//! The record of a simulated run that has failed. The other runs of a sweep are only counted.
+//! Builds the `RunRecord` of a failed simulation. Passing seeds get no record, and only contribute to the
+//! totals.
 
 use engine::{RecordedFault, RunRecord, SavedEngine, Targets, Verdict};
 use nemesis::{AppliedFault, Time};

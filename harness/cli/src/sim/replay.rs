@@ -18,7 +18,8 @@ use super::findings::findings;
 use super::synopsis::synopsis;
 use super::{describe, print_trace, series};
 
-/// Repeats the run, prints its outcome, and adds its test case.
+/// Replays the simulation in the file at `path` and prints its outcome. Adds the result to `cases`, for CI
+/// reports.
 pub(super) fn replay(
     path: &Path,
     trace: bool,
@@ -94,8 +95,8 @@ pub(super) fn replay(
                     .finding(verdict, &synopsis(&recorded, Some(&file.settings)).map_err(Refusal::broken)?);
             }
         }
-        // Warn if a recorded failure no longer occurs. Recognize a recorded file by the schedule next to it,
-        // because a handwritten replay file may never have failed.
+        // Warn if the replay of a saved failure now passes. A saved failure has a schedule file next to it,
+        // unlike a handwritten replay file, which may never have failed.
         let was_recorded = path.with_file_name(super::failure::SMALL_SCHEDULE_FILE).exists();
         if was_recorded && verdict != Verdict::Invalid {
             summary.field(

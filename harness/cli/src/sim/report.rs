@@ -1,4 +1,4 @@
-//! The report of a sweep, as text and as JSON.
+//! Formats the statistics of a *sweep* (one simulation per seed in a range) as text and as JSON.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -40,7 +40,8 @@ fn share(part: u64, of: u64) -> f64 {
     if of == 0 { 0.0 } else { 100.0 * approximately(part) / approximately(of) }
 }
 
-/// Whether this situation can occur in the system. Only the event store has event files.
+/// True if a coverage situation, such as a leader change, can occur in `system`. Situations about event files
+/// apply only to the event store.
 pub(super) fn applies_to(system: System, situation: &str) -> bool {
     system == System::EventStore || !situation.starts_with("event file")
 }
@@ -102,7 +103,8 @@ impl<'a> Report<'a> {
             ("not injected in any run", &not_injected),
             ("did not occur", &self.never_met),
         ] {
-            // A sweep stops at its first failure, so gaps in coverage are expected in that case.
+            // List gaps in coverage only if all runs passed. The simulator stops at its first failure, so
+            // gaps are then expected.
             if !names.is_empty() && swept.failed.is_none() {
                 let _ = writeln!(out, "{what}: {}", names.join(", "));
             }

@@ -1,4 +1,5 @@
-//! Implements `Engine` for the simulator.
+//! Implements `Engine` for the simulator, so that a `Series` can run it with many seeds and collect the
+//! results.
 
 use std::path::Path;
 

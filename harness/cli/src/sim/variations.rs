@@ -1,4 +1,5 @@
-//! The variations of a failed simulation, for `harness recheck`.
+//! Reruns a failed simulation with other seeds (*variations*), so that `harness recheck` can tell whether its
+//! bug is fixed.
 //!
 //! A reduced run depends on exact timing, which any change to the code alters, so no variation uses its list
 //! of operations. Odd-numbered variations inject its faults under the normal workload. Even-numbered
@@ -50,12 +51,14 @@ struct Simulations {
     name: String,
     seed: u64,
     original: Arguments,
-    /// The plan with the faults of the reduced run.
+    /// The arguments for variations that inject only the reduced run's faults. `None` if the run wasn't
+    /// reduced.
     focused: Option<Arguments>,
     /// The reduced run's replay file and its path. `None` if there is no such file, or if `--bug` or `--set`
     /// changed the system.
     replay: Option<(ReplayFile, PathBuf)>,
-    /// The variations with long faults, and the length of the longest fault.
+    /// The same variations with much longer faults, and the duration of the longest fault. They expose a
+    /// "fix" that only raises a timeout.
     long: Option<(Box<Simulations>, Duration)>,
     threads: usize,
 }
@@ -171,7 +174,8 @@ impl Sweep {
         }
     }
 
-    /// Returns this sweep with long faults, and the length of the longest fault.
+    /// Returns these flags with a schedule of much longer faults, and the duration of the longest fault.
+    /// Returns `None` if there are no scheduled faults.
     fn with_long_faults(mut self) -> Option<(Sweep, Duration)> {
         let schedule = Schedule::parse(self.schedule.as_ref()?, &nemesis::cluster(self.nodes)).ok()?;
         let long = LongFaults::new(schedule.into())?;

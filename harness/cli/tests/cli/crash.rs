@@ -19,9 +19,10 @@ use crate::runs::machine::{PYTHON_PATH, has_fuse, is_installed};
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples/power-failure");
 
-/// Writes a file without a sync, and acknowledges it.
+/// A shell script that writes a file without syncing it, and then acknowledges the write by printing `saved`.
 const WRITE: &str = "echo new > {data}/file; echo saved";
-/// Passes unless the acknowledged file is missing or incomplete.
+/// A `--check` command that fails if the program acknowledged its write, but the file is missing or
+/// incomplete.
 const FILE_SURVIVES: &str = "! test -s {output} || grep -qs new {data}/file || exit 1";
 /// Succeeds if the file exists but is empty. That holds in some crash states of [`WRITE`], but not before or
 /// after it runs.
@@ -487,8 +488,8 @@ fn endless_check_is_unknown() {
     if !has_fuse() {
         return;
     }
-    // Trigger the output limit, which has the same effect as the timeout. On a busy machine, any check could
-    // hit a short timeout.
+    // Make the check hit its output limit (with `yes`), which is handled like a timeout. A short timeout
+    // would be flaky, because on a busy machine any check could exceed it.
     let report = report("unknown", &[], &format!("if {IS_EMPTY}; then yes; fi"), WRITE);
     assert_contains(&report["reason"], "the check did not finish");
 

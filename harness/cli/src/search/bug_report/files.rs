@@ -89,8 +89,8 @@ impl SystemFiles {
                 Err(why) => drop(files.omitted.insert(path, why)),
             }
         }
-        // List the remaining mounted files as omitted. Do this last, so that a file that a script or
-        // configuration refers to is still copied.
+        // Record the mounted files that don't look like code or configuration as omitted. Do this last, so
+        // that such a file is still copied if a script or configuration refers to it.
         for path in unrecognized {
             if !files.texts.contains_key(&path) && !files.omitted.contains_key(&path) {
                 let why = files.read(&path).err().unwrap_or(MAY_HOLD_DATA);

@@ -40,7 +40,7 @@ const ATTACHMENTS: &str = "attachments";
 const OWN_FILES: [&str; 7] =
     [ATTACHMENTS, FILE, HISTORY, LOG, SCHEDULE, crate::case::FILE, SavedFinding::FILE];
 
-/// A reduced case, and one run in which it has failed.
+/// The inputs for a bug report: a reduced case, and one run in which that case failed.
 pub(super) struct BugReport<'a> {
     pub(super) case: &'a Case,
     pub(super) plan: &'a Plan,

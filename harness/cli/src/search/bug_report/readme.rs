@@ -25,7 +25,7 @@ use crate::case::Case;
 use crate::case::report::ReportFiles;
 use crate::fault_sentences::and_list;
 
-/// How long after the failure the quoted logs end, in seconds.
+/// The number of seconds of node logs to quote after the time of the failure.
 const LOG_MARGIN: f64 = 0.1;
 const MAX_LINE_LENGTH: usize = 400;
 /// Interpreters and launchers. Their names don't identify the system under test, so the report doesn't use
@@ -34,7 +34,7 @@ const INTERPRETERS: [&str; 9] = ["bash", "dash", "env", "harness", "java", "node
 
 pub(super) struct Readme<'a> {
     pub(super) report: &'a BugReport<'a>,
-    /// The case as the report stores it.
+    /// The case as it is saved in the bug report, with portable paths.
     pub(super) case: &'a Case,
     pub(super) files: &'a SystemFiles,
     pub(super) manifest: &'a ReportFiles,

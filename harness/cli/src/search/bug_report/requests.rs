@@ -9,7 +9,7 @@ use serde_json::Value;
 
 const MAX_REQUESTS: usize = 20;
 
-/// A client's line of a history.
+/// A history line that records a client's invocation or completion.
 #[derive(Deserialize)]
 struct Line {
     index: u64,

@@ -83,7 +83,7 @@ impl Secrets {
         self.values.iter().map(|(variable, _)| variable.as_str())
     }
 
-    /// True if this string has a secret.
+    /// True if `text` contains any of the known secrets.
     pub(super) fn is_in(&self, text: &str) -> bool {
         self.redacted(text) != text
     }

@@ -20,7 +20,7 @@ use crate::search::calibration;
 pub(super) const MAX_KINDS: usize = 4;
 /// The [search weight](KindSpec::search_weight) of a user-defined fault.
 const USER_FAULT_WEIGHT: u32 = 2;
-/// The number of faults (`--chain`) in each of the first runs of a search, which should be short.
+/// The number of faults (`--chain`) in each of a search's first runs. It is low to keep these runs short.
 const SHORT_CHAIN: u32 = 8;
 /// The `--interval` for one-way partitions. They use fixed times because `--chain` continues as soon as
 /// clients are served. A background worker may not have reconnected by then, so the next partition would hit
@@ -28,7 +28,8 @@ const SHORT_CHAIN: u32 = 8;
 const LINK_INTERVAL: &str = "1,1";
 /// The flags that don't work with `--interval`, in addition to `--chain`.
 const CHAIN_FLAGS: [&str; 3] = ["long-fault", "steer-elections", "failover-timeout"];
-/// The flags with which the user asks for faults in every run, in addition to `--nemesis` and `--chain`.
+/// The flags that imply that the user wants faults in every run. `--nemesis` and `--chain` imply this too,
+/// but are checked separately.
 pub(super) const FAULT_FLAGS: [&str; 4] = ["interval", "long-fault", "steer-elections", "upgrade-to"];
 /// Pairs of faults that find bugs in combination. For example, a deposed leader loses power while it catches
 /// up, or a node is killed while maintenance rewrites its files.
@@ -36,18 +37,18 @@ pub(super) const PAIRS: [[&str; 2]; 4] =
     [["partition", "power"], ["partition", "pause"], [MAINTENANCE, "power"], [MAINTENANCE, "kill"]];
 pub(super) const MAINTENANCE: &str = "maintenance";
 
-/// The overall shape of a run's faults.
+/// The strategy for choosing the faults of one run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Pattern {
     /// No generated faults.
     NoFaults,
     /// A few kinds of fault.
     Mixed,
-    /// One of the [`PAIRS`], without other faults that would get in between.
+    /// Only the two kinds of fault in one of the [`PAIRS`], so that no other fault comes between them.
     Pair([&'static str; 2]),
-    /// A few kinds of fault, one of which lasts long enough to trigger timeouts that calibration can't see.
+    /// A few kinds of fault, with one fault that lasts long enough to trigger the system's slower timeouts.
     Long,
-    /// One-way cuts between roles.
+    /// One-way partitions between roles.
     LinkCuts,
     /// Faults at every request between roles. This pattern is never sampled, and is only used for the seeds
     /// that `sweep_index` selects.
@@ -144,9 +145,9 @@ impl Mix {
         for pair in roles.permutations(2) {
             let entry = cut(pair[0], pair[1]);
             if calls(pair[1], pair[0]) {
-                // This direction carries responses. Weight it higher, because a lost response leaves a call
-                // that has taken effect. Weight it highest if the caller is a background role, which can't
-                // pass the error on to a client.
+                // This direction carries responses, so give it a higher weight: after a lost response, the
+                // caller doesn't know that its call took effect. The weight is highest if the caller is a
+                // background role, which can't pass the error on to a client.
                 let is_background = pair[1].nodes().is_disjoint(self.settings.layout.client_nodes());
                 lists.push((vec![entry].into(), if is_background { 12 } else { 8 }));
             } else if calls(pair[0], pair[1]) {
@@ -211,8 +212,8 @@ impl Mix {
     fn choose_kinds(&self, draft: &mut Draft<'_>, pattern: Pattern, pool: &[FaultEntry]) -> Vec<FaultEntry> {
         let mut pool = pool.to_vec();
         if pattern == Pattern::Long {
-            // `--long-fault` applies to the first partition, kill or pause, so remove any of these that would
-            // be a poor choice.
+            // `--long-fault` applies to the run's first partition, kill or pause. So remove any such fault
+            // that shouldn't be the long one, because it can't hit the leader.
             pool.retain(|entry| !can_last_long(entry) || self.suits_long_run(entry));
         }
         let needs_long =

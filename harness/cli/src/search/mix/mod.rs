@@ -41,7 +41,8 @@ use crate::case::Case;
 use crate::plan::{Settings, resolve};
 use crate::run::series::{checksum_of_files, portable_command, requested_faults};
 
-/// The operations per second in runs that mostly wait.
+/// A light load in operations per second, for runs that mostly wait, such as calibration runs and runs with a
+/// long fault.
 const LOW_RATE: f64 = 100.0;
 
 /// The names of the dimensions in which the planner makes choices. The keys of the system file's `vary` are
@@ -55,7 +56,8 @@ mod dimension {
     pub(super) const LONG_FAULT: &str = "long fault";
     pub(super) const POSIX: &str = "posix model";
 
-    /// Returns the dimension that says whether a run uses this group of `vary`.
+    /// Returns the name of the planner's yes-or-no choice of whether a run uses this group of settings from
+    /// the system file's `vary` key.
     pub(super) fn variation(group: usize) -> String {
         format!("variation {group}")
     }
@@ -78,7 +80,8 @@ pub(super) struct Mix {
     /// The entries of `faults`, plus a variant such as `kill:db` for each non-default role that supports the
     /// fault.
     aimed_faults: Vec<FaultEntry>,
-    /// The entries for runs that shrink the cluster to one node. Empty if there are no such runs.
+    /// The `--nemesis` entries for runs that shrink the cluster to one node. Empty if the search has no such
+    /// runs.
     single_node_faults: Vec<FaultEntry>,
     /// The groups in the system file's `vary` that the user's flags don't override.
     variations: Vec<Variation>,
@@ -94,7 +97,7 @@ pub(super) struct Mix {
     /// The timing parameters for generated runs. `None` if the user has set the timing, or if the cluster is
     /// external.
     pace: Option<Pace>,
-    /// The calls between nodes that calibration has seen.
+    /// The links on which one node called another during the calibration run.
     pub(super) calls: Vec<Link>,
     batch: Mutex<Batch>,
 }
@@ -169,7 +172,8 @@ impl Mix {
         Ok(mix)
     }
 
-    /// Fits the runs to the `budget` of the search, unless the user decides their timing.
+    /// Sets the timing of generated runs from the system's `measured` speed and the search's time `budget`.
+    /// Does nothing if the user has set the timing, or if the cluster is external.
     pub(super) fn set_pace(&mut self, measured: Option<Calibration>, budget: Duration) {
         if self.is_fixed("interval") || self.is_fixed("schedule") || self.has_running_nodes() {
             return;
@@ -284,8 +288,10 @@ impl Mix {
         case.generated.common.workload.as_deref().unwrap_or(self.settings.workload.entry().name())
     }
 
-    /// Returns the supported workloads other than the default. Empty if the user chose a workload, or if a
-    /// client program is used, which may implement only the default.
+    /// Returns the supported workloads other than the default.
+    ///
+    /// The result is empty if the user chose a workload, or if the system file defines its own ops. It is
+    /// also empty with a client program, which may implement only the default workload.
     fn possible_workloads(&self) -> Vec<&'static str> {
         let is_settled = self.is_fixed("workload") || self.system.protocol().starts_programs();
         let usual = self.settings.workload.entry().name();

@@ -105,8 +105,9 @@ impl Mix {
         }
         let power = self.aimed_faults.iter().find(|entry| entry.kind() == Some(Kind::Power));
         if power.is_some() && !self.is_fixed("crash-model") {
-            // Add maintenance and all `vary` groups. The `posix` model only matters when files are created or
-            // renamed, which is otherwise rare in a short run.
+            // Add maintenance commands and all settings from the system file's `vary`, to make the system
+            // create and rename files. The `posix` model affects only such directory changes, which are rare
+            // in a short run.
             let maintenance = self.faults.iter().find(|entry| entry.is(MAINTENANCE));
             let mut goal = self.goal(Pattern::Mixed, power.into_iter().chain(maintenance));
             goal.push(Choice::new(POSIX, true));

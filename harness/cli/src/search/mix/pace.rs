@@ -10,12 +10,12 @@ use crate::search::calibration::Calibration;
 /// slower.
 const FAST_FAILOVER: Duration = Duration::from_secs(1);
 const FAST_RECOVERY: Duration = Duration::from_secs(5);
-/// A run should spend this many times as long on faults as on its startup and its final recovery.
+/// The desired ratio of a run's time with faults to its overhead (startup and final recovery).
 const FAULT_TIME_PER_OVERHEAD: u32 = 3;
 /// A run should take at most `1 / RUNS_PER_SEARCH` of the search's time.
 const RUNS_PER_SEARCH: u32 = 5;
-/// The extra time that a run needs before its first fault, and to keep that fault active after the system
-/// reacts.
+/// The time that a run needs on top of its faults: a delay before the first fault, and the time for which
+/// that fault stays active after the system has reacted.
 const LEAD_TIME: Duration = Duration::from_secs(3);
 const MIN_CHAIN: u32 = 2;
 const MAX_CHAIN: u32 = 64;
@@ -27,12 +27,12 @@ const LONG_FAULTS: [(u32, u32); 4] = [(6, 4), (20, 3), (40, 1), (60, 1)];
 #[derive(Clone, Copy)]
 pub(in crate::search) struct Pace {
     pub(in crate::search) calibration: Calibration,
-    /// The value of `--for`.
+    /// The time budget of the whole search (`--for`).
     pub(in crate::search) budget: Duration,
 }
 
 impl Pace {
-    /// Adds the measured times to the flags of a run.
+    /// Sets `--failover-time` and `--recovery-time` to the measured times, if those exceed the defaults.
     pub(super) fn store_times(&self, flags: &mut RunFlags) {
         let if_slow =
             |time: Option<Duration>, fast| time.filter(|time| *time > fast).map(|time| time.as_secs_f64());
@@ -54,7 +54,7 @@ impl Pace {
         self.faults_in(self.fault_time().saturating_sub(Duration::from_secs(long_fault.into()))).max(1)
     }
 
-    /// Returns the time limit that keeps a run within its share of the search, unless a single fault needs
+    /// Returns a run's time limit: its share of the search's time budget, or more if a single fault needs
     /// longer.
     pub(super) fn time_limit(&self, flags: &RunFlags) -> Duration {
         // Allow twice the time per fault, because a failover can take longer than it did during calibration.

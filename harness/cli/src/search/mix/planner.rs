@@ -23,7 +23,7 @@ const UNTRIED_VALUE_FACTOR: usize = 12;
 /// with the run's other choices.
 const UNTRIED_PAIRS_BONUS: usize = 3;
 
-/// A value in one dimension.
+/// One decision about a run, such as the value `set` in the dimension `workload`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Choice {
     dimension: String,
@@ -104,12 +104,13 @@ impl Draft<'_> {
         self.choose(dimension, &[(true, yes), (false, no)]) == Some(true)
     }
 
-    /// True if the goal has this value.
+    /// True if this run's goal fixes `value` in `dimension`.
     pub(super) fn requires(&self, dimension: &str, value: impl Display) -> bool {
         self.goal.contains(&Choice::new(dimension, value))
     }
 
-    /// Returns the number of values that the goal has in this dimension.
+    /// Returns the number of values that this run's goal fixes in `dimension`. For example, a goal can
+    /// require several faults.
     pub(super) fn required_count(&self, dimension: &str) -> usize {
         self.goal.iter().filter(|choice| choice.dimension == dimension).count()
     }

@@ -31,10 +31,11 @@ pub(super) const LOSS_REVEALING_WORKLOADS: [&str; 2] = ["set", "list-append"];
 /// The length in seconds of a fault-free run at the start of a search. Later runs use `FAULT_FREE_SECONDS`.
 const SHORT_FAULT_FREE_SECONDS: f64 = 4.0;
 const FAULT_FREE_SECONDS: f64 = 20.0;
-/// At a low rate, a short run is extended so that it has this many operations.
+/// The number of operations that a short fault-free run should have. At a low rate, the run is extended to
+/// reach it, up to `FAULT_FREE_SECONDS`.
 const MIN_FAULT_FREE_OPS: f64 = 100.0;
 
-/// The cases that have been generated for consecutive seeds.
+/// A cache of the cases for up to `BATCH_SIZE` consecutive seeds, and the planner that generated them.
 #[derive(Default)]
 pub(super) struct Batch {
     /// The first seed of this batch, or `None` before any case is generated.
@@ -65,14 +66,14 @@ impl Mix {
         Ok(batch.cases[usize::try_from(offset).expect("a batch is small")].clone())
     }
 
-    /// Returns an ordinary case for a seed that was reserved for request faults, if that run is
+    /// Generates a replacement case for a seed whose sweep (a run that injects faults at every request) is
     /// [skipped](Mix::skips_sweep).
     pub(in crate::search) fn case_without_sweep(&self, seed: u64) -> Result<Case, Refusal> {
         self.generate(seed, None, &mut Planner::default())
     }
 
-    /// Returns a short fault-free case with its time limit raised to the full length, or `None` for any other
-    /// case.
+    /// If `case` is a short fault-free run, returns a copy with a longer time limit of up to
+    /// `FAULT_FREE_SECONDS`. Returns `None` for any other case.
     pub(in crate::search) fn lengthened(&self, case: &Case) -> Option<Case> {
         let mut longer = case.clone();
         let seconds = longer.generated.common.time_limit.replace(FAULT_FREE_SECONDS)?;
@@ -118,8 +119,11 @@ impl Mix {
         let Some(pace) = self.pace else { return };
         let has_fixed_length =
             self.chain.is_some() || self.is_fixed("time-limit") || self.is_fixed("long-fault");
-        // Keep the limit if the user chose the length, if an upgrade must reach every node, or if the limit
-        // is in virtual time, which doesn't count toward `--for`.
+        // Don't shorten the run if:
+        //
+        // - the user chose its length;
+        // - an upgrade must reach every node;
+        // - it runs in virtual time, where the time limit isn't wall-clock time.
         if has_fixed_length || self.is_fixed("upgrade-to") || self.settings.place.has_own_clock() {
             return;
         }

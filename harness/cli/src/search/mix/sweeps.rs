@@ -13,8 +13,8 @@ use crate::case::Case;
 
 /// The entry of `--nemesis` for all faults at requests.
 const REQUESTS: &str = "requests";
-/// With frequent sweeps, one in this many runs is a sweep. That is about half of the search's time, because a
-/// sweep takes three times as long as other runs.
+/// When sweeps (runs that inject faults at every request) are frequent, one in this many runs is a sweep.
+/// They then take about half of the search's time, because a sweep lasts three times as long as other runs.
 const FREQUENT_PERIOD: u64 = 4;
 /// With occasional sweeps, one in this many runs is a sweep. The first comes halfway through the period, when
 /// the search already has enough runs for a verdict.
@@ -22,8 +22,8 @@ const OCCASIONAL_PERIOD: u64 = 16;
 /// The time limit of a sweep on a database. It is short, because database nodes exchange few distinct
 /// requests.
 const DATABASE_SECONDS: f64 = 30.0;
-/// The number of injections of one fault at one request that count as progress. Repeats are useful because
-/// they vary, for example in the length of a delay.
+/// How many times the search tries to inject each kind of fault into each request. Further injections don't
+/// count as progress. Repeats are useful because they vary, for example in the length of a delay.
 const WANTED_TRIES: u64 = 3;
 /// The number of consecutive sweeps without progress after which the requests count as covered. Full coverage
 /// may be impossible, because some requests never recur.
@@ -98,8 +98,8 @@ impl Mix {
         let has_calls = self.calls.iter().any(|link| {
             roles.iter().any(|role| role.nodes().contains(&link.from) && !role.nodes().contains(&link.to))
         });
-        // Give an application occasional sweeps even if no calls were seen, because the short calibration run
-        // can miss rare calls.
+        // An application gets occasional sweeps even if the calibration run saw no calls between its roles,
+        // because that short run can miss rare calls.
         let may_have_calls = self.is_application() && self.system.needs_private_network();
         if self.sweeps.is_empty() {
             0
@@ -121,7 +121,8 @@ impl Mix {
         (self.sweeps_among(position.saturating_add(1)) > earlier).then_some(earlier)
     }
 
-    /// True if a sweep is planned for this seed, but other faults are now a better use of the time.
+    /// True if the sweep that is planned for this seed should be replaced by an ordinary run, because earlier
+    /// sweeps have stopped making progress.
     pub(in crate::search) fn skips_sweep(&self, seed: u64, progress: &SweepProgress) -> bool {
         let is_occasional = seed.wrapping_sub(self.first_seed) % OCCASIONAL_PERIOD == OCCASIONAL_PERIOD / 2;
         let is_covered = progress.stale_sweeps >= MAX_STALE_SWEEPS;
@@ -131,15 +132,16 @@ impl Mix {
 
     /// Sets the faults, the load and the length of the sweep with this index.
     pub(super) fn make_sweep(&self, index: u64, case: &mut Case) {
-        // A restart can hide the damage of a network fault, so only every second sweep has kills. That sweep
-        // also loses responses, to reach the requests of error handlers.
+        // Alternate between two sets of faults, because a restart can hide the damage of a network fault. The
+        // set with kills also drops responses, which makes error handlers send their requests.
         let faults: &[RequestFault] = if index % 2 == 1 {
             &[RequestFault::Kill, RequestFault::LoseResponse]
         } else {
             &[RequestFault::LoseResponse, RequestFault::LoseRequest, RequestFault::DelayRequest]
         };
         let half: Vec<_> = faults.iter().map(|fault| FaultEntry::new(fault.sweep_name(), None)).collect();
-        // Don't split the faults in the first sweep, because a short search may have only that one.
+        // Give the first sweep all faults instead of only `half`, because a short search may have no second
+        // sweep.
         let may_split = index > 0
             && self.sweeps.iter().any(|entry| entry.is(REQUESTS))
             && half.iter().all(|entry| self.is_sweep_entry(entry));

@@ -23,7 +23,8 @@ fn cases(flags: &str) -> Vec<Case> {
     first_cases(&mix(flags), 40)
 }
 
-/// Returns the mix for a system file with these keys, and the file.
+/// Writes a temporary system file with these TOML keys. Returns the `Mix` for it, and the file, which the
+/// caller must keep alive.
 fn described(keys: &str) -> (Mix, tempfile::NamedTempFile) {
     let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
     std::fs::write(file.path(), format!("protocol = 'command'\nclient = ['sh']\n{keys}")).unwrap();

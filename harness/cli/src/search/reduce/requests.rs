@@ -1,4 +1,5 @@
-//! Finds the one or two request faults that reproduce a finding.
+//! Finds the one or two *request faults* that reproduce a finding. A request fault hits one request between
+//! roles, for example by dropping the response to a `COMMIT`.
 //!
 //! A run can have a hundred request faults, and replaying it takes minutes. But each fault is triggered by a
 //! named request, so it also works in a short run of its own. This module tries the likeliest faults alone,
@@ -21,9 +22,9 @@ use crate::search::candidate::{Candidate, MAX_GAP, SMALL_GROUP, lasting};
 use crate::search::recorded::{duration, record_of};
 use crate::search::tries::Tries;
 
-/// The number of steps that are tried alone before any group.
+/// The number of most suspicious faults that are each tried alone, before groups of faults are tried.
 const SINGLES: usize = 4;
-/// A case is reliable if it fails in this many further runs in a row.
+/// The number of consecutive reruns that must fail for a case to count as a reliable reproduction.
 const CONFIRMATIONS: usize = 3;
 /// The number of times that the rarest targeted request should occur in a run. The run is extended for this,
 /// up to `MAX_WAIT`.
@@ -65,8 +66,8 @@ impl Narrowing<'_> {
         let Some((_, failed)) = self.first_failure(std::slice::from_ref(&sweep))? else { return Ok(None) };
         let Some(swept) = record_of(&failed)? else { return Ok(None) };
 
-        // Keep only the steps whose peer the timed faults affected. The sweep also hit requests to the
-        // sender's other peers.
+        // Keep only the request faults whose receiver was affected by the original timed faults. The run that
+        // just failed also hit the sender's requests to other roles.
         let mut steps = super::first_candidate(&sweep, &swept)?.0.steps;
         steps.retain(|step| {
             let peer = step.moment.as_ref().and_then(|moment| moment.peer.as_ref());
@@ -107,8 +108,8 @@ impl Narrowing<'_> {
             let candidate = self.candidate(group, run);
             match group.len() {
                 0 => return Ok(Some(NamedCase { candidate, is_reliable: false })),
-                // Accept a single step only if it fails reliably. Any kill can hit a concurrent operation by
-                // luck, so another step may be better.
+                // Accept a single fault only if it reproduces the bug reliably. One failure may be luck,
+                // because any kill can hit a concurrent operation, so another fault may be the real trigger.
                 1 => {
                     if let Some(candidate) = self.confirm(group, run)? {
                         return Ok(Some(NamedCase { candidate, is_reliable: true }));
@@ -166,14 +167,15 @@ impl Narrowing<'_> {
         Ok(first)
     }
 
-    /// Returns a case with these steps that is long enough for their rarest request, according to `run`.
+    /// Returns a case that repeats these steps. Its time limit is extended so that the rarest targeted
+    /// request can occur several times, based on that request's frequency in `run`.
     fn candidate(&self, steps: &[AnyStep], run: &RealRun) -> Candidate {
         let rows = run.details.requests.rows().iter();
         let awaited = rows.filter(|row| steps.iter().any(|step| waits_for(step, row, &self.original.roles)));
         let seen = awaited.filter_map(|row| u32::try_from(row.seen).ok()).min();
         let interval = seen.and_then(|seen| duration(run).checked_div(seen)).unwrap_or_default();
-        // Wait less for a group of steps. Nearly every group has a rare request, and long runs would use up
-        // the budget.
+        // Allow less time for a group of steps than for a single step. Nearly every group targets some rare
+        // request, and waiting for it in every run would use up the reducer's budget.
         let limit = if steps.len() == 1 { MAX_WAIT } else { MAX_WAIT / 2 };
         let wait = Duration::from_secs((interval * OCCURRENCES).min(limit).as_secs());
         self.original.repeating(steps.to_vec(), wait)

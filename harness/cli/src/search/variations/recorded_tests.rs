@@ -1,4 +1,4 @@
-//! The rules of `recheck`, applied to the results of recorded runs.
+//! Tests how `harness recheck` decides whether a finding is fixed, using the results of recorded runs.
 //!
 //! Each directory in `tests/recorded-runs` has the `results.json` of a real run, without the keys that a
 //! recheck doesn't need. The README there says how the runs were made.

@@ -46,7 +46,8 @@ impl Survey {
         }
     }
 
-    /// Adds the requests of a passing run, which had steps for these pairs.
+    /// Records the requests seen in a passing run, and counts one finished attempt for each (fault, request)
+    /// pair that the run targeted.
     pub(super) fn record(&mut self, pairs: Vec<Pair>, requests: &RequestTable) {
         self.table.merge(requests.rows());
         for pair in pairs {

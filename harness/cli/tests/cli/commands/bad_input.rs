@@ -1,4 +1,5 @@
-//! Unusual and damaged input. The wording of most errors is tested in `transcripts`.
+//! Tests how the CLI handles unusual and malformed input. The wording of most errors is tested in
+//! `transcripts`.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};

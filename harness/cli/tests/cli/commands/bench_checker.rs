@@ -123,7 +123,8 @@ fn peer_gets_both_files_and_is_compared() {
     assert!((999.0..1001.0).contains(&figure(agreed, "slow")));
     assert!(figure(agreed, "it takes, median") > 0.0);
     assert_eq!(agreed["notes"], Value::Array(Vec::new()));
-    // The peer calls every history valid, so the report must note a disagreement on this invalid row.
+    // The mock third-party checker calls every history valid, so the report must note a disagreement on this
+    // invalid row.
     let differs = row(&table, "no-1k-never")["notes"][0].as_str().unwrap().to_owned();
     assert!(differs.contains("invalid by us, valid by the peer"), "{differs}");
 }

@@ -1,4 +1,4 @@
-//! Converting a history to each format and back never changes its verdict, whatever its model.
+//! Tests that converting a history to EDN and back to JSON Lines preserves its verdict, for every model.
 
 use std::collections::BTreeSet;
 use std::fs;

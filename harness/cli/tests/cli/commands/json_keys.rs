@@ -31,7 +31,7 @@ const MODEL: &str = "system bounds bugs threads states bad.profile bad.against b
     counterexample.property counterexample.message counterexample.initial_nodes counterexample.steps.command \
     counterexample.steps.effects counterexample.script";
 
-// Further keys that had been released by commit 80b3236.
+// More keys that must stay, because they were in a release as of commit 80b3236.
 
 const FAILED_RUN: &str = "program.system program.version program.path leaders data commands.check commands.same_faults \
     commands.repeat leader.source roles invariants left leadership faults.nodes faults.text figures.reasons \
@@ -84,7 +84,8 @@ const CASE: &str = "format chosen generated flags checksum environment.variables
 const RECORD: &str = "format engine case.chosen nodes.name nodes.role nodes.index faults.effective \
     faults.targets.nodes faults.targets.links findings.fault_ids";
 
-/// Returns the missing keys. In an array, only the first element is searched.
+/// Returns those of the space-separated `keys` that `object` lacks. In an array, only the first element is
+/// searched.
 fn missing<'a>(object: &Value, keys: &'a str) -> Vec<&'a str> {
     let has = |path: &&str| {
         let mut at = object;
@@ -129,7 +130,8 @@ pub(crate) fn assert_keys_of_a_case(case: &Value) {
     assert_keys(case, CASE);
 }
 
-/// Checks the report of a register run with faults. Another test supplies the report, to save a real run.
+/// Asserts that the JSON of a register run with faults has all released keys. It is called from another test
+/// that already executes such a run, to avoid starting a second cluster.
 pub(crate) fn assert_keys_of_a_run(report: &Value) {
     assert_keys(report, RUN);
 }

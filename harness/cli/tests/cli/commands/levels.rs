@@ -1,5 +1,5 @@
-//! The table in docs/learning/bugs-raft.md matches its data files, the files cover every bug, and nearly
-//! every bug is detected.
+//! Tests the table in `docs/learning/bugs-raft.md`, which shows the testing methods that detect each planted
+//! Raft bug. The table must match its data files and list every bug, and nearly every bug must be detected.
 #![cfg(feature = "bugs")]
 
 use std::collections::BTreeSet;
@@ -114,7 +114,8 @@ fn simulator_detects_and_reduces_well_known_bugs_quickly() {
     assert!(followed * 100 >= small.len() * 85, "{followed} of {} fit on a page", small.len());
 }
 
-/// Detections count only if the same search, without a bug, finds nothing for much longer.
+/// The *control* is the same search with no bug enabled. It must find nothing for much longer than any
+/// detection took, to show that the detections aren't false alarms.
 #[test]
 fn control_lasted_twenty_times_the_longest_detection() {
     let results = results_of("sim").unwrap();

@@ -363,7 +363,8 @@ fn shared_histories_have_the_expected_verdicts() {
         let expected = match columns[4] {
             _ if columns[4].starts_with("invalid: G2-item-realtime") => 0,
             _ if columns[2].starts_with("txn") => 1,
-            // Other checkers call a history valid even if no op was acknowledged.
+            // Expect unknown (exit code 2) if no op was acknowledged. The index has the verdicts of other
+            // checkers, which call such a history valid.
             "linearizable" if WITHOUT_ANSWERS.iter().any(|name| columns[0].ends_with(name)) => 2,
             "linearizable" => 0,
             "not-linearizable" => 1,

@@ -16,7 +16,8 @@ const INVALID: &str = "raft-set-kill/20260102T100000-2";
 const INTERRUPTED: &str = "raft-set-kill/20260103T100000-3";
 const SEARCH: &str = "searches/20260104T100000";
 
-/// A working directory with the four runs above.
+/// A temporary working directory whose `histories/runs` has a valid run, an invalid run, an interrupted run
+/// and a search.
 struct Project(TempDir);
 
 impl Project {
@@ -75,7 +76,8 @@ impl Project {
         self.command(arguments).output().unwrap()
     }
 
-    /// The output of a successful command. Sizes depend on the filesystem, so they are replaced.
+    /// Runs a command that must succeed, and returns its stdout. Sizes depend on the filesystem, so they are
+    /// replaced with `SIZE`.
     fn transcript(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

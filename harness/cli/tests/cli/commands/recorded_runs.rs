@@ -1,5 +1,5 @@
-//! Checks histories that were recorded from real runs with a planted bug. The simulator can't expose these
-//! bugs.
+//! Tests that the checker detects planted bugs in histories recorded from real processes. The simulator can't
+//! expose these bugs.
 
 use super::{CORPUS, harness, words};
 

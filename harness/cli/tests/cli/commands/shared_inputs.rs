@@ -1,5 +1,5 @@
-//! Histories for which earlier versions had a wrong verdict. They are not part of this repository, but in
-//! `../shared/inputs`.
+//! Regression tests on histories for which earlier versions gave a wrong verdict. The files are outside this
+//! repository, in `../shared/inputs`.
 
 use std::fs;
 use std::path::{Path, PathBuf};

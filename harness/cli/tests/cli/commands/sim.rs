@@ -35,7 +35,7 @@ fn digest_does_not_depend_on_threads() {
     assert_ne!(sweep(&["--nodes", "5"])["digest"], first["digest"], "different runs have different digests");
 }
 
-/// Runs a sweep in which leaders serve stale reads.
+/// Runs `harness sim` on up to 100 seeds with the planted bug R13, which makes leaders serve stale reads.
 fn stale(out: &TempDir, more: &[&str]) -> Output {
     let dir = out.path().to_str().unwrap();
     let sweep = ["sim", "--bug", "R13", "--nemesis", "partition,pause", "--seeds", "0..100", "--out", dir];

@@ -131,8 +131,8 @@ fn syncing_everything_is_tried_last() {
     if !has_fuse() {
         return;
     }
-    // Each of these six changes needs its own sync, which exceeds the number of syncs that the search tries
-    // one by one.
+    // Each of these six changes needs its own fsync. That is more than the search for a fix adds one by one,
+    // so it falls back to syncing after every op.
     let setup = "cd {data}; mkdir a b c d; touch a/x b/x; echo old | tee cut grown > file";
     let script = "cd {data}; rm a/x; mv b/x b/y; touch c/x; truncate -s 0 cut; truncate -s 9 grown; echo new >> file; echo saved";
     let check = "cd {data}; ! test -s {output} || test $(echo */* $(cat cut grown file | wc -c) | tr -d ' ') = b/yc/x17";

@@ -40,7 +40,8 @@ fn saved_command_is_used_only_if_the_run_has_no_case() {
     edit(&workspace, "results.json", |results| results["case"]["program"] = json!([]));
     assert_contains(&recheck(&workspace, &[]), "`program` is empty");
 
-    // Release 0.1.5 wrote neither of these keys.
+    // Imitate a run of release 0.1.5, which wrote neither of these keys. `recheck` must then use the saved
+    // command.
     for key in ["case", "format"] {
         edit(&workspace, "results.json", |results| drop(results.as_object_mut().unwrap().remove(key)));
     }
@@ -49,7 +50,7 @@ fn saved_command_is_used_only_if_the_run_has_no_case() {
     assert_contains(&from_command["repeat"], "--max-states 9");
 }
 
-/// Accepts a missing `db` or `db.v`, but not a damaged one.
+/// A `--check` command that passes if the files `db` and `db.v` are each either missing or complete.
 const IS_INTACT: &str = "for f in {data}/db {data}/db.v; do ! test -e $f || grep -q end $f || exit 1; done";
 const COMMIT: &str = "sync new; mv new db; sync .";
 

@@ -16,8 +16,8 @@ fn global_sync_includes_stores_into_mappings() {
     if !has_python() {
         return;
     }
-    // The store is made by a process that has not opened the file, and that keeps its mapping during the
-    // sync.
+    // A forked child, which didn't open the file itself, writes to the memory mapping and keeps it mapped
+    // during `sync`.
     let script = format!(
         "{MAP}\nif os.fork() == 0:\n  view[:3] = b'new'; os.system('sync'); print('saved')\nelse: os.wait()"
     );

@@ -1,4 +1,4 @@
-//! Runs with the ops and invariants of a system file.
+//! End-to-end tests of system files that define their own operations and invariants.
 
 use std::fs;
 use std::path::Path;
@@ -261,7 +261,8 @@ fn clients_log_in_again_and_no_secret_is_recorded() {
     assert_eq!(super::record(&dir, "case.json")["chosen"]["set"][0], "password=env:SECRET_PASSWORD");
 }
 
-/// The worker exits after each step, and only takes its last step once the invariant has been evaluated.
+/// The worker always exits immediately, so the harness must keep restarting it. It creates the file `done`
+/// only after the `eventually` invariant was first evaluated, so that invariant must be retried.
 #[test]
 fn supervised_worker_without_a_port_finishes_in_time() {
     if !has_namespaces() {

@@ -28,8 +28,8 @@ pub(super) fn assert_survives(command: &mut Command, faults: &[&str]) -> Run {
     assert_survives_until(command, faults, || true)
 }
 
-/// Like [`assert_survives`], but also retries while `has_evidence` is false. The retries can run out, so the
-/// caller must still assert that evidence.
+/// Like [`assert_survives`], but also retries while `has_evidence` returns false. The retries can run out, so
+/// the caller must still assert that condition afterwards.
 #[track_caller]
 pub(super) fn assert_survives_until(
     command: &mut Command,

@@ -1,4 +1,5 @@
-//! However the harness ends, no process outlives it, and the history so far can be checked.
+//! Tests that no process outlives a harness that is interrupted or killed, and that the partial history can
+//! still be checked.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _};

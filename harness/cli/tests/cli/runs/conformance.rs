@@ -1,4 +1,5 @@
-//! Runs the probes in `conformance/` on Linux and in virtual time, and compares their results.
+//! Tests the system calls that virtual time emulates: runs the Python probes in `conformance/` natively and
+//! under the tracer, and compares their results.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,4 @@
-//! Runs on Compose files.
+//! End-to-end tests with a Docker Compose file as the system under test.
 //!
 //! The tests that start containers only run if `HARNESS_CONTAINERS` is set. They import their image from this
 //! machine's programs, so they need no registry.

@@ -33,7 +33,7 @@ fn course() -> TempDir {
 
 fn grade(course: &TempDir, words: &str) -> Run {
     let mut harness = Command::new(HARNESS);
-    // A second thread would only run seeds beyond the first failure.
+    // Use one thread, because a second thread would mostly waste time on seeds beyond the first failure.
     harness.args(["course", "--json", "--no-shrink", "--threads", "1"]).args(words.split_whitespace());
     Run::of(harness.env("PATH", &*PYTHON_PATH).current_dir(course.path().join("course")))
 }
@@ -307,8 +307,9 @@ fn majority_must_serve_once_it_has_done_without_the_other_node() {
         Run::of(harness.current_dir(course.path().join("course")))
     };
 
-    // One outage without n0 is valid, because n0 could be a fixed primary. In the second run, the majority
-    // has already served without n0, so it must do so again.
+    // In the first run, the cluster is unavailable while n0 is cut off. That is valid, because n0 could be a
+    // fixed primary. In the second run, the majority serves during the first partition, so it must also serve
+    // during the second.
     run(json!([cut_off_n0(6, 10)])).assert_verdict("valid");
     assert_breaks(&run(json!([cut_off_n0(1, 4), cut_off_n0(6, 10)])), &["no-commit"]);
 }

@@ -12,7 +12,7 @@ use super::{
     test_dir_with_step,
 };
 
-/// The leader is cut off for long enough that another one is elected and takes writes.
+/// A schedule step that isolates the leader for long enough that a new leader is elected and accepts writes.
 const ISOLATE_LEADER: &str =
     "after = 100\nevery = '6s'\nlasting = '4s'\nfault = 'partition'\nshape = 'isolate-leader'";
 const KILL_ALL: &str = "after = 100\nevery = '4s'\nlasting = '200ms'\nfault = 'kill'\nnodes = 'all'";

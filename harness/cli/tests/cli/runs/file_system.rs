@@ -24,7 +24,7 @@ struct Machine {
 }
 
 impl Machine {
-    /// None if this machine has no FUSE.
+    /// Creates a faulty disk with the default test settings. Returns `None` if FUSE is not available.
     fn new() -> Option<Machine> {
         Machine::with(|_| ())
     }
@@ -67,7 +67,7 @@ impl Machine {
     }
 
     /// Writes `old` to the file `f`, lets a script change it through the descriptor `f`, and returns the
-    /// contents that survive.
+    /// contents that survive a power failure.
     #[track_caller]
     fn left_after(&self, script: &str) -> String {
         self.run("open('f', 'w').write('old')");

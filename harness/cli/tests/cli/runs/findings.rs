@@ -1,4 +1,5 @@
-//! Each bug gets one finding, which can be ignored, reduced and repeated by itself.
+//! Tests that a search reports each bug of a server as a separate finding, which can be ignored, reduced and
+//! repeated independently.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};

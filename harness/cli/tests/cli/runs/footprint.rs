@@ -95,7 +95,8 @@ fn example_server_listens_only_on_loopback() {
     }
 }
 
-/// The servers of this example listen on all interfaces of their hosts.
+/// The example's servers listen on all interfaces, but only inside the private network, so no port may be
+/// open on the host.
 #[test]
 #[ignore = "night: real run"]
 fn private_network_opens_no_port_of_the_machine() {

@@ -1,5 +1,5 @@
-//! A run that fails, is interrupted or is killed leaves no faults, processes, sockets or shared memory
-//! behind.
+//! Tests that a run that fails, is interrupted or is killed leaves no faults, processes, sockets or shared
+//! memory behind.
 //!
 //! To avoid a race with the end of the run, a test sends its signal while the harness waits for `hold.sh`.
 
@@ -26,7 +26,7 @@ socketserver.TCPServer.allow_reuse_address = True
 socketserver.TCPServer((sys.argv[1], int(sys.argv[2])), http.server.SimpleHTTPRequestHandler).serve_forever()
 ";
 
-/// The fault `mark` is active while the file `marked` exists.
+/// A system file with a custom fault, `mark`, which is active while the file `marked` exists.
 const SYSTEM: &str = r#"
 protocol = "http"
 nodes = 1

@@ -1,4 +1,5 @@
-//! Verdicts, rechecks and known findings on a real application: the example of `harness init orders`.
+//! Tests verdicts, `recheck` and `search --known` on a real application: the example of
+//! `harness init orders`.
 //!
 //! Each test edits its own copy of the project, as a team would. The tests need the packages in the example's
 //! `requirements.txt`, which `.ci/nightly orders` installs.
@@ -16,7 +17,7 @@ use super::machine::PYTHON_PATH;
 const CHARGED_TWICE: &str = "no order is charged twice";
 pub(super) const UNPAID: &str = "each order is paid";
 
-/// Lasts long enough to partition and to kill each of the five roles.
+/// The arguments for a run that lasts long enough to partition and to kill each of the five roles.
 const RUN_WITH_ALL_FAULTS: &str =
     "run --system system.toml --nemesis partition:all-roles,kill:all-roles --interval 2,2 --time-limit 50";
 
@@ -210,7 +211,8 @@ fn tenfold_timeout_still_fails() {
 #[ignore = "night: a bug report takes many real runs"]
 fn known_outbox_bug_does_not_hide_the_worker_bug() {
     let project = Project::with_bug_report(NO_OUTBOX);
-    // Without this check, a report that matches nothing would pass the test.
+    // First check that `--known` recognizes the outbox bug. Otherwise, a bug report that matches nothing
+    // would pass this test.
     project.assert_known(NO_OUTBOX);
 
     project.fix(NO_OUTBOX);

@@ -1,4 +1,5 @@
-//! The `orders` example in containers, next to a copy of the same stack that Compose has started.
+//! Tests the `orders` example in containers, and checks that the harness doesn't disturb a copy of the same
+//! stack that is already running under Compose.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -117,7 +118,8 @@ fn bug_is_found_and_fixed_without_harming_a_running_copy() {
     copy.place_order();
 }
 
-/// A system file can't import operations or invariants, so the example has them twice.
+/// `containers.toml` and `system.toml` duplicate their operations and invariants, because a system file can't
+/// import them. The two copies must stay equal.
 #[test]
 fn containers_and_processes_get_the_same_test() {
     let [containers, processes] = ["containers.toml", "system.toml"].map(|file| {

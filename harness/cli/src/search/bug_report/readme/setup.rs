@@ -29,7 +29,8 @@ impl Readme<'_> {
         format!("Start {nodes}: {}.", and_list(roles.as_slice().iter().map(describe).collect_vec()))
     }
 
-    /// Attaches the lists of lost data that the sentences refer to, and updates those references.
+    /// Attaches the `after-power` files that `sentences` mention, which list the data lost in a power
+    /// failure. Rewrites their paths in `sentences` to point to the attachments.
     pub(super) fn attach_power_losses(&self, out: &mut Markdown<'_>, sentences: &mut [String]) {
         let BugReport { run, results, .. } = self.report;
         for node in results.nodes.iter().map(|node| node.name) {

@@ -12,7 +12,8 @@ use super::super::{Run, decide};
 use super::fixture::Fixture;
 use super::shell;
 
-/// A stack under Compose. Dropping it removes the project's containers, networks and volumes.
+/// A stack that Docker Compose itself started, for comparison with the harness. Dropping it removes the
+/// project's containers, networks and volumes.
 struct ComposeStack<'a> {
     fixture: &'a Fixture,
     program: String,

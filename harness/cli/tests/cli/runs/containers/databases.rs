@@ -1,4 +1,4 @@
-//! Runs on Compose files that only have well-known databases.
+//! Tests Compose files that contain only well-known databases, and so need no system file.
 
 use super::super::assert_survives;
 use super::error_of;

@@ -17,7 +17,8 @@ pub(super) struct Fixture {
 }
 
 impl Fixture {
-    /// Returns `None` if container tests are disabled. `image_kind` is an argument of `images/import.sh`.
+    /// Copies the named stack and imports its image. Returns `None` if container tests are disabled.
+    /// `image_kind` is an argument of `images/import.sh`.
     pub(super) fn new(stack: &str, image_kind: &str) -> Option<Fixture> {
         if !has_containers() {
             return None;

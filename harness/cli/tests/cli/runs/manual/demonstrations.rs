@@ -1,4 +1,5 @@
-//! Nightly CI runs every command that the README and the list of findings show.
+//! Checks that `.ci/demonstrations.toml` lists every command in the README and in `docs/findings.md`, so that
+//! nightly CI runs them all.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -23,7 +24,8 @@ fn commands_in(page: &str) -> BTreeSet<String> {
     commands
 }
 
-/// Most demonstrations need luck or other databases, so `.ci/nightly` runs them from a list.
+/// Most of these commands depend on lucky timing or on third-party databases, so `.ci/nightly` runs them from
+/// a list. This test checks that the list is complete.
 #[test]
 fn nightly_ci_has_every_demonstration() {
     let mut shown = commands_in("README.md");

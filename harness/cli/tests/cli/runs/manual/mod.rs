@@ -1,4 +1,4 @@
-//! The commands in the manual print what the manual shows.
+//! Tests that the commands in the manual print what the manual shows.
 //!
 //! Each `console` block in the README and in `docs/` is a test. A line that starts with `$ ` is a command,
 //! and the lines below it must appear in its output. If they include a verdict, the exit code must match it.

@@ -32,7 +32,8 @@ pub(super) fn compare(example: &Example, run: &Run) -> Result<(), String> {
 
 /// Returns the reason why a real run differs from its example, if timing alone explains the difference.
 fn bad_luck(example: &Example, run: &Run) -> Option<&'static str> {
-    // Only `run` and `search` may be unlucky. `recheck` must never report an unfixed bug as fixed.
+    // Only `run` and `search` may differ from the manual by chance. In particular, `recheck` must never
+    // report an unfixed bug as fixed.
     if !["harness run ", "harness search "].iter().any(|command| example.command.starts_with(command)) {
         return None;
     }
@@ -70,7 +71,8 @@ fn mask(example: &Example, line: &str) -> String {
         return "repeat:".to_owned();
     }
     let line = line.replace("cargo harness ", "harness ");
-    // Checking a stored history always gives the same numbers, apart from the time that it takes.
+    // Don't mask numbers when checking a stored history, because they are deterministic. Only lines with a
+    // duration in milliseconds vary.
     if example.command.starts_with("harness check histories/") && !line.contains(" ms") {
         return line.trim_end().to_owned();
     }

@@ -33,8 +33,8 @@ impl Example {
         commands.iter().any(|command| self.command.starts_with(command))
     }
 
-    /// True if the command searches for a bug or simulates 20 seeds. The simulator's own tests cover both in
-    /// CI.
+    /// True if this is a slow example without real nodes: it searches for a planted bug, or simulates 20
+    /// seeds. Such examples only run in nightly CI.
     pub(super) fn is_slow(&self) -> bool {
         !self.is_real_run() && [" --bug ", " --seeds 0..20"].iter().any(|flag| self.command.contains(flag))
     }
