@@ -14,16 +14,17 @@ use crate::containers::ContainerError;
 /// The exit code for a usage error.
 const EXIT_USAGE: u8 = 254;
 
-/// A run that ended without a verdict.
+/// An error that ended a run before it reached a verdict.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The plan names something unknown, or a combination that is not possible.
+    /// The run's settings are invalid, for example because they name an unknown system or combine
+    /// incompatible options.
     #[error("{0}")]
     Plan(String),
     /// A node exited during startup.
     #[error("{node} exited during startup ({}){}; from {}:\n{output}", describe(*status), hint(*status), stderr.display())]
     Start {
-        /// The node.
+        /// The node that exited.
         node: NodeId,
         /// The node's exit status.
         status: ExitStatus,
@@ -37,7 +38,7 @@ pub enum Error {
     Setup {
         /// The exit status, or a timeout message.
         how: String,
-        /// The first and the last lines of its output.
+        /// The first and last lines of the command's output.
         output: String,
     },
     /// A user-defined system failed to start.
@@ -46,7 +47,7 @@ pub enum Error {
     /// The nodes run, but do not serve clients.
     #[error("not ready within {seconds} s: {missing}")]
     NotReady {
-        /// The time limit.
+        /// The timeout that expired, in seconds.
         seconds: u64,
         /// A description of what isn't ready, such as the nodes that don't serve clients.
         missing: String,
@@ -68,7 +69,7 @@ pub enum Error {
     Fault {
         /// The fault, and whether it was being healed.
         fault: String,
-        /// The cause.
+        /// The error from injecting or healing the fault.
         source: io::Error,
     },
     /// The user's client program violated the client protocol.
@@ -77,7 +78,7 @@ pub enum Error {
     /// A node exited unexpectedly during a benchmark.
     #[error("{system}: {exit_report}; the benchmark needs all nodes")]
     Died {
-        /// The system.
+        /// The name of the system being benchmarked.
         system: String,
         /// The node, its exit status and the last line of its output.
         exit_report: String,
@@ -85,25 +86,25 @@ pub enum Error {
     /// A request of a benchmark failed.
     #[error("{system}: the benchmark failed: {what}")]
     Fill {
-        /// The system.
+        /// The name of the system being benchmarked.
         system: String,
-        /// The cause.
+        /// The request's error message.
         what: String,
     },
     /// The run directory cannot be created.
     #[error("{}: {source}", path.display())]
     Out {
-        /// The directory.
+        /// The directory that couldn't be created.
         path: PathBuf,
-        /// The cause.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// A file or directory cannot be read or written.
     #[error("{}: {source}", path.display())]
     File {
-        /// The file or directory.
+        /// The path that couldn't be read or written.
         path: PathBuf,
-        /// The cause.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The machine cannot provide something, such as a port.
@@ -111,7 +112,7 @@ pub enum Error {
     Machine {
         /// The resource or step that failed.
         what: &'static str,
-        /// The cause.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }

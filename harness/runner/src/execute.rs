@@ -62,7 +62,7 @@ pub fn execute(
     progress: Arc<dyn Progress>,
     cancel: CancellationToken,
 ) -> BoxFuture<'static, Result<RealRun, Error>> {
-    // Boxed, since an `async fn` is compiled again in each crate that awaits it.
+    // Box the future, because an `async fn` would be compiled again in each crate that awaits it.
     Box::pin(start(plan, overrides, progress, cancel))
 }
 
@@ -81,7 +81,7 @@ async fn start(
     supplied_secrets::learn(&plan, &layout);
     let settings = Settings::new(plan, overrides, layout);
 
-    // From here on, the run has a directory and may need cleanup.
+    // Create the run directory and the cleanup list.
     let name = system.name().to_owned();
     let lasting_path = OnceLock::new();
     let create_folder = |started| {

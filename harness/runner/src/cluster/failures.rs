@@ -1,8 +1,8 @@
 //! Findings about nodes that exit unexpectedly, or that don't start again after a fault.
 //!
 //! A restarted node has *failed to restart* if it hangs or exits before its first response. Any other
-//! unexpected exit is a *crash*, and a panic or a fatal signal always counts as one. Both findings are named
-//! after the stack trace, if there is one, so that different bugs get different names.
+//! unexpected exit is a *crash*, and a panic or a fatal signal always counts as a crash. Both findings are
+//! named after the stack trace, if there is one, so that different bugs get different names.
 
 use std::fs;
 use std::process::ExitStatus;
@@ -37,7 +37,7 @@ pub(crate) struct NodeFailure {
     pub(crate) was_exit_allowed: bool,
 }
 
-/// The current process of a node.
+/// The start time, output offsets and restart state of a node's current process.
 #[derive(Debug)]
 pub(super) struct Incarnation {
     started: Instant,
@@ -87,7 +87,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the failure of a node that is running, but has never responded since its last restart.
+    /// Returns a finding if the node is running, but hasn't responded since its last restart.
     pub(crate) fn hanging_restart(&mut self, node: NodeId) -> Option<NodeFailure> {
         let is_running = !self.has_ended(node).unwrap_or(true);
         if !is_running || !self.members[&node].incarnation.is_restarting() {
@@ -106,7 +106,7 @@ impl Cluster {
         ))
     }
 
-    /// Returns the failure of a node that exited after a disk fault, and is still down although its disk was
+    /// Returns a finding if the node exited after a disk fault, and is still down although its disk was
     /// repaired.
     pub(crate) fn exit_after_repair(&mut self, node: NodeId) -> Option<NodeFailure> {
         let (_, status) = self.ended().into_iter().find(|(ended, _)| *ended == node)?;
@@ -135,8 +135,8 @@ impl Cluster {
         let sentence = format!("{node} exited unexpectedly{when} {how}");
         let mut failure = self.identified_failure(node, status, is_restart, sentence);
         failure.finding.former_signatures.push(former_signature(&how));
-        // Release 0.1.5 called this a crash if the process had already responded. Keep that signature as an
-        // alias.
+        // Release 0.1.5 reported this exit as a crash, not a failed restart, if the process had already
+        // responded. Keep the crash signature as an alias.
         if failure.finding.kind == Kind::Restart && !self.members[&node].incarnation.is_restarting() {
             let mut crash = self.identified_failure(node, status, false, String::new()).finding;
             failure.finding.former_signatures.push(crash.former_signatures.pop().unwrap_or(crash.signature));

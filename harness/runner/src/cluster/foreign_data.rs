@@ -27,7 +27,8 @@ pub(crate) struct ForeignData {
 }
 
 impl ForeignData {
-    /// Returns `None` if the client doesn't support external clusters.
+    /// Describes the data with this name prefix in the cluster `remote`. Returns `None` if the client doesn't
+    /// support external clusters.
     pub(crate) fn new(remote: Remote, prefix: String, client: &ClientEntry) -> Option<ForeignData> {
         Some(ForeignData { remote, prefix, client: client.for_running? })
     }
@@ -37,7 +38,8 @@ impl ForeignData {
         (self.client.create)(self.remote.login.clone(), &self.prefix)
     }
 
-    /// Checks each node for hazards, and returns warnings. Fails if a node has a hazard or can't be checked.
+    /// Checks each node for anything that makes writing test data unsafe, such as a trigger, and returns
+    /// warnings. Fails if a node is unsafe or can't be checked.
     pub(crate) async fn survey(&self, addresses: &[SocketAddr]) -> Result<Vec<String>, Error> {
         let login = &self.remote.login;
         let mut warnings = Vec::new();

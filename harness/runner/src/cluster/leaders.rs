@@ -1,4 +1,4 @@
-//! Records which node leads, for the report of a run.
+//! Records leader changes over time, for the run's report.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

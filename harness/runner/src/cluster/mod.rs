@@ -72,7 +72,7 @@ const STOP: Duration = Duration::from_secs(5);
 /// The polling interval while waiting for nodes.
 const POLL: Duration = Duration::from_millis(20);
 
-/// The nodes of a run.
+/// The running nodes of the system under test, with the network, disks and clocks that faults act on.
 pub struct Cluster {
     pub(crate) system: Arc<dyn System>,
     /// The cluster's roles and nodes, with the run's timeouts.
@@ -108,15 +108,16 @@ pub struct Cluster {
     /// The node slots whose member was removed or replaced.
     pub(crate) slots: NodeSlots,
     disks: Disks,
-    /// How many unsynced bytes were lost in kills; only for nodes whose disk counts them.
+    /// The number of unsynced bytes that each node has lost in kills. Only tracked for nodes with
+    /// `--disk lossy`.
     lost: BTreeMap<NodeId, u64>,
     clocks: Clocks,
     upgrade: Upgrade,
 }
 
-/// How a node was started.
+/// A node's launch command, addresses and process ID.
 pub struct Started<'a> {
-    /// The node.
+    /// The node's ID.
     pub node: NodeId,
     /// The command that started the node.
     pub launch: &'a Launch,
@@ -128,7 +129,7 @@ pub struct Started<'a> {
 
 struct Member {
     launch: Launch,
-    /// The command that starts a replacement member in this slot.
+    /// The command that starts this node as a new cluster member, after the previous member was removed.
     joining: Launch,
     /// The URL at which peers reach this member.
     url: String,
@@ -168,7 +169,8 @@ impl Member {
         }
         let launch = disks.launch(node, launch);
         let pid = self.process.insert(place.start_node(node, launch)?).pid();
-        // Register the PID now, because the node may connect to a proxy immediately.
+        // Tell the network which node has this PID right away, because the process may connect to a proxy
+        // immediately.
         place.announce(node, pid);
         Ok(pid)
     }
@@ -207,7 +209,8 @@ impl Cluster {
         self.system.loses_data()
     }
 
-    /// Explains why the system is allowed to lose data after these nodes went down together, if it is.
+    /// If the system keeps its data only in memory and several nodes went down together, returns a message
+    /// that explains why data loss is allowed.
     pub(crate) fn excuse(&self, ended: &Nodes) -> Option<String> {
         in_memory_exemption(self.system.name(), ended).filter(|_| self.loses_data())
     }
@@ -280,7 +283,7 @@ impl Cluster {
         excerpt(path, |text| self.layout.secrets.concealed_output(text))
     }
 
-    /// Probes of all nodes.
+    /// Returns the probes that query each node's status and readiness.
     pub fn probes(&self) -> Probes {
         self.probes.clone()
     }
@@ -335,7 +338,7 @@ impl Cluster {
         }
     }
 
-    /// The node's address for the other nodes.
+    /// Returns the URL at which the other nodes reach this node.
     pub(crate) fn peer_url(&mut self, node: NodeId) -> io::Result<String> {
         Ok(self.member(node)?.url.clone())
     }
@@ -357,7 +360,8 @@ impl Cluster {
         let _passes = self.mounted.guards(&[node].into(), Disk::pass_syncs);
         if let Some(mut process) = self.take(node)? {
             let ending = process.kill()?;
-            // A member that learned of its removal may have exited already.
+            // Record whether the kill ended the process, because a member that learned of its removal may
+            // have exited already.
             let (pid, status) = (process.pid(), describe(ending.status));
             deaths.push(ProcessExit { node, pid, status, killed: ending.killed() });
         }
@@ -371,8 +375,8 @@ impl Cluster {
         }
     }
 
-    /// Starts the first process of a new member in this slot, and returns its id. Later restarts use the same
-    /// command.
+    /// Starts this node as a new member that joins the cluster, and returns its PID. Later restarts use the
+    /// same command.
     pub(crate) fn start_new_member(&mut self, node: NodeId) -> io::Result<u32> {
         let member = self.member(node)?;
         member.launch = member.joining.clone();

@@ -13,7 +13,7 @@ use nemesis::NodeId;
 /// The slots with an unfinished or failed membership change.
 #[derive(Debug, Default)]
 pub(crate) struct NodeSlots {
-    /// Slots without a member.
+    /// The nodes whose cluster member has been removed and not yet replaced.
     pub(crate) empty: BTreeSet<NodeId>,
     /// Slots whose member may have been removed. The request failed or got no response, but may still take
     /// effect.
@@ -23,7 +23,8 @@ pub(crate) struct NodeSlots {
 }
 
 impl NodeSlots {
-    /// Whether the slot has no member, so that no process can be started.
+    /// True if the node's cluster member was removed and not yet replaced, so its process must not be
+    /// started.
     pub(crate) fn is_empty(&self, node: NodeId) -> bool {
         self.empty.contains(&node)
     }

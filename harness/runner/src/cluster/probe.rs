@@ -27,9 +27,9 @@ pub(crate) const ROUND: Duration = Duration::from_millis(100);
 /// The leader of a term.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct TermLeader {
-    /// The term.
+    /// The term in which the node is the leader.
     pub term: u64,
-    /// The leader.
+    /// The node that leads in this term.
     pub leader: NodeId,
 }
 
@@ -40,7 +40,7 @@ impl fmt::Display for TermLeader {
     }
 }
 
-/// Probes of all nodes.
+/// The probes that query each node's status and readiness.
 #[derive(Clone)]
 pub struct Probes(Vec<(NodeId, Arc<dyn Probe>)>);
 
@@ -55,12 +55,12 @@ impl Probes {
         Probes(self.0.into_iter().map(|(node, probe)| (node, wrap(node, probe))).collect())
     }
 
-    /// The probes of these nodes.
+    /// Returns only the probes for the given nodes.
     pub(crate) fn only(&self, nodes: &Nodes) -> Probes {
         Probes(self.0.iter().filter(|(node, _)| nodes.contains(node)).cloned().collect())
     }
 
-    /// The probe of one node.
+    /// Returns the probe for `node`. Panics if the node has no probe.
     pub fn of(&self, node: NodeId) -> &dyn Probe {
         let found = self.0.iter().find(|(known, _)| *known == node);
         &*found.expect("every node has a probe").1
@@ -96,7 +96,8 @@ impl Probes {
         join_all(all).await.into_iter().flatten().collect()
     }
 
-    /// Sends every change of leadership, until the receivers are dropped.
+    /// Polls the nodes, and sends each observed leadership change to `changes_to` until its receivers are
+    /// dropped.
     pub async fn watch(self, changes_to: watch::Sender<Leadership>) {
         self.watch_every(ROUND, changes_to).await;
     }
@@ -159,12 +160,12 @@ pub(crate) async fn listens(address: SocketAddr) -> bool {
     matches!(timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_)))
 }
 
-/// The current leader, and the number of changes.
+/// The current leader, and the number of leadership changes so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Leadership {
     /// The current leader, if known.
     pub leader: Option<NodeId>,
-    /// How often another node, or the same one in a later term, became leader.
+    /// The number of observed leadership changes. Reelecting the same node in a later term counts too.
     pub changes: u64,
     /// The most recent known leader and its term. Unlike `leader`, this is kept during elections.
     latest: Option<TermLeader>,

@@ -1,4 +1,5 @@
-//! Restarts nodes, and follows their recovery in the background so that faults can hit them meanwhile.
+//! Restarts nodes, and monitors their recovery in the background, so that new faults can be injected while
+//! they recover.
 //!
 //! A restarted process first *responds*, which it can do on its own. Later it *serves* clients, which may
 //! need a quorum. A process that exits before it responds has failed to restart. Until it serves, it is

@@ -212,7 +212,7 @@ impl Cluster {
     async fn start_stage(&mut self, stage: Stage, folder: &Folder) -> Result<(), Error> {
         let Stage { nodes, prepare, setup, before_setup } = &stage;
         for node in nodes {
-            // Not every program creates its own data directory.
+            // Create the data directory, because some servers expect it to exist.
             let data = self.members[node].endpoints.data();
             DirBuilder::new().recursive(true).mode(0o700).create(&data).map_err(Error::file(&data))?;
         }
@@ -229,8 +229,8 @@ impl Cluster {
             self.await_start(nodes, &Readiness::Listening).await?;
             match self.await_start(nodes, before_setup).await {
                 Ok(()) => {}
-                // With some settings, the nodes can't serve until `setup` has run. Only the wait after
-                // `setup` is fatal.
+                // Only warn about this timeout, because with some settings the nodes can't serve until
+                // `setup` has run. A timeout after `setup` is fatal.
                 Err(Error::NotReady { seconds, .. }) => tracing::warn!(
                     "a node did not serve within {seconds} s, so `setup` runs anyway; \
                      to skip this wait, give the role of {} a `ready` check",

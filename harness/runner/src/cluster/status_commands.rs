@@ -64,7 +64,8 @@ pub(crate) fn last_line(path: &Path) -> Option<String> {
     String::from_utf8_lossy(&end).lines().map(str::trim_end).rfind(|line| !line.is_empty()).map(str::to_owned)
 }
 
-/// The first word that looks like a version, such as `3.8.0` in `Zookeeper version: 3.8.0, built on …`.
+/// Returns the first word that looks like a version, such as `3.8.0` in
+/// `Zookeeper version: 3.8.0, built on …`. Falls back to the whole output if it is a single line.
 fn version_in(output: &str) -> Option<String> {
     let words = output.split(|letter: char| letter.is_whitespace() || "=,;()\"".contains(letter));
     let mut candidates = words.map(|word| word.trim_start_matches('v'));

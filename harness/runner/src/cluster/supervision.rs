@@ -50,7 +50,8 @@ pub(super) fn record_exit(directory: &Path, status: ExitStatus) {
 }
 
 impl Cluster {
-    /// Waits until each supervised node stays up. Returns a sentence for each that keeps failing.
+    /// Waits for the automatically restarted nodes to stay up. Returns a message for each node that is still
+    /// crashing at the timeout.
     pub(crate) async fn await_stable_nodes(&self) -> Vec<String> {
         let deadline = Instant::now() + RESTART;
         loop {

@@ -14,8 +14,8 @@ use super::Cluster;
 use crate::error::Error;
 use crate::settings::layout::Layout;
 
-/// A snapshot of the traffic. It is empty if the system has only one role, or if its network can't be
-/// observed.
+/// A snapshot of when each link between nodes last carried traffic. It is empty if the system has only one
+/// role, or if its network can't be observed.
 #[derive(Default)]
 pub(crate) struct Traffic {
     links: BTreeMap<Link, LinkTraffic>,

@@ -40,7 +40,7 @@ struct Switch {
 }
 
 impl Switch {
-    /// Begins to watch the new program, which has not started yet.
+    /// Starts watching for the new program's file to be opened. Call this before that program starts.
     fn new(old: PathBuf, new: PathBuf) -> Switch {
         let is_same_program = old == new || is_same_program(&old, &new).unwrap_or(false);
         let watch = || {
@@ -52,7 +52,8 @@ impl Switch {
         Switch { old, new, is_same_program, opened, was_opened: AtomicBool::new(false) }
     }
 
-    /// The reason, if any, why this switch doesn't count as an upgrade.
+    /// Returns the reason, if any, why the node doesn't count as upgraded, for example because the new
+    /// program never ran.
     fn objection(&self) -> Option<String> {
         let new = self.new.display();
         if self.is_same_program {
@@ -63,7 +64,7 @@ impl Switch {
             Some(Ok(opened)) => opened.read_events().is_ok(),
             Some(Err(error)) => return Some(format!("it is unknown whether {new} ran (inotify: {error})")),
         };
-        // Remember the event, because it can be read only once.
+        // Remember that the program was opened, because the inotify event can be read only once.
         self.was_opened.fetch_or(is_opened_now, Ordering::Relaxed);
         let never_ran = || format!("{new} never ran; `start` must run `{{program}}` or $HARNESS_PROGRAM");
         (!self.was_opened.load(Ordering::Relaxed)).then(never_ran)
@@ -122,7 +123,8 @@ pub(crate) fn obstacle(plan: &Plan, system: &dyn System, to: &Path) -> Option<St
     if system.is_bundled() && !is_program(&find_program_of(to)) {
         return Some(format!("--upgrade-to {}: there is no such program", to.display()));
     }
-    // If the old program fails the check too, leave the error to the usual validation.
+    // Report a validation error only if it is specific to the new program. An error that the old program also
+    // has is reported by the normal plan validation.
     system.check(plan).ok()?;
     let error = system.check(&upgraded(plan, to)).err()?;
     Some(error.to_string().replace("--bin", "--upgrade-to"))

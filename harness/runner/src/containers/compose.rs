@@ -18,9 +18,9 @@ const MAX_QUOTED_LINES: usize = 15;
 /// The installed Compose command.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Compose {
-    /// `docker compose` or `docker-compose`.
+    /// The words that invoke Compose: `docker compose` or `docker-compose`.
     words: &'static [&'static str],
-    /// Values that must not appear in an error.
+    /// The secrets to redact from error messages.
     pub(super) secrets: Vec<String>,
 }
 

@@ -31,7 +31,7 @@ pub(super) enum Contents {
     Data,
 }
 
-/// The paths that a service uses, as its containers see them.
+/// The paths inside a service's containers that hold its data and configuration.
 pub(super) struct Usage {
     /// The data directories, if the service is a well-known database.
     pub(super) data: Vec<PathBuf>,
@@ -110,8 +110,8 @@ impl Usage {
     pub(super) fn classify(&self, target: &Path) -> Contents {
         let has_config_name = target.iter().any(|name| lists(CONFIG_DIRECTORIES, &name.to_string_lossy()))
             || target.extension().is_some_and(|extension| extension == "d");
-        // A configuration file counts as evidence only if we know where the data is. An unknown program may
-        // keep both in one directory.
+        // Treat a directory with a configuration file as configuration only if the data directories are
+        // known. An unknown program may keep both in one directory.
         let has_config_file = !self.data.is_empty()
             && self.needed.iter().any(|file| file.starts_with(target) && file != target);
         let contains_data = self.data.iter().any(|data| data.starts_with(target));

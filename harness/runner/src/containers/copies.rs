@@ -17,11 +17,11 @@ use super::service::Service;
 
 /// The directory in the archive that has one subdirectory for each volume.
 pub(crate) const COPIES_DIRECTORY: &str = "copies";
-/// The volume with all copies of single files.
+/// The name of the volume that holds the copies of bind-mounted files, as opposed to directories.
 pub(crate) const FILES_VOLUME: &str = "files";
 const MAX_MIB: u64 = 200;
 
-/// The replacement for the source of a mount.
+/// The copy that a container mounts in place of the user's file or directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Copied {
     /// A named volume that replaces a directory. If `is_data` is set, the volume starts with the image's
@@ -93,7 +93,7 @@ impl<'a> Classified<'a> {
         Classified { service, mount, contents, is_volume: usage.is_volume(target), data, needed }
     }
 
-    /// Tells the user how to override the choice for this mount.
+    /// Returns a hint on how to force this mount to be copied or start empty, as given by `choice`.
     fn advice(&self, choice: &str) -> String {
         format!("set `mounts.\"{}\" = \"{choice}\"` in the system file", self.mount.key(self.service))
     }

@@ -1,6 +1,7 @@
 //! The well-known databases: their images, programs, ports and data directories.
 
-/// A database for which the harness has a built-in client. The lists are separated by spaces.
+/// A database for which the harness has a built-in client. Fields that hold several names separate them with
+/// spaces.
 #[derive(Debug)]
 pub(crate) struct Database {
     pub(crate) name: &'static str,

@@ -15,14 +15,14 @@ use serde_json::{Value, json};
 use super::error::ContainerError;
 
 const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
-/// The newest minor version of the API that this client is written for.
+/// The newest Docker Engine API version that this client supports, as the minor number in `1.N`.
 const API_MINOR: u32 = 44;
 /// The timeout for calls that don't wait for a container.
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// How much of a command's output is kept, in bytes.
 const MAX_EXEC_OUTPUT: usize = 4096;
 
-/// A container engine on this machine.
+/// A client for the Docker daemon on this machine.
 #[derive(Clone, Debug)]
 #[cfg_attr(test, derive(Default))]
 pub(crate) struct Engine {
@@ -37,7 +37,7 @@ pub(crate) struct Exec {
     pub(crate) words: Vec<String>,
     pub(crate) user: String,
     pub(crate) directory: String,
-    /// Entries such as `NAME=value`.
+    /// The command's environment variables, as `NAME=value` strings.
     pub(crate) environment: Vec<String>,
 }
 
@@ -99,7 +99,7 @@ impl Engine {
         self.request("POST", path, "application/json", body.as_bytes(), timeout)
     }
 
-    /// Sends a tar archive.
+    /// Sends a request with a tar archive as its body, and returns the JSON response.
     pub(crate) fn upload(&self, method: &str, path: &str, archive: &[u8]) -> io::Result<Value> {
         read_json(self.request(method, path, "application/x-tar", archive, Some(TIMEOUT))?)
     }
@@ -166,7 +166,8 @@ impl Engine {
         let kind = match status {
             ..300 => return Ok(response),
             404 => ErrorKind::NotFound,
-            // The container is in the wrong state, for example because it has just exited.
+            // These statuses mean that the container is in the wrong state for the request, for example
+            // because it has just exited.
             304 | 409 => ErrorKind::ResourceBusy,
             _ => ErrorKind::Other,
         };

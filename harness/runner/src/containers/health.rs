@@ -89,7 +89,7 @@ fn parse_duration(written: &str) -> Option<Duration> {
         };
         seconds += number.parse::<f64>().ok()? * scale;
     }
-    // The cap keeps an absurd value from overflowing an `Instant`.
+    // Cap the duration, so that adding a huge value to an `Instant` can't overflow.
     Duration::try_from_secs_f64(f64::min(seconds, f64::from(u32::MAX))).ok()
 }
 

@@ -18,7 +18,7 @@ use super::yaml::{entries, texts};
 /// The repository of all images that the harness builds.
 const BUILD_REPOSITORY: &str = "harness-build";
 
-/// An image on this machine.
+/// A container image that is available locally, and its configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct Image {
     pub(crate) name: String,
@@ -78,7 +78,8 @@ pub(super) fn provide(
     }
     let mut images = BTreeMap::new();
     for service in project.services.values() {
-        // A service may use the image that another service builds.
+        // Find the service that builds this image, if any. It may be a different service with the same
+        // `image` name.
         let builds_same = |other: &&Service| other.build.is_some() && other.image == service.image;
         let builder = service.build.as_ref().map(|_| service).or(project.services.values().find(builds_same));
         let name = builder.map(build_tag).or(service.image.clone()).unwrap_or_default();
@@ -119,8 +120,8 @@ pub(super) fn stale_bases(services: &BTreeMap<String, Service>) -> Vec<String> {
     services.values().filter_map(warning).collect()
 }
 
-/// Returns a tag that depends on the build's directory and settings. A later run replaces the image under
-/// that tag.
+/// Returns the image tag for a service's build, which is a hash of its build settings and platform. A later
+/// build with the same settings reuses the tag.
 fn build_tag(service: &Service) -> String {
     let hash = Sha256::digest(json!([service.build, service.platform]).to_string());
     format!(

@@ -1,4 +1,4 @@
-//! Decides what happens to each key of a service.
+//! Decides whether each key of a Compose service is passed on, handled by the harness, ignored or rejected.
 //!
 //! This is an allowlist, because the Compose format keeps gaining keys that reach outside a container, such
 //! as `use_api_socket`. A key that isn't listed here is rejected.
@@ -27,7 +27,7 @@ const KEPT_IN_BUILD: &str = "additional_contexts args cache_from context dockerf
     network no_cache platforms pull secrets shm_size ssh target ulimits";
 const IGNORED_IN_BUILD: &str = "cache_to provenance sbom tags";
 
-/// The keys in `deploy`. Outside Swarm, Compose only uses the first three.
+/// The accepted keys in a service's `deploy` section. Outside Swarm, Compose only uses the first three.
 const KNOWN_IN_DEPLOY: &str =
     "replicas resources restart_policy endpoint_mode labels mode placement rollback_config update_config";
 
@@ -121,7 +121,8 @@ fn resource_limits(name: &str, deploy: &Value) -> Result<Option<Value>, Containe
     Ok(resources["limits"].as_object().map(|limits| json!({ "resources": { "limits": limits } })))
 }
 
-/// Returns the `build` section of the generated service.
+/// Filters a service's `build` section for the generated Compose file. Unsupported keys are passed to
+/// `reject`.
 pub(super) fn build(name: &str, build: &Value, reject: Reject) -> Result<Option<Value>, ContainerError> {
     if !build.is_object() {
         return Ok(build.as_str().map(|context| json!({ "context": context })));

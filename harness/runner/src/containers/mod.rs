@@ -42,7 +42,7 @@ pub(crate) use self::mounts::{Mount, Source};
 pub(crate) use self::project::{Prepared, Project};
 pub(crate) use self::service::{Condition, HealthCheck, Service};
 
-/// The containers of a run.
+/// A Compose project, and the mapping from its services to the run's nodes.
 #[derive(Debug)]
 pub(crate) struct Deployment {
     pub(crate) project: Arc<Project>,

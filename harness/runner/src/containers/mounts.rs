@@ -69,11 +69,12 @@ impl Access {
 
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Source {
-    /// A volume, with its key in the file unless it is anonymous. `options` is its `volume` section.
+    /// A Docker volume. `key` is its name in the Compose file, or `None` if it is anonymous. `options` is the
+    /// mount's `volume` section.
     Volume { key: Option<String>, options: Value },
     /// A file system in memory, with its `tmpfs` section.
     Tmpfs(Value),
-    /// A file or directory of this machine.
+    /// A bind-mounted file or directory on the host.
     Path(PathBuf),
     /// The content of a secret or config that is defined inline or by an environment variable.
     Content(String),
@@ -159,7 +160,8 @@ fn from_long_syntax(entry: &Value) -> Result<Mount, String> {
     Ok(Mount::new(source, text(&entry["target"]).unwrap_or_default(), entry["read_only"] == true))
 }
 
-/// Looks up a secret or a config. A relative target is in `default_directory`.
+/// Builds the mount for a secret or config from its top-level definition. A relative target is resolved
+/// against `default_directory`.
 fn from_definition(entry: &Value, definitions: &Value, default_directory: &str) -> Result<Mount, String> {
     let name = text(&entry["source"]).or(text(entry)).unwrap_or_default();
     let definition = &definitions[&name];

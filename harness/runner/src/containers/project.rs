@@ -61,7 +61,7 @@ pub(crate) struct Prepared {
 }
 
 impl Project {
-    /// Reads a project through Compose.
+    /// Loads a project by running `compose config`. The result is cached.
     pub(crate) fn load(source: &ComposeSource) -> Result<Arc<Project>, ContainerError> {
         Project::read(source, Err, &mut PROJECTS.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -233,8 +233,9 @@ impl Project {
         self.services.values().filter(|service| !service.is_one_shot)
     }
 
-    /// Gets the images and copies the writable mounts, once per process. The `run_directories` are never
-    /// copied. `known_images` has the IDs of images that another process has just provided, by service.
+    /// Builds or pulls the images and copies the writable mounts, once per process. The `run_directories` are
+    /// never copied. `known_images` maps services to the IDs of images that another process has already
+    /// prepared.
     pub(crate) fn prepare(
         &self,
         run_directories: &[PathBuf],

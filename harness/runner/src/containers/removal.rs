@@ -20,11 +20,12 @@ use super::engine::Engine;
 pub(crate) const LABEL: &str = "harness.run";
 /// The `argv[0]` that makes the harness binary run as a [`Guard`].
 pub(crate) const GUARD: &str = "harness-container-guard";
-/// How long a removal is repeated while the engine is still busy with a container.
+/// How long to retry a removal while the engine reports that a container is busy.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Returns a new value for the label. It is also a valid name for a container or a Compose project.
+/// Generates a random label value that identifies one run. It is also a valid name for a container or a
+/// Compose project.
 pub(crate) fn new_label() -> String {
     format!("harness-{:012x}", rand::random::<u64>() >> 16)
 }
@@ -51,7 +52,8 @@ fn try_remove_all(engine: &Engine, label: &str) -> io::Result<()> {
         labeled.filter_map(|item| Some(item[key].as_str()?.to_owned())).collect()
     };
 
-    // `v` also removes the anonymous volumes, which have no label.
+    // Remove the containers with `v=1`, which also removes their anonymous volumes. Those volumes have no
+    // label.
     let containers = own(&engine.get(&format!("/containers/json?all=1&filters={filter}"))?, "Id");
     delete_each(engine, containers.iter().map(|id| format!("/containers/{id}?force=1&v=1")))?;
     let volumes = own(&engine.get(&format!("/volumes?filters={filter}"))?["Volumes"], "Name");

@@ -52,7 +52,7 @@ pub(super) fn of_services(services: &[&Service], variables: &[String]) -> Vec<St
     classifier.distinctive(true)
 }
 
-/// Returns the text without these secrets.
+/// Replaces each of the secrets in `text` with `[redacted]`.
 pub(super) fn redacted(text: &str, secrets: &[String]) -> String {
     secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret, "[redacted]"))
 }

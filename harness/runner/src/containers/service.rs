@@ -24,7 +24,7 @@ pub(crate) struct Service {
     pub(crate) build: Option<Value>,
     pub(super) platform: Option<String>,
     pub(super) may_pull: bool,
-    /// The keys that are passed on unchanged.
+    /// The service's Compose keys that are safe to copy into the generated Compose file.
     pub(crate) kept: Map<String, Value>,
     /// The privileges that the Compose file requests but the test removes.
     pub(super) dropped: Vec<String>,
@@ -197,7 +197,7 @@ impl HealthCheck {
         }
     }
 
-    /// Reads a list such as `["CMD", "redis-cli", "ping"]`.
+    /// Parses a health check's `test` list, such as `["CMD", "redis-cli", "ping"]`.
     pub(super) fn from_test(test: &[String]) -> HealthCheck {
         match test.split_first() {
             None => HealthCheck::Inherited,

@@ -6,7 +6,7 @@
 
 use engine::{Finding, Kind};
 
-/// A kind of op that has failed this often and never succeeded makes a run *unknown*.
+/// The verdict is *unknown* if a kind of op was attempted at least this many times and never succeeded.
 pub(crate) const ATTEMPTS_WITHOUT_SUCCESS: u64 = 10;
 
 /// One reason why a run is *unknown*.
@@ -16,7 +16,7 @@ pub(crate) struct Doubt {
     pub(crate) sentence: String,
 }
 
-/// The cause of a [`Doubt`].
+/// The reasons that a run without a violation can have the verdict *unknown*.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Reason {
     Interrupted,
@@ -70,7 +70,8 @@ impl Reason {
         )
     }
 
-    /// Returns the finding kind and the signature, by which a series of runs groups its results.
+    /// Returns the finding kind and signature for this reason. Commands that execute many runs group their
+    /// findings by signature.
     fn classify(self) -> (Kind, &'static str) {
         use Kind::{Inconclusive, Undecided};
         match self {

@@ -30,16 +30,16 @@ const FAULT_OVERLAP: Duration = Duration::from_millis(500);
 
 /// The next step when no more ops can be invoked right now.
 enum Rest {
-    /// Wait for an outcome, or until this time, when there may be another op.
+    /// Wait for an op to complete. If a time is given, also wake up then, because another op may be due.
     Until(Option<Time>),
     /// The phase is over.
     Over,
 }
 
-/// How a phase ended.
+/// The reason that the clients stopped invoking ops.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
-    /// The generator is done.
+    /// The workload's generator has no more ops.
     Done,
     /// The deadline of the phase passed.
     OutOfTime,
@@ -59,7 +59,7 @@ struct Ended {
 /// An idle client, with its process and the node that it is connected to.
 type Idle = (Process, NodeId, Box<dyn Client>);
 
-/// Creates a client of a node.
+/// A function that creates a client for the given node.
 type Connect<'a> = Box<dyn Fn(NodeId, &Endpoints) -> Box<dyn Client> + Send + Sync + 'a>;
 
 /// The ops of a workload, borrowed or owned.
@@ -73,7 +73,7 @@ pub struct Drive<'a> {
     nodes: BTreeMap<NodeId, Endpoints>,
     /// The idle clients, by client slot.
     clients: Vec<Option<Idle>>,
-    /// The leader, if clients connect only to that node.
+    /// Receives leadership changes. Only set if clients send all ops to the leader.
     leader: Option<watch::Receiver<Leadership>>,
     open: FuturesUnordered<BoxFuture<'static, Ended>>,
     /// The number of times that a client was deliberately paused.
@@ -112,8 +112,8 @@ impl<'a> Drive<'a> {
 
     /// Invokes the clients' first ops, and waits for them to complete.
     pub(crate) async fn warm_up(&mut self, cancel: &CancellationToken) -> Result<(), Error> {
-        // Until the first op completes, each new op goes to a different client and so starts that client's
-        // program.
+        // Keep invoking ops until the first op completes. Until then, each op goes to a different client,
+        // which starts that client's program.
         while let Rest::Until(due) = self.dispatch()? {
             let due = due.map(|time| self.recorder.instant(time));
             tokio::select! {
@@ -209,8 +209,8 @@ impl<'a> Drive<'a> {
         }
         self.ops.begin_read_round(keys, max_failures);
         let end = self.run(deadline, cancel).await?;
-        // Don't end a cancelled round, because it may still have ops in flight. No further ops will run
-        // anyway.
+        // If the reads were cancelled, don't switch back to the workload's generator, because they may still
+        // be in flight. No further ops will run anyway.
         if end != End::Cancelled {
             self.ops.end_read_round();
         }
@@ -352,7 +352,7 @@ mod tests {
         }
     }
 
-    /// Gives the same op to the first free process, `times` times.
+    /// A generator that assigns the same op to the first free process, `times` times.
     struct Same {
         op: Op,
         times: usize,

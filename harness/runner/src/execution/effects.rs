@@ -36,7 +36,7 @@ impl Player {
         Onset { time, leaders: self.leaderships(played), overlaps: false }
     }
 
-    /// The leader of each role that has one.
+    /// Returns the current leadership of each role whose leader is tracked.
     fn leaderships(&self, played: &Played) -> Vec<Leadership> {
         let others = played.other_leaders.iter().map(|(_, leadership)| leadership);
         [&self.leader].into_iter().chain(others).map(|leadership| *leadership.borrow()).collect()

@@ -20,14 +20,14 @@ use crate::error::Error;
 /// The polling interval while the schedule is paused.
 const POLL: Duration = Duration::from_millis(50);
 
-/// The failovers of a run.
+/// Tracks the failovers that the fault schedule has waited for.
 #[derive(Default)]
 pub(crate) struct Failovers {
-    /// The settings for waiting, or `None` if faults keep their scheduled durations.
+    /// The timeouts for awaiting a failover, or `None` if faults keep their scheduled durations.
     waiting: Option<Waiting>,
-    /// The kinds of fault for which the schedule has already waited.
+    /// The kinds of fault during which the schedule has already waited for a failover.
     done: BTreeSet<String>,
-    /// The active fault for which the schedule has waited.
+    /// The active fault that was prolonged to wait for a failover, if any.
     awaited: Option<AnyFault>,
     /// The total time for which the schedule has been paused.
     pub(crate) waited: Duration,
@@ -39,7 +39,7 @@ pub(crate) struct Failovers {
     pub(crate) was_cut_short: bool,
 }
 
-/// How a run waits for failovers.
+/// The timeouts for electing a new leader and for the old leader's recovery.
 #[derive(Clone, Copy)]
 pub(crate) struct Waiting {
     pub(crate) failover: Duration,
@@ -77,7 +77,8 @@ impl Player {
         }
         played.failovers.awaited = Some(fault.clone());
 
-        // Only a write that is acknowledged after the change shows that the new leader works.
+        // Wait for a new leader, and then for another acknowledged write, which shows that the new leader
+        // works.
         let mut successor: Option<(NodeId, u64)> = None;
         let waited_before = played.failovers.waited;
         let has_failed_over = self.hold_schedule(played, stop, waiting, waiting.failover, |player| {
@@ -109,8 +110,8 @@ impl Player {
         Ok(())
     }
 
-    /// If the schedule paused for this fault, waits until all nodes serve again, so that the next failover
-    /// has a candidate too.
+    /// If this fault was prolonged to wait for a failover, waits until all nodes serve again. The old leader
+    /// is then available to take over in the next failover.
     pub(super) fn await_old_leader(
         &mut self,
         played: &mut Played,
@@ -121,7 +122,7 @@ impl Player {
         if played.failovers.awaited.take_if(|awaited| awaited == fault).is_some()
             && let Some(waiting) = played.failovers.waiting
         {
-            // A node that does not recover is reported at the end of the run.
+            // Ignore a timeout here. A node that doesn't recover is reported at the end of the run.
             self.hold_schedule(played, stop, waiting, waiting.recovery, |player| {
                 player.all_nodes_serve(runtime)
             })?;

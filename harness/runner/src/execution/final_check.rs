@@ -32,15 +32,15 @@ pub(super) trait Checkable {
 
 /// The facts about a run that its final check needs besides the history.
 pub(super) struct FinalCheck {
-    /// The budget of each checker.
+    /// The time and memory limits for each checker.
     pub(super) budget: Budget,
     /// The history line after which the system is allowed to lose data, because faults destroyed all its
     /// copies.
     pub(super) may_lose_from: Option<u64>,
-    /// The line after which the nodes hold the same data, and only final reads remain.
+    /// The history index at which the nodes were found to hold the same data. Only final reads follow it.
     pub(super) agreed_from: Option<u64>,
     pub(super) found_online: Option<String>,
-    /// The results for the keys that were evicted from memory.
+    /// The check results for the keys that were evicted from memory during a long run.
     pub(super) omitted: Option<Omitted>,
 }
 

@@ -1,4 +1,4 @@
-//! A run's observations, in the form in which the report lists them.
+//! The types that describe a run's results in its report, such as checker verdicts and injected faults.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -38,8 +38,8 @@ impl fmt::Display for Program {
     }
 }
 
-/// Failures of nodes that no client saw as a wrong result. A `disagreement` makes the verdict `invalid`; the
-/// others make it `unknown` unless it is `invalid` anyway.
+/// Node failures that were detected outside the history. A `disagreement` makes the verdict `invalid`. The
+/// other fields make it `unknown`, unless it is already `invalid`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Failings {
@@ -48,7 +48,7 @@ pub struct Failings {
     /// The failures to recover after all faults were healed. Slow final reads aren't included, because a slow
     /// machine can cause them.
     pub stuck: Vec<String>,
-    /// A difference between two nodes' data, either at the same revision or one that never converged.
+    /// A description of how two nodes' data differ, if they differ at the same revision or never converged.
     pub disagreement: Option<String>,
 }
 
@@ -58,7 +58,7 @@ pub struct Check {
     /// The model that the history was checked against.
     #[serde(deserialize_with = "static_str")]
     pub name: StaticStr,
-    /// The verdict.
+    /// Whether the history satisfies the model.
     #[serde(flatten)]
     pub verdict: Verdict,
     /// The checker's additional observations.
@@ -95,7 +95,7 @@ pub struct Untested {
     /// The kind of fault.
     #[serde(deserialize_with = "static_str")]
     pub fault: StaticStr,
-    /// Why it was not tested.
+    /// The reason that the fault wasn't tested, such as "had no effect".
     #[serde(deserialize_with = "static_str")]
     pub why: StaticStr,
 }
@@ -138,7 +138,7 @@ pub struct FaultReport {
     pub heal_effective: Time,
     /// The number of client ops that overlapped with the fault.
     pub ops: u64,
-    /// Whether it took effect.
+    /// True if there is evidence that the fault affected the system.
     pub took_effect: bool,
     /// The evidence of the effect, or a description of the missing evidence.
     pub because: String,
@@ -174,7 +174,7 @@ impl fmt::Display for FaultReport {
 pub struct OwnFaultReport {
     /// The fault's name in the system file.
     pub fault: String,
-    /// The nodes for which its commands ran.
+    /// The nodes that the fault targeted.
     pub nodes: Nodes,
     /// When the injection was requested.
     pub began: Time,
@@ -184,7 +184,7 @@ pub struct OwnFaultReport {
     pub heal_effective: Time,
     /// The number of client ops that overlapped with the fault.
     pub ops: u64,
-    /// Whether it took effect.
+    /// True if there is evidence that the fault affected the system.
     pub took_effect: bool,
     /// The evidence of the effect, or a description of the missing evidence.
     pub because: String,

@@ -59,7 +59,7 @@ fn bucket(micros: u64) -> usize {
     usize::try_from(index).expect("a bucket number fits into usize")
 }
 
-/// The largest number in a bucket.
+/// Returns the largest latency that falls into this bucket, in microseconds.
 fn edge(bucket: usize) -> u64 {
     let doublings = (bucket >> FINE).saturating_sub(1);
     let top = (bucket - (doublings << FINE)) as u64;

@@ -30,7 +30,7 @@ pub(super) struct Moments {
     missed: BTreeMap<usize, String>,
     /// The steps without `max_wait` that have waited for a moment at least once.
     waited: BTreeSet<usize>,
-    /// The steps whose moment occurred at least once.
+    /// The schedule steps whose triggering file operation or output line occurred at least once.
     come: BTreeSet<usize>,
     operations: OperationCounter,
 }
@@ -67,7 +67,7 @@ impl Moments {
         self.watches.is_empty()
     }
 
-    /// The steps that waited for a moment that never occurred.
+    /// Returns the schedule steps whose trigger never occurred.
     pub(super) fn never_triggered(&self) -> impl Iterator<Item = usize> {
         self.waited.difference(&self.come).copied()
     }
@@ -80,7 +80,8 @@ impl Moments {
         self.missed.remove(step)
     }
 
-    /// Releases all blocked nodes, and returns a message for each missed moment.
+    /// Unblocks any nodes that are held at a file operation, and returns a message for each step whose
+    /// trigger didn't occur.
     pub(super) fn missed(self) -> impl Iterator<Item = String> {
         self.missed.into_values()
     }

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 /// The capacity of each checker's queue, in lines.
 const QUEUE_CAPACITY: usize = 1 << 16;
 
-/// A line of any workload. Erasing its type avoids compiling the channel code once per workload.
+/// A type-erased history line. Erasing its type avoids compiling the channel code once per workload.
 pub(crate) type AnyLine = Box<dyn Any + Send>;
 
 /// The channels to the running checks. Dropping them tells the checks that the history is complete.
@@ -48,7 +48,8 @@ impl OnlineCheck {
         OnlineCheck { ending, found: Arc::default(), threads: Vec::new() }
     }
 
-    /// Starts a check, which ends at a violation or after the last line.
+    /// Runs `check` on a new thread, and adds its channel to `feeds`. It ends at a violation or after the
+    /// last history line.
     pub(crate) fn add(
         &mut self,
         feeds: &mut Feeds,

@@ -31,7 +31,7 @@ pub(super) struct Open<W: Workload> {
     sql: Option<Terms>,
     /// The application's secrets. The op contains placeholders, and only the client sees the real values.
     pub(super) secrets: Option<Arc<Secrets>>,
-    /// The state of the op's calls to a store. `None` before the first call.
+    /// The progress of the op's requests to an etcd-style key-value store. `None` before the first request.
     exchange: Option<Box<dyn Exchange<W>>>,
     pub(super) outcome: Option<Outcome<W::Ret>>,
     pub(super) cause: Option<Cause>,

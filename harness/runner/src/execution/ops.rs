@@ -504,7 +504,8 @@ mod tests {
     fn loss_is_exempt_only_without_an_earlier_violation() {
         let read = |key, read: Option<u64>| (key, Op::Read, Ret::Value(read));
         let wrote = |key| (key, Op::Write(1), Ret::Written);
-        // Lines 3 and 7 are both stale reads. The key of line 7 sorts first.
+        // The reads that complete at indexes 3 (key `b`) and 7 (key `a`) are both stale. The checker reports
+        // key `a` unless it only sees the earlier read.
         let all = [wrote("b"), read("b", None), wrote("a"), read("a", None)];
         let check = |may_lose_from| {
             let recorder = Recorder::without_copy(tempfile::tempfile().unwrap());

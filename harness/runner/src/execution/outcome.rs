@@ -29,7 +29,7 @@ pub(crate) struct Ending {
     /// Each observed leader, including the first, with its start time. `None` marks a period with no known
     /// leader.
     pub(crate) leadership: Observations,
-    /// Notes for the user. Checkers ignore them.
+    /// Notes for the report, which don't affect the verdict.
     pub(crate) notes: Vec<String>,
     /// Notes on what the run has not tested.
     pub(crate) coverage_notes: Vec<String>,
@@ -60,7 +60,8 @@ pub(crate) struct Ending {
     pub(crate) upgrades: Vec<String>,
     /// A description of the faults and resources that could not be healed or removed.
     pub(crate) left: Option<String>,
-    /// The error, if one of the harness's own file systems failed.
+    /// A failure of the harness's file system or of the nodes' environment, after which the nodes' behavior
+    /// isn't a finding.
     pub(crate) own_failure: Option<String>,
     /// The error, if any part of the harness failed, including a file system.
     pub(crate) harness_failure: Option<String>,

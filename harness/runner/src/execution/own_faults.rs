@@ -41,7 +41,7 @@ pub(super) struct ActiveOwnFault {
 }
 
 impl OwnFaults {
-    /// The position of this fault among the active ones.
+    /// Returns the index of `fault` in `active`.
     pub(super) fn position(&self, fault: &AnyFault) -> usize {
         let position = self.active.iter().position(|active| active.fault == *fault);
         position.expect("only active faults are healed")
@@ -107,7 +107,8 @@ impl Player {
         };
         let Standing { bit: took_effect, because } = effect.into();
 
-        // The fault is healed even if the history cannot be written.
+        // Check this write's result only after the heal, so that the fault is healed even if the history
+        // can't be written.
         let heal_name = format!("heal-{name}");
         let requested = self.recorder.nemesis(&heal_name, line_value(&nodes, None));
         self.recorder.fault_ended();

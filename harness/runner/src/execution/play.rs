@@ -43,13 +43,13 @@ pub struct Player {
     pub nemesis: Nemesis,
     /// The nodes that faults act on.
     pub cluster: Cluster,
-    /// The history.
+    /// Records the faults in the history.
     pub recorder: Arc<Recorder>,
     /// The run directory, to which `schedule.toml` is written.
     pub folder: Folder,
     /// The current leader.
     pub leader: watch::Receiver<Leadership>,
-    /// Receives a line about each fault.
+    /// Receives a progress message for each fault that is injected, healed or skipped.
     pub progress: Arc<dyn Progress>,
     /// Publishes the active faults for the progress display.
     pub active_faults: watch::Sender<Vec<String>>,
@@ -70,7 +70,8 @@ impl Recovery {
         !cluster.loses_data() || (!is_node_down && self.is_complete(cluster, runtime))
     }
 
-    /// Polls the check, and starts one if necessary. True if it has finished and found all nodes serving.
+    /// Polls the background readiness check, starting it if necessary. Returns true if it has finished and
+    /// found all nodes serving.
     fn is_complete(&mut self, cluster: &Cluster, runtime: &Handle) -> bool {
         let ask = || {
             let probes = cluster.probes();
@@ -91,7 +92,7 @@ struct ActiveFault {
     onset: Onset,
     /// The time at which the injection completed.
     confirmed: Time,
-    /// The state of the clients when they could first notice the fault.
+    /// The clients' op counts at the time when they could first notice the fault.
     at_effect: ClientState,
     evidence: Evidence,
     /// Extra details for the description of the fault's effect.

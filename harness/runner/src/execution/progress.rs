@@ -12,7 +12,7 @@ use crate::execution::recorder::Counts;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
 pub enum Phase {
-    /// Nodes start.
+    /// The nodes are starting.
     Starting,
     /// Clients invoke ops and faults are injected.
     Running,
@@ -21,7 +21,7 @@ pub enum Phase {
     /// Every key is read once more.
     #[strum(serialize = "final reads")]
     FinalReads,
-    /// Nodes stop.
+    /// The nodes are being stopped.
     Stopping,
     /// The history is checked.
     Checking,

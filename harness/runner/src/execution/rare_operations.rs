@@ -1,6 +1,7 @@
-//! Finds the file operations that are rare in a run, so that a fault can hit a node at one of them.
+//! Finds the file operations that are rare in a run, so that a fault can be injected during such an
+//! operation.
 //!
-//! Nearly all operations append to a log or sync it. A crash at a random one hardly ever interrupts a
+//! Nearly all operations append to a log or sync it. A crash at a random operation hardly ever interrupts a
 //! snapshot or a compaction. So operations are counted by kind: the call, and the path without its numbers.
 //! For example, a sync of `snap/0007.tmp` has the kind "sync `snap/*.tmp`", which is also how a saved
 //! schedule waits for it again.
@@ -85,7 +86,8 @@ impl RareTrap {
 }
 
 struct Countdown {
-    /// The common kinds, and the rare kinds that were already counted.
+    /// The kinds of file operation that don't advance the countdown: common kinds, and rare kinds that it has
+    /// already counted.
     ignored: BTreeSet<OperationKind>,
     /// The kinds of operation that have already triggered a fault, shared by all countdowns of the run.
     caught: Arc<Mutex<BTreeSet<OperationKind>>>,

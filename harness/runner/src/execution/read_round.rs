@@ -38,7 +38,8 @@ struct Lane {
 }
 
 impl Lanes {
-    /// Returns the lane of a process, unless it has none or has finished it.
+    /// Returns the read progress at this process's node, or `None` if the process has no reads left to
+    /// execute.
     fn unfinished(&mut self, process: Process) -> Option<&mut Lane> {
         let slot = usize::try_from(process.0 % self.slots).ok()?;
         self.by_slot.get_mut(slot).filter(|lane| lane.next < self.reads)

@@ -32,33 +32,33 @@ use crate::settings::secrets::Secrets;
 /// Numbers of ops by outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Counts {
-    /// Ops that happened.
+    /// The number of ops that succeeded.
     pub ok: u64,
-    /// Ops that did not happen.
+    /// The number of ops that definitely had no effect.
     pub fail: u64,
-    /// Ops that may have happened.
+    /// The number of ops with an unknown outcome.
     pub info: u64,
 }
 
 /// The op statistics of a run so far.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
-    /// All ops.
+    /// The outcome counts of all completed ops.
     pub counts: Counts,
-    /// Ops by name.
+    /// The outcome counts for each op name, such as `read`.
     pub by_f: BTreeMap<String, Counts>,
     /// The number of unsuccessful ops for each error message, for at most [`MAX_REASONS`] messages.
     pub reasons: BTreeMap<String, u64>,
-    /// Ops that succeeded while a fault was active.
+    /// The number of ops that succeeded while a fault was active.
     pub ok_under_fault: u64,
-    /// Ops that were invoked.
+    /// The number of invoked ops, including those still in flight.
     pub invoked: u64,
     /// The latencies of successful ops.
     pub latencies: Latencies,
 }
 
 impl Tally {
-    /// Ops that are open now.
+    /// Returns the number of ops that are in flight.
     pub fn open(&self) -> u64 {
         self.invoked - self.counts.ok - self.counts.fail - self.counts.info
     }
@@ -70,13 +70,13 @@ const MAX_REASONS: usize = 100;
 /// A snapshot of op counts, for all clients and for the clients of selected nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClientState {
-    /// Ops that were invoked so far.
+    /// The number of ops invoked so far.
     pub invoked: u64,
-    /// Ops that are open.
+    /// The number of ops in flight.
     pub open: u64,
-    /// Open ops at the selected nodes.
+    /// The number of ops in flight at the selected nodes.
     pub open_here: u64,
-    /// Ops at the selected nodes that ended with an unknown outcome.
+    /// The number of ops at the selected nodes that ended with an unknown outcome.
     pub lost_here: u64,
 }
 
@@ -97,7 +97,7 @@ struct Inner {
     writer: Writer<File, Plain>,
     /// The lines of the nemesis that [`Recorder::take_nemesis`] has not returned yet.
     nemesis: Vec<NemesisOp>,
-    /// A copy of all lines, if the caller may ask for the history.
+    /// An in-memory copy of the history, or `None` if the recorder only writes to the file.
     copy: Option<Pairing<Plain, Answered>>,
     tally: Tally,
     open: BTreeMap<Process, Open>,
@@ -117,7 +117,7 @@ struct Inner {
     schedule_start: Duration,
 }
 
-/// The open op of a process.
+/// A client process's in-flight op.
 struct Open {
     began: u64,
     index: u64,
@@ -140,7 +140,8 @@ pub(crate) struct Meaning {
 pub type PlainLine = Observation<Plain, Answered>;
 
 impl Recorder {
-    /// Starts a history, in this file and in memory. Its time starts now.
+    /// Creates a recorder that writes the history to `file` and keeps a copy in memory. Timestamps are
+    /// relative to this call.
     pub fn new(file: File) -> Recorder {
         let recorder = Recorder::without_copy(file);
         recorder.lock().copy = Some(Pairing::default());
@@ -249,7 +250,7 @@ impl Recorder {
         symptom(&inner.log, &open, since, nodes)
     }
 
-    /// The nodes that have had an open op since this time.
+    /// Returns the nodes that had a client op in flight at any point after `since`.
     pub(crate) fn nodes_asked_since(&self, since: Time) -> Nodes {
         let inner = self.lock();
         let (_, ended) = inner.log.split_at(since);
@@ -280,7 +281,7 @@ impl Recorder {
         self.lock().tally.clone()
     }
 
-    /// The outcomes so far.
+    /// Returns the numbers of `ok`, `fail` and `info` outcomes so far.
     pub fn counts(&self) -> Counts {
         self.lock().tally.counts
     }
@@ -349,7 +350,7 @@ impl Recorder {
         self.lock().violations.findings().to_vec()
     }
 
-    /// Records a request or a result of the nemesis, and returns its time.
+    /// Appends a nemesis event, such as a fault's injection, to the history, and returns its timestamp.
     pub fn nemesis(&self, f: &str, value: Value) -> Result<Time, Error> {
         let mut inner = self.lock();
         let time = self.time();
@@ -359,7 +360,7 @@ impl Recorder {
         Ok(time)
     }
 
-    /// The index of the next line.
+    /// Returns the index that the next history line will get.
     pub(crate) fn next_index(&self) -> u64 {
         self.lock().writer.next_index()
     }
@@ -369,7 +370,7 @@ impl Recorder {
         mem::take(&mut self.lock().nemesis)
     }
 
-    /// Takes the copy of the lines so far.
+    /// Takes the in-memory copy of the history. It is empty if the recorder keeps no copy.
     pub(crate) fn take_copy(&self) -> Pairing<Plain, Answered> {
         self.lock().copy.take().unwrap_or_default()
     }

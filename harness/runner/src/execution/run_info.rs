@@ -17,7 +17,7 @@ use crate::settings::Settings;
 use crate::settings::plan::NetworkKind;
 use crate::settings::secrets::for_each_text;
 
-/// The information collected about the nodes so far.
+/// The details about the nodes that have been collected so far for `run.json`.
 #[derive(Default)]
 pub(super) struct RunInfo {
     /// The addresses and the command of each node.
@@ -87,7 +87,7 @@ impl RunInfo {
     }
 }
 
-/// The addresses and the command of each node.
+/// Returns each node's role, addresses, PID and command as JSON, for `run.json`.
 pub(super) fn table(cluster: &Cluster) -> Value {
     let rows = cluster.table().map(|Started { node, launch, endpoints, pid }| {
         let arguments: Vec<_> = launch.arguments.iter().map(|argument| argument.to_string_lossy()).collect();

@@ -1,4 +1,5 @@
-//! Responses that are wrong by themselves, whatever else the history contains.
+//! Collects invalid responses, such as a value that no client wrote. They are violations regardless of the
+//! rest of the history.
 
 use engine::{Finding, Kind};
 use history::{Key, Process};
@@ -11,7 +12,7 @@ use super::recorder::PlainLine;
 
 /// How many violations and how many findings are kept for the report. The history has them all.
 pub(super) const MAX_KEPT: usize = 20;
-/// The number of words of a description that go into its signature.
+/// The maximum number of words from an invalid response's description that go into its finding's signature.
 const SIGNATURE_WORDS: usize = 12;
 
 /// A response with data that the workload can't have produced. It is wrong regardless of the rest of the
@@ -23,7 +24,7 @@ pub struct Violation {
     pub sentence: String,
     /// The index of the history line that ends the op.
     pub index: u64,
-    /// The client process.
+    /// The client process that received the response.
     pub process: Process,
     /// The node that responded.
     pub node: Option<history::NodeId>,

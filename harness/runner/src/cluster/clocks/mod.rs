@@ -126,7 +126,8 @@ mod tests {
         let mut lasted = Duration::ZERO;
         for _ in 0..20 {
             thread::sleep(POLL);
-            // Measure before reading the clock, so that it has drifted for at least this long.
+            // Take the elapsed time before the node reads its clock, so that the clock has drifted for at
+            // least `lasted`.
             lasted = begin.elapsed();
             read(&node);
             uses(&node);

@@ -1,5 +1,5 @@
-//! The two ways to give a node a disk that can lose power: a mounted file system, and the tracer of virtual
-//! time.
+//! Abstracts over the two implementations of a disk that can lose power: a FUSE file system, and the system
+//! call tracer that virtual-time runs use.
 
 use std::io;
 use std::path::Path;

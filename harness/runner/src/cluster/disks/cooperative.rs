@@ -21,7 +21,8 @@ const EXIT_DISK_FULL: i32 = 4;
 /// The exit codes for a disk failure while running (3) and during startup (1).
 const FAILED: [i32; 2] = [3, 1];
 
-/// Earlier values of the disk counters, used as baselines.
+/// Earlier values of each node's disk counters, for computing what happened during a fault or a process's
+/// lifetime.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Disks {
     /// The counters at the start of each active fault.
@@ -37,13 +38,14 @@ impl Cluster {
         folder.exists().then(|| Control::open(&folder).ok())?
     }
 
-    /// The disk's activity since the node's current process started.
+    /// Returns the node's disk fault counters, counted from the start of its current process.
     fn disk_counts(&self, node: NodeId) -> Counts {
         let now = self.disk(node).and_then(|disk| disk.counts().ok()).unwrap_or_default();
         now.since(self.disks.at_start.get(&node).copied().unwrap_or_default())
     }
 
-    /// Resets the baseline before a new process starts, so that earlier disk errors can't explain its exit.
+    /// Records the node's current disk counters before a new process starts, so that earlier disk errors
+    /// can't explain that process's exit.
     pub(in crate::cluster) fn forget_disk_errors(&mut self, node: NodeId) {
         let now = self.disk(node).and_then(|disk| disk.counts().ok());
         self.disks.at_start.insert(node, now.unwrap_or_default());
@@ -70,7 +72,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Heals a disk fault and returns its effects. Waits for nodes that the fault halted to exit.
+    /// Heals a disk fault, and returns how many disk operations it affected on each node. Also waits for any
+    /// node that the fault halted to exit.
     pub(super) fn end_cooperative_trouble(
         &mut self,
         nodes: &Nodes,

@@ -10,8 +10,8 @@ use rand::Rng;
 use rand::seq::IndexedRandom as _;
 use serde::{Deserialize, Serialize};
 
-/// The loss patterns and their weights. A node's first power failure loses all unsynced data, and later ones
-/// sample from this list.
+/// The patterns of data loss in a power failure, with their sampling weights. A node's first power failure
+/// always loses all unsynced data, and later failures sample from this list.
 const PATTERNS: [(Pattern, u32); 4] =
     [(Pattern::Everything, 2), (Pattern::Nothing, 1), (Pattern::Suffixes, 3), (Pattern::Mix, 4)];
 

@@ -1,4 +1,4 @@
-//! Disk faults.
+//! Injects disk faults, such as power failures, full disks and failed syncs.
 //!
 //! The harness can inject them into any program by mounting [a FUSE file system](mounted) over its data
 //! directory. The bundled servers can also [simulate some of them](cooperative), which works without FUSE. In

@@ -22,7 +22,8 @@ use super::recovery::{Recovery, Repair};
 use super::traced::{DiskRequest, TracedDisk};
 use crate::cluster::addresses::Endpoints;
 
-/// The RNG stream for disks, which is separate from the schedule's streams.
+/// The ID of the random number stream for disk faults. It differs from the streams that generate the fault
+/// schedule.
 const STREAM: u64 = 1 << 50;
 
 /// The maximum number of losses that the report lists for each power failure.
@@ -42,11 +43,12 @@ pub(crate) struct MountedDisks {
     pub(crate) repairs: Vec<Repair>,
 }
 
-/// The disk of one node.
+/// One node's faulty disk, and the state of the faults that were injected into it.
 pub(crate) struct NodeDisk {
     pub(crate) disk: Backing,
     data: PathBuf,
-    /// The underlying directory as it was when the disk loaded it. The node doesn't see later changes to it.
+    /// A listing of the real data directory when the faulty disk loaded it. Used to detect later changes to
+    /// that directory, which the node can't see.
     taken_over: Listing,
     /// The active disk faults, each with the counters at its start.
     troubles: Vec<(Trouble, Counts)>,
@@ -54,7 +56,7 @@ pub(crate) struct NodeDisk {
     at_start: Counts,
     /// The sync count at the end of the latest fault that caused errors.
     syncs_at_last_error: u64,
-    /// The last flipped bit.
+    /// The location of the most recent injected bit flip.
     flip: Option<Flip>,
     /// The sync count at the end of startup, or 0 with `--lose-startup-writes`.
     pub(super) startup_syncs: u64,
@@ -84,7 +86,7 @@ impl MountedDisks {
         }
     }
 
-    /// Puts a node's data directory on a faulty disk, if the run needs one.
+    /// Puts a node's data directory on a faulty disk. Does nothing if the run doesn't use faulty disks.
     pub(crate) fn open(&mut self, node: NodeId, endpoints: &Endpoints) -> io::Result<()> {
         let Some(settings) = self.settings else { return Ok(()) };
         let data = endpoints.data();
@@ -148,7 +150,7 @@ impl MountedDisks {
         nodes.iter().filter_map(|node| self.get(*node)?.disk.mounted()).map(guard).collect()
     }
 
-    /// Flips a bit on each of these disks that has data.
+    /// Flips a random bit on the disk of each given node that has data, and returns the bits' locations.
     pub(crate) fn flip_bits(&mut self, nodes: &Nodes) -> BTreeMap<NodeId, Rot> {
         let mut flipped = BTreeMap::new();
         for (node, own) in self.nodes.iter_mut().filter(|(node, _)| nodes.contains(node)) {
@@ -242,7 +244,7 @@ impl NodeDisk {
         self.set(trouble, true);
     }
 
-    /// Heals a disk fault and returns its effects.
+    /// Heals a disk fault, and returns how many disk operations it affected.
     pub(super) fn end(&mut self, trouble: Trouble) -> DiskCounts {
         self.set(trouble, false);
         let ended = self.troubles.extract_if(.., |(begun, _)| *begun == trouble).last();

@@ -26,7 +26,7 @@ const POLL: Duration = Duration::from_millis(250);
 /// The number of output lines that the report shows for a node that doesn't start.
 const LAST_LINES: usize = 6;
 
-/// The attempts of a node to start after a power failure.
+/// Tracks a node's start attempts after a power failure, and whether it has served clients since.
 #[derive(Default)]
 pub(super) struct Recovery {
     attempts: u32,
@@ -129,7 +129,8 @@ impl Cluster {
         Ok(!down.is_empty())
     }
 
-    /// The running nodes, except for those in `tried`, that have a flipped bit and report damage.
+    /// Returns the nodes that had a bit flipped on disk and now report corruption. Skips the nodes in
+    /// `tried`.
     pub(crate) async fn damaged_by_flips(&self, tried: &Nodes) -> Nodes {
         let mut damaged = Nodes::new();
         for (node, address) in self.addresses() {

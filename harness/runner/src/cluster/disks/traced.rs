@@ -32,7 +32,7 @@ pub(crate) enum DiskRequest {
     },
 }
 
-/// The disk of the host with this address.
+/// A handle to a node's disk in the virtual-time tracer, identified by the node's IP address.
 #[derive(Clone, Copy)]
 pub(crate) struct TracedDisk(pub(super) Ipv4Addr);
 

@@ -80,7 +80,7 @@ pub(crate) struct ForRunning {
     /// Creates a client that touches only tables or keys with this prefix, and whose `clean_up` removes them
     /// all.
     pub(crate) create: fn(Login, &str) -> Box<dyn Protocol>,
-    /// Checks one node for hazards, without changing anything.
+    /// Checks whether it is safe to write test data to one node, without changing anything.
     pub(crate) survey: for<'a> fn(&'a Login, Surveyed) -> BoxFuture<'a, Result<Survey, String>>,
 }
 
@@ -90,7 +90,7 @@ impl ClientEntry {
         self.name
     }
 
-    /// A description in one line.
+    /// Returns a one-line description of the client.
     pub fn description(&self) -> &'static str {
         self.description
     }

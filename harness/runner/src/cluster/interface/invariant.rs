@@ -1,4 +1,4 @@
-//! The invariants of an application, bound to the nodes of a cluster.
+//! User-defined invariants, together with the queries or programs that check them on a running cluster.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

@@ -79,7 +79,7 @@ impl Pagination {
 pub(crate) struct LatestPages(Arc<Mutex<BTreeMap<String, Pagination>>>);
 
 impl LatestPages {
-    /// Asks clients to report the pagination of this op.
+    /// Starts recording pagination details for responses to the op with this name.
     pub(crate) fn watch(&self, op: &str) {
         self.lock().insert(op.to_owned(), Pagination::default());
     }

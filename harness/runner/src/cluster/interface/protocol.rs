@@ -4,9 +4,9 @@
 //! implementation. A protocol provides a [`Client`], which executes operations, and a [`Probe`], which
 //! queries the state of a node.
 //!
-//! A client sends each operation exactly once. It records `fail` only if the operation definitely didn't
-//! happen, and `info` if it can't tell. A hidden retry or a wrong `fail` could make a correct system look
-//! broken.
+//! A client never retries an operation that may have taken effect. It records `fail` only if the operation
+//! definitely didn't happen, and `info` if it can't tell. A hidden retry or a wrong `fail` could make a
+//! correct system look broken.
 //!
 //! [`PendingOp`] hides the operation types of each workload, so a client is compiled once instead of once per
 //! workload.
@@ -255,7 +255,7 @@ pub trait PendingOp: Send {
         PATIENCE
     }
 
-    /// Returns the first request to send to a [store](workload::store).
+    /// Returns this operation's first request for an etcd-style [key-value store](workload::store).
     fn request(&mut self) -> Request;
 
     /// Handles the store's reply to the last request. Returns the next request, or `None` if the operation is

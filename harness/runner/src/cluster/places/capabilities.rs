@@ -10,7 +10,7 @@ use crate::settings::overrides::Overrides;
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the properties are independent")]
 pub struct Capabilities {
-    /// The ways in which the environment can inject faults, or `None` if it has no restrictions.
+    /// The fault injection mechanisms that the environment provides, or `None` if it has no restrictions.
     pub(super) faults: Option<&'static [Capability]>,
     pub(super) default_rate: Option<f64>,
     pub(super) repeats_exactly: bool,

@@ -171,7 +171,7 @@ pub(crate) trait Place: Send + Sync {
         Ok(BTreeMap::new())
     }
 
-    /// Returns the network whose switch sees all packets, if this environment has one.
+    /// Returns the private virtual network that carries all the nodes' packets, if this environment has one.
     fn private_network(&self) -> Option<&private_net::Network> {
         None
     }

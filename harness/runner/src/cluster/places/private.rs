@@ -103,7 +103,8 @@ impl Place for Private {
                 .collect(),
             program: "/proc/self/exe".into(),
             name: Some(HELPER.into()),
-            // Programs on these hosts never run as root, so they need no special handling.
+            // Skip the workaround for programs that won't run as root, because nothing runs as root on these
+            // hosts.
             refuses_root: false,
             ..launch
         })

@@ -1,4 +1,5 @@
-//! Nodes on loopback, with a proxy for each link.
+//! Runs the nodes on the loopback interface, and routes their peer traffic through TCP proxies that inject
+//! network faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,4 +1,5 @@
-//! A cluster in which some or all nodes are external, on any hosts.
+//! The environment for a cluster in which some or all nodes are external, meaning that the harness didn't
+//! start them.
 //!
 //! The remaining nodes run on loopback, with no proxies between nodes. Network faults can affect only the
 //! links from clients to external nodes, and those links get proxies only if the run has such faults.
@@ -77,7 +78,7 @@ async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, 
         map.nodes.insert(node, Endpoints { client, peer: real, metrics: real, folder: folder.node(node)? });
     }
 
-    // Give the other nodes ports on loopback.
+    // Reserve loopback ports for the nodes that the harness starts itself.
     let mut ports = Vec::new();
     let mut reserve = || match Port::reserve() {
         Ok(port) => Ok(ports.push_mut(port).address()),

@@ -25,7 +25,7 @@ use toxiproxy::client::Error;
 use toxiproxy::effects::{UNTIL_REMOVED, described};
 use toxiproxy::types::{Proxy, Stream, Toxic};
 
-/// The interval between health checks of the server.
+/// The interval between health checks of the Toxiproxy server.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// How long it may take to remove all proxies.
@@ -56,7 +56,7 @@ enum Work {
     Conditions,
 }
 
-/// The server's first failure, if any, and the routes to change in order to bypass it.
+/// The Toxiproxy server's first failure, if any, and the routes to change in order to bypass that server.
 #[derive(Clone, Debug)]
 struct Breakdown {
     cause: Arc<OnceLock<String>>,
@@ -117,7 +117,8 @@ impl Toxiproxy {
         // Record the name first, so that the proxy is removed even if the response is lost.
         names.push(name.clone());
         let proxy = self.client.create(&Proxy::new(&name, "127.0.0.1:0", &target.to_string())).await?;
-        // No node is listening yet, so the proxy may reset the connection immediately.
+        // Check that the new proxy is reachable. Tolerate a connection reset, because the node behind the
+        // proxy isn't listening yet.
         let reached = TcpStream::connect(&proxy.listen).await;
         if let Err(error) = reached
             && error.kind() != io::ErrorKind::ConnectionReset
@@ -138,7 +139,7 @@ impl Toxiproxy {
         remove(self.client.clone(), names).await;
     }
 
-    /// The reason, if any, why the server is no longer used.
+    /// Returns the error after which the Toxiproxy server was bypassed, if there was one.
     pub(super) fn breakdown(&self) -> Option<&str> {
         self.breakdown.cause.get().map(String::as_str)
     }
@@ -195,7 +196,7 @@ impl Toxiproxy {
         Ok(links.iter().map(|link| (*link, counts(link))).collect())
     }
 
-    /// Applies these conditions to these links.
+    /// Degrades these links with the given conditions, such as delay or packet loss.
     pub(super) fn disturb(
         &mut self,
         network: &Network,
@@ -232,7 +233,8 @@ impl Toxiproxy {
     ) -> io::Result<BTreeMap<Link, ConnectionCounts>> {
         let used = self.end(Work::Conditions, network, links)?;
         let mut counts = network.calm(links)?;
-        // Taking the maximum is enough, because all of these links got the same number of toxics.
+        // Get the number of toxics that each proxy should still have. All of these links got the same number,
+        // so take the maximum.
         let expected = links.iter().filter_map(|link| self.toxics.remove(link)).max().unwrap_or_default();
         self.on_each(links, &async |client, proxy| {
             let found = client.proxy(proxy).await?.toxics;

@@ -45,7 +45,7 @@ pub(super) const ENTRY: PlaceEntry = PlaceEntry {
 
 pub(super) const CAPABILITIES: Capabilities = Capabilities {
     faults: Some(&[Capability::Links, Capability::Processes, Capability::Clocks, Capability::Disks]),
-    // Without a limit, clients would keep the tracer busy, and hardly any virtual time would pass.
+    // Limit the op rate, or clients would keep the tracer busy and hardly any virtual time would pass.
     default_rate: Some(50.0),
     repeats_exactly: true,
     has_own_clock: true,

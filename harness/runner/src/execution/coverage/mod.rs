@@ -1,6 +1,6 @@
 //! Determines what a run actually tested, from the observations of clients and the nemesis.
 //!
-//! All of it is based on the [op log](op_log). [`service`] checks that the system still works at the end,
+//! The analysis is based on the [op log](op_log). [`service`] checks that the system still works at the end,
 //! [`symptoms`] decides whether clients noticed a fault, and this file counts faults, failovers and ops for
 //! the report.
 

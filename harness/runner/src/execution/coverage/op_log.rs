@@ -62,7 +62,7 @@ impl Reason {
     }
 }
 
-/// An op that has ended.
+/// The timing and outcome of a completed op.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LoggedOp {
     pub(crate) began: Time,
@@ -224,7 +224,7 @@ impl OpLog {
         &self.ops
     }
 
-    /// The ops that ended before this time, and the later ones.
+    /// Splits the log into the ops that ended before `time` and the remaining ops.
     pub(crate) fn split_at(&self, time: Time) -> (&[LoggedOp], &[LoggedOp]) {
         self.ops.split_at(self.ops.partition_point(|op| op.ended < time))
     }

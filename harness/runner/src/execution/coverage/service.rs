@@ -53,7 +53,7 @@ pub(crate) struct Gap {
     last_error: String,
 }
 
-/// The reason for a [`Gap`].
+/// The reason that a group of ops hasn't been shown to work at the end of the run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Cause {
     NotInvoked,
@@ -95,7 +95,8 @@ pub(crate) fn nodes_without_service(log: &OpLog, login: Option<&str>) -> Nodes {
         for (&(_, name, is_read), &Outcomes { successes, failures }) in
             log.outcomes().iter().filter(|((at, ..), _)| at == node)
         {
-            // A login says nothing about the data, so it is neither a read nor a sign of service.
+            // Don't count a successful login as a success, because it doesn't show that the node can serve
+            // data.
             let is_login = login == Some(log.name(name));
             all.failures += failures;
             if !is_login {
@@ -137,7 +138,8 @@ impl Requirement<'_> {
         let op = if let Group::Name(name) = group { Some(log.name(name)) } else { None };
         let is_before_heal = |time: Time| self.healed.is_some_and(|healed| time < healed);
 
-        // There is a gap if the group has started failing, or hasn't worked since the last heal.
+        // Report the group only if its ops have started failing, or haven't worked since the last fault was
+        // healed.
         let needs_success = !service.is_exhausted && service.last_success.is_some_and(is_before_heal);
         let is_unproven = needs_success || is_before_heal(last_served);
         let is_login = op.is_some() && op == self.login;

@@ -19,7 +19,8 @@ const FEW_SUCCESSES: usize = 3;
 /// The test data counts as exhausted if an unbroken series of successes is followed by this many rejections.
 const SUDDEN_REJECTIONS: usize = 2;
 
-/// A set of ops that must keep working.
+/// A group of ops that must still work at the end of the run: all writes, the ops with one name, or one
+/// node's reads or writes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Group {
     Writes,

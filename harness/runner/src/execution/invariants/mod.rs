@@ -100,12 +100,12 @@ impl Evaluation {
         (!self.invariants.is_empty()).then(|| during_run.sum::<u64>() + self.final_checks)
     }
 
-    /// Returns the record of each invariant, by its name.
+    /// Returns the details that were recorded for the report about each invariant, keyed by its name.
     pub(crate) fn query_records(&self) -> BTreeMap<String, QueryRecord> {
         self.invariants.iter().map(|watched| (watched.invariant.name.clone(), watched.record())).collect()
     }
 
-    /// Stops the repeated queries.
+    /// Stops the background tasks that repeat the invariants' queries during the run.
     pub(crate) async fn stop(&mut self) -> Result<(), Error> {
         self.watchers.abort_all();
         while let Some(ended) = self.watchers.join_next().await {
@@ -170,7 +170,8 @@ impl Evaluation {
             if watched.invariant.eventually.is_none() {
                 self.stop().await?;
             }
-            // The violation is already in the history, so only check whether it persists at the end.
+            // If the invariant was violated during the run, that is already in the history. Only check
+            // whether the violation persists.
             if watched.is_violated.load(Ordering::Relaxed) {
                 watched.check_again(self.limit).await;
                 continue;

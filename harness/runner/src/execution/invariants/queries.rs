@@ -28,7 +28,7 @@ use crate::settings::secrets::Secrets;
 
 /// The query timeout during the run. After a timeout, the next query uses a new connection.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How many rows a report quotes.
+/// The maximum number of offending rows that a finding quotes.
 const QUOTED_ROWS: usize = 4;
 
 /// The results of an invariant's query over time, which explain a violation.
@@ -77,7 +77,7 @@ pub(super) struct Watched {
     pub(super) secrets: Arc<Secrets>,
     names: Names,
     record: Mutex<QueryRecord>,
-    /// The names of the arguments that identify an op.
+    /// The names of the op arguments that have a unique value, and so identify an op.
     unique: BTreeSet<String>,
     /// The rows that the query returned before the run, combined across nodes.
     old_rows: OnceLock<Vec<Row>>,
@@ -123,7 +123,8 @@ impl Watched {
         let old_rows = if matches!(self.invariant.subject, Subject::Query { .. }) {
             rows_by_node.flatten().unique().collect()
         } else {
-            // Duplicate rows matter here, so use the longest result instead of merging the replicas' results.
+            // For a durability rule, use the longest result instead of merging the nodes' results, which
+            // would drop duplicate rows.
             rows_by_node.max_by_key(Vec::len).unwrap_or_default()
         };
         self.old_rows.get_or_init(|| old_rows);
@@ -189,7 +190,8 @@ impl Watched {
         self.update_record(|record| record.final_state = Some(state));
     }
 
-    /// Records the findings of an evaluation during the wait for background work.
+    /// Records the number of offending rows after `waited` of an `eventually` wait, so that the report can
+    /// show the trend.
     pub(super) fn observe(&self, findings: &[Finding], waited: Duration) {
         let rows = findings.iter().map(|finding| finding.rows.len()).sum();
         let limit = self.row_limit().unwrap_or(usize::MAX);

@@ -1,4 +1,5 @@
-//! Hides retries from a user's program, and adds them to the evidence of a violation.
+//! Merges retried ops in the history that an invariant's program reads, and adds the retries to the evidence
+//! of a violation.
 //!
 //! A program that counts or sums the `ok` lines would count a retried operation twice. So its copy of the
 //! history has only the operation's first invocation, and the completion that decides its outcome.
@@ -33,7 +34,8 @@ impl MergedLines {
         MergedLines(lines)
     }
 
-    /// Returns a line as the program should see it, or `None` if it is left out.
+    /// Rewrites a history line so that a retried op appears as a single op. Returns `None` if the line should
+    /// be omitted.
     pub(super) fn rewrite(&self, mut line: Value) -> Option<Value> {
         // Rewrite only client lines, whose `process` is a number. Nemesis lines pass through.
         if line["process"].is_u64() {
@@ -52,7 +54,8 @@ pub(super) fn first_invocation(attempt: &Attempt<Call, Value>) -> u64 {
     attempt.op.retry_of().unwrap_or(attempt.invoked.index)
 }
 
-/// Returns the invocations of the other attempts at the operations that `evidence` names.
+/// Given the history indexes of some attempts in `evidence`, returns the invocation indexes of all other
+/// attempts at the same operations.
 pub(super) fn other_attempts(attempts: &[Attempt<Call, Value>], evidence: &[u64]) -> Vec<u64> {
     let (named, others): (Vec<_>, Vec<_>) =
         attempts.iter().partition(|attempt| indexes(attempt).iter().any(|index| evidence.contains(index)));

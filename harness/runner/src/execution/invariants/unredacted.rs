@@ -54,7 +54,8 @@ impl Unredacted {
             return Ok(program);
         }
 
-        // The cleaner starts before the files exist, so that no crash can leave them behind.
+        // Start the process that deletes the temporary files before creating them, so that a crash can't
+        // leave them behind.
         let files = [history, &launch.stdout, &launch.stderr].map(temporary_path);
         program.cleaner = Some(start_cleaner(&files)?);
         let [copy, stdout, stderr] = files;

@@ -67,7 +67,7 @@ pub(super) struct LongHistory {
     took: Duration,
 }
 
-/// The result of reading the file back.
+/// The result of rereading the history file and checking its keys one at a time.
 struct Pass {
     overview: Overview,
     selection: Selection,
@@ -183,8 +183,8 @@ impl LongHistory {
         Writes::unsettled_keys(&self.selected(memory, checker).untyped())
     }
 
-    /// Returns the history of the keys that the final check and the report need, and the facts about the
-    /// other keys.
+    /// Returns the history of the keys that the final check and the report need, and a summary of the other
+    /// keys.
     pub(super) fn finish<O: Operation + 'static>(
         mut self,
         memory: &History<O, O::Ret>,

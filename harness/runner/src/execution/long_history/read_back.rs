@@ -22,7 +22,7 @@ pub(super) type PlainOp = Attempt<Plain, Answered>;
 #[derive(Default)]
 pub(super) struct OpCounts {
     pub(super) by_key: HashMap<Option<Key>, usize>,
-    /// The line after the last invocation that was counted.
+    /// The history index just after the last counted invocation.
     pub(super) until: u64,
 }
 
@@ -47,7 +47,7 @@ pub(super) enum ReadBackError {
     Truncated,
 }
 
-/// The facts about the history as a whole.
+/// A summary of the whole history file.
 pub(super) struct Overview {
     pub(super) totals: Totals,
     /// The reason why the history could not have shown a violation, if there is one.
@@ -103,7 +103,7 @@ pub(super) fn read_keys(path: &Path, counts: &OpCounts, visit: Visit<'_>) -> Res
 /// Groups ops by key.
 struct Keys<'a, 'v> {
     counts: &'a OpCounts,
-    /// The keys that still lack some of their ops.
+    /// The ops read so far for each key that still has ops to come.
     partial: HashMap<Option<Key>, Vec<PlainOp>>,
     visited: usize,
     totals: Totals,

@@ -8,13 +8,14 @@ use history::Key;
 /// The maximum number of keys to keep for each [`Reason`].
 pub(super) const MAX_KEYS: usize = 200;
 
-/// The reason to keep a key. Each has its own quota, so that many lost writes can't displace one stale read.
+/// The reason to keep a key's ops for the final check. Each reason has its own quota, so that many lost
+/// writes can't displace one stale read.
 #[derive(Clone, Copy)]
 enum Reason {
     Violation,
     ViolationInFinalRead,
     Undecided,
-    /// The run will read the key again.
+    /// The key may have lost a write, so the run will read it again.
     Unsettled,
 }
 
@@ -29,7 +30,7 @@ pub(super) struct Selection {
     anomalies: HashSet<Option<String>>,
 }
 
-/// The facts about one key, after its check.
+/// The result of checking one key's ops.
 pub(super) struct KeyResult<'a> {
     pub(super) key: &'a Option<Key>,
     pub(super) assessment: &'a Assessment,
@@ -40,7 +41,8 @@ pub(super) struct KeyResult<'a> {
 }
 
 impl Selection {
-    /// Counts a key, and returns whether to keep it. The final reads begin at the line `final_reads`.
+    /// Counts a checked key, and returns true if its ops should be kept for the final check. `final_reads` is
+    /// the history index at which the final reads begin.
     pub(super) fn add(&mut self, result: &KeyResult<'_>, final_reads: u64) -> bool {
         let reason = match &result.assessment.verdict {
             Verdict::Invalid { witness } if witness.prefix_ends < final_reads => Some(Reason::Violation),
@@ -87,7 +89,7 @@ impl Selection {
         )
     }
 
-    /// Returns a caveat if the final check doesn't get every undecided key.
+    /// Returns a warning if there were too many undecided keys to pass them all to the final check.
     pub(super) fn caveat(&self) -> Option<String> {
         let undecided = self.counts[Reason::Undecided as usize];
         (undecided > MAX_KEYS).then(|| format!("the checker could not decide {undecided} keys in time"))

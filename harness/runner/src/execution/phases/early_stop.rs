@@ -3,7 +3,7 @@
 //!
 //! A read that misses a write doesn't show whether the write is lost. So after a violation the run stops
 //! writing, heals the cluster and does its final reads. No write may happen in between, because it could
-//! replace the one that was missed.
+//! overwrite the missed write.
 
 use std::time::{Duration, Instant};
 

@@ -52,8 +52,8 @@ impl Run {
             return Ok(());
         }
 
-        // Checking for cancellation afterwards is enough, because this call returns promptly once the run is
-        // cancelled.
+        // Wait for the cluster to serve clients. This returns promptly if the run is cancelled, so check for
+        // cancellation afterwards.
         self.prepare_final_reads(cluster, drive, recorder).await?;
         if self.cancel.is_cancelled() {
             return self
@@ -72,8 +72,8 @@ impl Run {
             return self.interrupt_clients("interrupted during the final reads".to_owned(), recorder);
         }
 
-        // Run these checks even after an early stop. They can find further bugs, which must still be reported
-        // if `--ignore` matches the first one.
+        // Compare the nodes' data and evaluate the invariants even after an early stop. They can reveal
+        // further bugs, which must be reported if `--ignore` matches the first violation.
         if self.ending.failings.disagreement.is_none() {
             let nodes = cluster.addresses();
             let compared = self.cancel.run_until_cancelled(self.system.protocol().disagreement(&nodes)).await;
@@ -183,7 +183,8 @@ impl Run {
 
     /// Runs the final reads. If any are missing, the verdict can't be *valid*.
     async fn read_all(&mut self, drive: &mut Drive<'_>, recorder: &Recorder) -> Result<(), Error> {
-        // A cancelled phase leaves ops open, so no other phase can follow it.
+        // Skip the final reads if the run was cancelled, because ops from the cancelled phase may still be in
+        // flight.
         if self.cancel.is_cancelled() {
             return Ok(());
         }

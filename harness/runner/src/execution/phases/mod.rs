@@ -329,7 +329,7 @@ impl Run {
         let overflow = cluster.mounted.overflows().next();
         self.ending.harness_failure = self.ending.own_failure.clone().or(overflow).or(cluster.breakdown());
 
-        // Stop the nodes, and undo what would outlive them.
+        // Stop the nodes, and clean up any custom faults, containers and external test data.
         let left = self.stop(&mut cluster).await.err();
         self.ending.notes.extend(left);
         self.ending.left = self.cleanup.finish().await;
@@ -399,7 +399,7 @@ impl Run {
         if self.settings.layout.follows_leader {
             drive.follow(observer.leader.clone());
         }
-        // Scripted ops have fixed times, so a script gets no warm-up.
+        // Warm up client programs, unless the run replays a script, whose ops have fixed times.
         let warms_up = protocol.starts_programs() && self.settings.overrides.script.is_none();
         if warms_up && !self.warm_up(&mut drive, recorder).await? {
             return Ok(cluster);
@@ -527,7 +527,7 @@ impl Run {
     }
 
     /// True if the run should stop at the first node crash. That requires `--fail-fast`, crashes that count
-    /// as violations, and a chain of faults.
+    /// as violations, and a generated chain of faults.
     fn ends_at_crash(&self) -> bool {
         let Settings { plan, overrides, faults, .. } = &self.settings;
         plan.fail_fast && overrides.fails_on_crash && faults.chain().is_some()

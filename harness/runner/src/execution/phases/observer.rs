@@ -22,7 +22,7 @@ const QUICK_ROUND: Duration = Duration::from_millis(25);
 pub(super) struct Observer {
     /// The leader of the default role, which is the leader of the cluster.
     pub(super) leader: watch::Receiver<Leadership>,
-    /// The leaders of the other roles that have one.
+    /// The name and current leader of each other role that has a leader.
     pub(super) other_roles: Vec<(String, watch::Receiver<Leadership>)>,
     pub(super) leaders: Leaders,
     _tasks: Vec<AbortOnDropHandle<()>>,
@@ -53,8 +53,8 @@ impl Observer {
             roles.as_slice().iter().filter(|role| role.has_leader() && *role != roles.default_role());
         let other_roles = others.map(|role| (role.name().to_owned(), watch_role(role))).collect();
 
-        // Clients that follow the leader need one for their first op. Startup just saw a leader, so this wait
-        // is usually short.
+        // If clients send all ops to the leader, wait until a leader is known. Startup just saw a leader, so
+        // this wait is usually short.
         if cluster.layout.follows_leader {
             let is_known = leader.wait_for(|leadership| leadership.leader.is_some());
             let limit = cluster.layout.timeouts.for_start();

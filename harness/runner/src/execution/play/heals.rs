@@ -17,7 +17,7 @@ use crate::execution::findings::{FaultReport, Standing};
 /// The polling interval for unfinished heals.
 pub(super) const POLL: Duration = Duration::from_millis(10);
 
-/// A heal that was requested, with the facts for its report.
+/// A heal in progress, with the evidence collected so far for the fault's report.
 pub(super) struct Heal {
     pub(super) active: ActiveFault,
     requested: Time,
@@ -99,7 +99,7 @@ impl Player {
         self.heal_postponed(played)
     }
 
-    /// Finishes the heals that have nothing left to wait for.
+    /// Completes and records the heals that are no longer waiting for a node to restart.
     pub(in crate::execution) fn finish_heals(&mut self, played: &mut Played) -> Result<(), Error> {
         for heal in &mut played.heals {
             self.cluster.retain_starting(&mut heal.starting);
@@ -116,7 +116,8 @@ impl Player {
         self.finish_maintenance(played)
     }
 
-    /// Stops waiting for these nodes, because another fault is about to stop them.
+    /// Makes pending heals stop waiting for these nodes to restart, because another fault is about to stop
+    /// them.
     pub(super) fn interrupt_heals(&mut self, nodes: &Nodes, played: &mut Played) -> Result<(), Error> {
         for heal in &mut played.heals {
             heal.starting.retain(|node| !nodes.contains(node));

@@ -19,7 +19,7 @@ use crate::execution::findings::{OwnFaultReport, Standing};
 use crate::execution::own_faults;
 use crate::execution::recorder::ClientState;
 
-/// The `f` of the history lines that end a maintenance step.
+/// The op name (`f`) of the history lines that end a maintenance step.
 const HEAL: &str = "heal-maintenance";
 
 /// How long a command may keep running after its step's scheduled end, before it is killed.
@@ -154,7 +154,7 @@ impl Player {
         Ok(())
     }
 
-    /// Reports the steps that have ended.
+    /// Records the result of each maintenance step that has ended, in the history and the report.
     pub(super) fn finish_maintenance(&self, played: &mut Played) -> Result<(), Error> {
         let now = self.recorder.time();
         while let Some(index) = played.maintenance.active.iter().position(|command| command.has_ended(now)) {

@@ -24,7 +24,7 @@ impl fmt::Display for Limit {
     }
 }
 
-/// The memory of this process at one moment, in bytes.
+/// This process's used and available memory in bytes, and the limit that determines the available amount.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Memory {
     pub(super) used: u64,
@@ -33,8 +33,8 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    /// Reads the figures from `proc` and `sys` under `root`. Returns `None` if the kernel doesn't report
-    /// them.
+    /// Reads the memory usage and limits from the `proc` and `sys` directories under `root`. Returns `None`
+    /// if the kernel doesn't report them.
     pub(super) fn read(root: &Path) -> Option<Memory> {
         let read = |name: &str| read_to_string(root.join("proc").join(name)).unwrap_or_default();
         let status = read("self/status");

@@ -172,7 +172,7 @@ impl Container {
         let failure = match (ended, state.phase) {
             (Err(error), _) => Some(format!("cannot run the service {name}: {error}")),
             (Ok(_), Phase::Exited(status)) if self.service().is_one_shot => {
-                // The output was redacted when it was written.
+                // Quote the output as it is, because secrets were redacted when it was written.
                 let output = self.output.files().map(|file| excerpt(&file, str::to_owned)).join("\n");
                 Some(format!(
                     "the one-shot service {name} failed ({}); its output:\n{}",
@@ -227,7 +227,7 @@ impl Container {
         if state.must_end {
             return Ok(None);
         }
-        // Attach first, or the first lines would be lost.
+        // Attach to the container's output before starting it, or its first lines would be lost.
         let stream = self.engine.post_for_stream(
             &self.path("attach?stream=1&stdout=1&stderr=1"),
             &Value::Null,

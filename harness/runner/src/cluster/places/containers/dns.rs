@@ -62,7 +62,8 @@ impl Dns {
         let query = Packet::parse(query).ok()?;
         let question = query.questions.first()?.clone();
         let name = question.qname.to_string().to_lowercase();
-        // An alias hides any other container with the same name.
+        // Check the Compose link aliases first, because an alias takes precedence over a container with the
+        // same name.
         let link = links.iter().find(|(_, alias)| alias.eq_ignore_ascii_case(&name));
         let is_named = |entry: &&DnsEntry| match link {
             Some((service, _)) => entry.host.service == *service,

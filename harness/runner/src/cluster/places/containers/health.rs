@@ -117,7 +117,8 @@ impl Probe for ContainerProbe {
     }
 
     fn responds(&self) -> BoxFuture<'_, bool> {
-        // A restarted node that passes its own probe is back, even if its first health check isn't due yet.
+        // Count a restarted node as responding once it passes the inner probe, even if the container's first
+        // health check isn't due yet.
         async { self.inner.responds().await || self.inner.serves().await }.boxed()
     }
 

@@ -1,4 +1,5 @@
-//! Starts the [holders](private_net::HeldHost) that own the containers' network namespaces.
+//! Starts the sidecar containers ([holders](private_net::HeldHost)) that own the services' network
+//! namespaces.
 //!
 //! A holder is a sidecar container, like a Kubernetes pause container. It runs the harness binary, which is
 //! mounted into an empty image along with its shared libraries. So no image has to be pulled, and the user's
@@ -37,7 +38,7 @@ pub(super) struct Holder {
     pub(super) dns: UdpSocket,
 }
 
-/// The image and the mounts that all holders of a run share.
+/// The image and bind mounts for the sidecar (holder) containers that own the services' network namespaces.
 pub(super) struct HolderImage<'a> {
     engine: &'a Engine,
     image: &'a str,

@@ -38,7 +38,7 @@ impl Host {
 
 pub(super) struct Hosts {
     pub(super) all: Vec<Host>,
-    /// The address of the clients.
+    /// The IP address from which the harness's clients connect.
     pub(super) clients: Ipv4Addr,
 }
 

@@ -1,4 +1,4 @@
-//! Runs the nodes as containers, whose only network is the harness's switch.
+//! Runs the nodes as containers, whose only network is the harness's virtual network switch.
 //!
 //! ```text
 //! service   the user's image, in the network namespace of its holder

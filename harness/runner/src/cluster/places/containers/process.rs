@@ -126,7 +126,8 @@ impl NodeProcess for ContainerProcess {
 
     fn wait(&mut self, mut earlier: bool) -> io::Result<Ending> {
         match self.request.take().map(|request| request.join().expect("a request doesn't panic")) {
-            // The container had already exited just before the request.
+            // The engine rejected the request because the container had just exited. Record that it exited
+            // before the fault.
             Some(Err(error)) if error.kind() == ErrorKind::ResourceBusy => earlier = true,
             Some(Err(error)) => return Err(error),
             Some(Ok(_)) | None => {}

@@ -26,7 +26,7 @@ pub(super) fn ports(hosts: &[Host], project: &Project) -> BTreeMap<u16, SocketAd
     ports
 }
 
-/// Returns a task that forwards the connections to this port.
+/// Listens on `127.0.0.1:port`, and returns a task that forwards each connection to `target`.
 pub(super) fn forward(port: u16, target: SocketAddr) -> io::Result<impl Future<Output = ()>> {
     let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
     listener.set_nonblocking(true)?;

@@ -27,7 +27,8 @@ pub(super) struct Stack {
 
 impl Stack {
     pub(super) fn new(engine: &Engine, folder: &Folder, cleanup: Option<&Cleanup>) -> Result<Stack, Error> {
-        // Arrange for the removal before anything exists, because the harness can be killed at any time.
+        // Start the guard that removes the run's containers before creating any, because the harness can be
+        // killed at any time.
         let label = removal::new_label();
         let guard = Guard::start(engine, &label, folder.path());
         let guard =
@@ -150,8 +151,8 @@ impl Stack {
 
 impl Drop for Stack {
     fn drop(&mut self) {
-        // After a failure, the item stays in the cleanup list. The end of the run tries again, and reports
-        // what is left.
+        // Remove the containers. If that fails, leave them on the cleanup list, so that the end of the run
+        // retries and reports any leftovers.
         match (removal::remove_all(&self.engine, &self.label), &self.cleanup) {
             (Ok(()), Some(cleanup)) => drop(cleanup.remove(&self.item())),
             (Err(error), None) => {

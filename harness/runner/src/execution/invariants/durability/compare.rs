@@ -14,7 +14,7 @@ use super::value::quote;
 use super::writes::{Write, Writes};
 use crate::settings::secrets::Secrets;
 
-/// How many writes a finding names as evidence.
+/// The maximum number of writes that a finding lists as evidence.
 const MAX_EVIDENCE: usize = 8;
 /// Common page sizes. A result with exactly this many entries may be paginated.
 const PAGE_SIZES: [usize; 14] = [5, 10, 15, 20, 25, 30, 40, 50, 100, 200, 250, 500, 1_000, 10_000];
@@ -67,7 +67,7 @@ impl Comparison<'_> {
         }
     }
 
-    /// Returns the writes that must appear.
+    /// Returns the writes that must survive: those that were acknowledged and not deliberately removed.
     fn required(&self) -> Vec<&Write> {
         self.acknowledged().filter(|write| !self.writes.removed.contains(&write.id)).collect()
     }
@@ -97,7 +97,7 @@ impl Comparison<'_> {
             return Err(format!("{}, but {why}", self.describe_missing(listing, required, &missing)));
         }
 
-        // A write that some node still has, or may have, is not provably lost.
+        // Call a write lost only if every node was read and none has it. Otherwise, report it only as missed.
         let is_lost =
             |write: &&Write| has_all_nodes && listings.iter().all(|other| other.count(&write.id) == 0);
         let lost = missing.iter().copied().filter(is_lost).collect_vec();
@@ -130,7 +130,7 @@ impl Comparison<'_> {
         )
     }
 
-    /// Returns a reason other than a loss why these writes may be missing.
+    /// Looks for an explanation other than data loss for the `missing` writes, such as a paginated result.
     fn other_explanation(
         &self,
         listing: &Listing,

@@ -1,4 +1,4 @@
-//! The values that identify writes.
+//! Extracts and normalizes the values that identify writes in a durability check, such as order IDs.
 
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ use crate::settings::secrets::Secrets;
 pub(crate) struct Id(String);
 
 impl Id {
-    /// Returns `None` unless the value is a string or a number.
+    /// Normalizes a JSON string or number. Returns `None` for other types.
     pub(crate) fn from_json(value: &Value) -> Option<Id> {
         match value {
             Value::String(text) => Some(Id::from_text(text)),
@@ -37,7 +37,7 @@ impl Id {
     }
 }
 
-/// Quotes a value in a finding. `name` is the name of its field or column.
+/// Formats a value for a finding's message, with secrets redacted. `name` is the name of its field or column.
 pub(super) fn quote(name: &str, text: &str, secrets: &Secrets) -> String {
     let text = if secrets.is_named(name) {
         secrets.register_value(&text.into())

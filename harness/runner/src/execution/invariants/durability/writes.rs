@@ -1,4 +1,4 @@
-//! Collects the writes of a durability rule from the history.
+//! Extracts the writes and deletions that a durability rule applies to from the history.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -37,7 +37,7 @@ pub(super) struct Writes {
     pub(super) unknown_removals: usize,
     /// True if an op counted in `unknown_removals` may have deleted more than one value.
     pub(super) has_unknown_batch: bool,
-    /// The index of each line that begins or ends a fault.
+    /// The history index of each event that begins or ends a fault.
     pub(super) faults: Vec<u64>,
     /// The first reason why some writes can't be checked.
     pub(super) doubt: Option<String>,
@@ -97,8 +97,8 @@ impl Writes {
             }
         }
 
-        // An acknowledged op must have a value, unless an attempt's response was lost. Its retry may then
-        // just return "already done".
+        // If an acknowledged op has no value to look for, the rule can't be decided. Allow that after a lost
+        // response, because the retry may just return "already done".
         let has_lost_response = attempts.iter().any(|attempt| attempt.is_open());
         if acknowledged.is_some() && self.all.len() == start && !has_lost_response {
             self.doubt.get_or_insert_with(|| missing_field(field, invoked));
