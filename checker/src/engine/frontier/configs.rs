@@ -128,7 +128,7 @@ impl<'m, const W: usize> Configs<'m, W> {
 
     /// Inserts a configuration. Returns false if it is dominated by another one, or exceeds `Keep::most`.
     pub(crate) fn insert(&mut self, config: Config<W>, used_sets: &UsedSets<'_>) -> Result<bool, Stop> {
-        let all = &mut self.all;
+        let all = &self.all;
         let read_only = self.read_only;
         let hash = hash_of(&config, read_only);
         let same = |&at: &At| {
@@ -138,8 +138,9 @@ impl<'m, const W: usize> Configs<'m, W> {
         let head = self.groups.find(hash, same).copied();
         let mut at = head.unwrap_or(END_OF_GROUP);
         let mut kept = 0;
+        let mut dominates_others = false;
         while at != END_OF_GROUP {
-            let other = &mut all[at as usize];
+            let other = &all[at as usize];
             at = other.next_in_group;
             if other.dominated {
                 continue;
@@ -148,14 +149,17 @@ impl<'m, const W: usize> Configs<'m, W> {
                 return Ok(false);
             }
             if self.keep.dominates(&config, &other.config, used_sets) {
-                other.dominated = true;
-                self.live -= 1;
+                dominates_others = true;
             } else if other.config.bits == config.bits {
                 kept += 1;
             }
         }
         if kept >= self.keep.most {
             return Ok(false);
+        }
+        // Prune only now, so that a rejected configuration displaces nothing.
+        if dominates_others && let Some(head) = head {
+            self.prune_group(head, &config, used_sets);
         }
         self.make_room()?;
         let new = At::try_from(self.all.len()).map_err(|_| Stop::out_of_memory())?;
@@ -170,6 +174,18 @@ impl<'m, const W: usize> Configs<'m, W> {
             self.groups.insert_unique(hash, new, |&at| hash_of(&all[at as usize].config, self.read_only));
         }
         Ok(true)
+    }
+
+    /// Marks the entries that `config` dominates, in the group that starts at index `at`.
+    fn prune_group(&mut self, mut at: At, config: &Config<W>, used_sets: &UsedSets<'_>) {
+        while at != END_OF_GROUP {
+            let other = &mut self.all[at as usize];
+            at = other.next_in_group;
+            if !other.dominated && self.keep.dominates(config, &other.config, used_sets) {
+                other.dominated = true;
+                self.live -= 1;
+            }
+        }
     }
 
     /// Grows the buffers to fit one more configuration. The new size is charged before the old size is

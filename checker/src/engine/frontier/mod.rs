@@ -44,24 +44,8 @@
 //! still be linearizable, because its open ops could return other results. To find out, search that prefix
 //! separately.
 //!
-//! # Effect of each optimization
-//!
-//! `harness bench checker --ablation` disables the optimizations one at a time. These figures are from one
-//! thread of a 2 GHz Xeon. Each figure is the median time of three runs, relative to the time with all
-//! optimizations enabled, so 2 means twice as slow. A dash means a timeout after ten seconds. For comparison,
-//! the last column shows `wgl`, the classic Wing-Gong-Lowe search.
-//!
-//! | History | No classes | No dominance | No greed | No laziness | No race | All disabled | `wgl` |
-//! |---|---|---|---|---|---|---|---|
-//! | `porcupine-etcd` | 1.3 | 1.2 | 1.8 | 1.0 | 0.84 | – | 23 |
-//! | `cas-1m` | 1.1 | 0.98 | – | 1.4 | 1.0 | – | 1.5 |
-//! | `no-1k-never` | 1.2 | 0.64 | 3.7 | 1.6 | 1.2 | – | – |
-//! | `no-10k-never` | 1.9 | 0.25 | 0.14 | 1.5 | – | – | – |
-//!
-//! The histories `no-1k-never` and `no-10k-never` are designed to be hard to search. The first has 1,000
-//! operations and about 22 timeouts, and the second has 10,000 operations and about 100 timeouts. Each
-//! contains one read of a value that was never written. The dominance optimization makes these two histories
-//! slower to check, but it limits memory use on other histories.
+//! To see the effect of each optimization, run `harness bench checker --ablation`. Dominance can make a
+//! history with many timeouts slower to check, but it limits memory use on other histories.
 
 mod conditions;
 mod configs;

@@ -67,6 +67,8 @@ pub(crate) type Nodes = Vec<(u32, TraceStep)>;
 #[derive(Clone, Copy, Debug)]
 struct Fits<const W: usize> {
     bits: [u64; W],
+    /// The read-only ops whose results are impossible in the state.
+    impossible: [u64; W],
     at: u64,
 }
 
@@ -276,12 +278,11 @@ impl<'a, const W: usize> Sweep<'a, W> {
 
     /// Adds the successors of `from`, trying each open op as the next to take effect.
     fn apply_open_ops(&mut self, acknowledged: usize, from: Config<W>) -> Result<(), Stop> {
-        // `add` has already applied every read-only op that matches this state.
-        let read_only = conditions::read_only(self.open.eager, self.mutant);
-        for bit in bits(without(self.waiting(&from), read_only)) {
+        let impossible = self.fits(from.state)?.impossible;
+        for bit in bits(without(self.waiting(&from), impossible)) {
             let slot = self.open.slots[bit];
             for &state in &self.transitions.next(from.state, slot.class)? {
-                let node = self.node(from.node, TraceStep::Span(slot.span))?;
+                let node = self.node(from.node, TraceStep::Span(slot.span));
                 self.add(acknowledged, Config { bits: with(from.bits, bit), state, node, ..from })?;
             }
         }
@@ -303,7 +304,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
     fn use_unanswered(&mut self, acknowledged: usize, from: Config<W>) -> Result<(), Stop> {
         for class in 0..self.open.unanswered.len() {
             for next in self.after_one_more(class, from)? {
-                let node = self.node(from.node, TraceStep::Unanswered(small(class)))?;
+                let node = self.node(from.node, TraceStep::Unanswered(small(class)));
                 self.add(acknowledged, Config { node, ..next })?;
             }
         }
@@ -324,8 +325,8 @@ impl<'a, const W: usize> Sweep<'a, W> {
                 let route = self.routes.get(number);
                 for state in self.transitions.next(route.state, slot.class)? {
                     if !without.contains(&state) {
-                        let node = self.trace_route(from.node, route)?;
-                        let node = self.node(node, TraceStep::Span(slot.span))?;
+                        let node = self.trace_route(from.node, route);
+                        let node = self.node(node, TraceStep::Span(slot.span));
                         let (bits, used) = (with(from.bits, bit), route.used);
                         self.add(acknowledged, Config { bits, state, used, node })?;
                     }
@@ -375,14 +376,14 @@ impl<'a, const W: usize> Sweep<'a, W> {
     }
 
     /// Adds the steps of a route to the trace.
-    fn trace_route(&mut self, mut node: u32, route: Route) -> Result<u32, Stop> {
+    fn trace_route(&mut self, mut node: u32, route: Route) -> u32 {
         if self.nodes.is_some() {
             let mut steps: SmallVec<[u32; 8]> = self.routes.steps(route).collect();
             while let Some(class) = steps.pop() {
-                node = self.node(node, TraceStep::Unanswered(class))?;
+                node = self.node(node, TraceStep::Unanswered(class));
             }
         }
-        Ok(node)
+        node
     }
 
     /// Returns the configurations after one more unanswered op of this class. The list is empty if all such
@@ -420,10 +421,10 @@ impl<'a, const W: usize> Sweep<'a, W> {
 
     /// Applies the read-only ops whose results match the configuration's state.
     fn apply_read_only(&mut self, config: &mut Config<W>) -> Result<(), Stop> {
-        let fits = self.fits(config.state)?;
+        let fits = self.fits(config.state)?.bits;
         if self.nodes.is_some() {
             for bit in bits(without(fits, config.bits)) {
-                config.node = self.node(config.node, TraceStep::Span(self.open.slots[bit].span))?;
+                config.node = self.node(config.node, TraceStep::Span(self.open.slots[bit].span));
             }
         }
         for (bits, fits) in config.bits.iter_mut().zip(fits) {
@@ -434,42 +435,50 @@ impl<'a, const W: usize> Sweep<'a, W> {
 
     /// Returns the read-only ops whose results match `state`. The bitset is cached until the open ops change.
     #[inline]
-    fn fits(&mut self, state: StateId) -> Result<[u64; W], Stop> {
+    fn fits(&mut self, state: StateId) -> Result<Fits<W>, Stop> {
         match self.fits.get(state as usize) {
-            Some(fits) if fits.at == self.changes => Ok(fits.bits),
+            Some(fits) if fits.at == self.changes => Ok(*fits),
             _ => self.compute_fits(state),
         }
     }
 
     #[inline(never)]
-    fn compute_fits(&mut self, state: StateId) -> Result<[u64; W], Stop> {
+    fn compute_fits(&mut self, state: StateId) -> Result<Fits<W>, Stop> {
         let place = state as usize;
         if place >= self.fits.len() {
             let more = place + 1 + self.fits.len() / 2;
             self.meter.charge((more - self.fits.len()) * size_of::<Fits<W>>())?;
-            self.fits.resize(more, Fits { bits: [0; W], at: u64::MAX });
+            self.fits.resize(more, Fits { bits: [0; W], impossible: [0; W], at: u64::MAX });
         }
-        let mut fits = [0; W];
+        let mut fits = Fits { bits: [0; W], impossible: [0; W], at: self.changes };
         for bit in bits(self.open.eager) {
-            if self.transitions.keeps(state, self.open.slots[bit].class)? {
-                set(&mut fits, bit);
+            // An op that only refines a partly unknown state is in neither set, and is applied like a write.
+            let next = self.transitions.next(state, self.open.slots[bit].class)?;
+            if next.is_empty() {
+                set(&mut fits.impossible, bit);
+            } else if next.contains(&state) {
+                set(&mut fits.bits, bit);
             }
         }
-        self.fits[place] = Fits { bits: fits, at: self.changes };
+        self.fits[place] = fits;
         Ok(fits)
     }
 
     #[inline]
-    fn node(&mut self, before: u32, step: TraceStep) -> Result<u32, Stop> {
-        let Some(nodes) = &mut self.nodes else { return Ok(0) };
+    fn node(&mut self, before: u32, step: TraceStep) -> u32 {
+        let Some(nodes) = &mut self.nodes else { return 0 };
         if nodes.len() == nodes.capacity() {
             let more = nodes.capacity().max(16);
-            self.meter.charge(more * size_of::<(u32, TraceStep)>())?;
+            if self.meter.charge(more * size_of::<(u32, TraceStep)>()).is_err() {
+                // The sweep can still find a violation without a trace.
+                self.stop_tracing();
+                return 0;
+            }
             self.traced += more * size_of::<(u32, TraceStep)>();
             nodes.reserve_exact(more);
         }
         nodes.push((before, step));
-        Ok(small(nodes.len() - 1))
+        small(nodes.len() - 1)
     }
 
     /// Checks the budget every [`STRIDE`] steps, because reading the clock costs more than a step.

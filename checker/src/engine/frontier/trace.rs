@@ -122,7 +122,7 @@ fn order<const W: usize>(
             target.is_none_or(|target| Config { node: config.node, ..target } == *config)
         };
         let mut node = sweep.now.iter().find(same).expect("both passes keep the same configurations").node;
-        let nodes = sweep.nodes.take().expect("the second pass traces");
+        let nodes = sweep.nodes.take().ok_or_else(Stop::out_of_memory)?;
         while nodes[node as usize].1 != TraceStep::Root {
             steps.push(nodes[node as usize].1);
             node = nodes[node as usize].0;

@@ -51,15 +51,6 @@ impl<'a> Transitions<'a> {
         })
     }
 
-    /// Returns true if an op of this class can return its result in `state`, and leave the state unchanged.
-    #[inline]
-    pub(crate) fn keeps(&mut self, state: StateId, class: ClassId) -> Result<bool, Stop> {
-        match self.cached(state, class) {
-            Some(code) if code == NONE || code < SEVERAL => Ok(code == state),
-            _ => Ok(self.next(state, class)?.contains(&state)),
-        }
-    }
-
     /// Returns the encoded transition, if it has been computed.
     #[inline]
     fn cached(&self, state: StateId, class: ClassId) -> Option<u32> {

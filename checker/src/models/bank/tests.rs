@@ -178,3 +178,14 @@ fn overdraft_is_valid_where_allowed() {
     assert_eq!(verdict_of(&bank(generous), &history::<Op>(lines)), "valid");
     assert_ne!(check_lines(lines), "valid");
 }
+
+/// Such a transfer changes no balance, but it does refine the state of a bank with unknown accounts.
+#[test]
+fn frontier_accepts_a_transfer_that_moves_nothing() {
+    let setup = crate::Setup { engine: crate::Choice::Frontier, ..crate::Setup::default() };
+    for transfer in [r#"{"from":0,"to":0,"amount":1}"#, r#"{"from":0,"to":1,"amount":0}"#] {
+        let history = history::<Op>(&format!("0 transfer {transfer}\n0 ! null = true"));
+        let verdict = bank(Bank::UNKNOWN).with(setup).check(&history, &Budget::default());
+        assert!(matches!(verdict, Verdict::Valid { .. }), "{transfer}: {verdict:?}");
+    }
+}
