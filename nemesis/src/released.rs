@@ -56,7 +56,7 @@ impl Bite {
     }
 }
 
-/// The predecessor of [`effect_of`].
+/// Reports whether a fault had an observable effect. Kept for compatibility: use [`effect_of`] instead.
 pub fn bite(fault: &Fault, injected: &Evidence, healed: &Evidence, met: Met) -> Bite {
     match effect_of(fault, injected, healed, met) {
         Effect::Observed(because) => Bite::Bit(because),

@@ -116,7 +116,7 @@ impl LogLine {
     }
 }
 
-/// The source of a log line.
+/// The kind of a log line: node output, a harness event, or a placeholder for omitted output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]

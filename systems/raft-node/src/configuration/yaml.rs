@@ -36,7 +36,8 @@ pub(super) fn load(text: &str) -> Result<Value, ScanError> {
         }
     }
     let document = loader.value(0)?;
-    // Read one more event, so that the parser reports any trailing text as a syntax error.
+    // Read the end of the document, so that the parser reports a malformed token right after the value. Other
+    // trailing text, such as a second document, is ignored.
     loader.parser.next_token()?;
     Ok(document)
 }

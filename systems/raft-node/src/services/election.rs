@@ -108,8 +108,9 @@ impl Api {
 fn withdrawal(name: &[u8], own: &KeyValue) -> Txn {
     let mut step = Step::DeleteRange(delete(own.key.clone()));
     if own.version > 1 {
-        // An earlier call may have told its client that it is the leader, so only delete the key if an older
-        // key exists.
+        // An earlier call wrote this key too, and may have told its client that it won the election. The
+        // candidate with the oldest key is the leader, so delete this key only if another candidate's is
+        // older.
         let none_is_older = Condition {
             keys: candidates(name),
             comparison: Comparison::Greater,
