@@ -182,7 +182,7 @@ impl Timers {
 #[doc(hidden)]
 #[expect(clippy::needless_pass_by_value, reason = "the signatures are released")]
 impl Store {
-    /// Returns the effects that recreate all strings and hashes.
+    /// Returns the effects that recreate all strings and hashes in database 0.
     pub fn effects(&self) -> impl Iterator<Item = Effect> {
         self.mutations().into_iter().filter_map(to_effect)
     }

@@ -177,7 +177,7 @@ impl Store {
         }
     }
 
-    /// Returns a key's value, even if the key has expired and is waiting to be removed.
+    /// Returns the value of a key in database 0, even if the key has expired and is waiting to be removed.
     pub fn value(&self, key: &[u8]) -> Option<&[u8]> {
         Some(self.keys.get(self.keys.find(key)?).value())
     }

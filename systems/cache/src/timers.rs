@@ -33,7 +33,7 @@ const STALL_THRESHOLD: Duration = Duration::from_millis(75);
 const DRAIN_TIME: Duration = Duration::from_millis(1200);
 /// The shorter wait that replaces `DRAIN_TIME` if no peer is responsive.
 const ISOLATED_DRAIN_TIME: Duration = Duration::from_millis(200);
-/// The number of expired keys that each tick removes from each shard. A server removes the rest with
+/// The maximum number of expired keys that each tick removes from each shard. A server removes the rest with
 /// [`Node::expire_backlog`], under a time budget.
 const EXPIRATIONS_PER_TICK: usize = 20;
 

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use crate::alarm::Alarm;
 use crate::lease::LeaseCommand;
 
-/// A number that counts the store's changes. A new store has revision 1; 0 or less in a request means the
-/// latest.
+/// A number that counts the changes to the store's keys. A new store has revision 1; 0 or less in a request
+/// means the latest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Revision(pub i64);
 

@@ -5,8 +5,8 @@
 //! reading a key's current value. Clients must be able to write *only if a key hasn't changed since they read
 //! it*, and to read *an earlier state*.
 //!
-//! The store therefore uses multi-version concurrency control. Each command that changes the store gets the
-//! next [`Revision`], and all changes in a transaction share that revision. Each key keeps its past versions
+//! The store therefore uses multi-version concurrency control. Each command that changes keys gets the next
+//! [`Revision`], and all changes in a transaction share that revision. Each key keeps its past versions
 //! ([`KeyHistory`]), so a client can read the state at any revision that hasn't been compacted. A deletion is
 //! stored as a special version, called a tombstone.
 //!
@@ -24,8 +24,8 @@
 //! [`apply`](raft::StateMachine::apply), and change nothing. Use [`Store::digest`] to compare replicas.
 //!
 //! A [`watch`] streams changes to a client as events. Keys attached to a [`Lease`] are deleted when the lease
-//! expires. An active [`Alarm`] blocks writes. The history stays in memory until a client or a [`Compactor`]
-//! compacts it. The [`auth`] module adds users and permissions.
+//! expires. An active [`Alarm`] blocks some requests, such as puts. The history stays in memory until a
+//! client or a [`Compactor`] compacts it. The [`auth`] module adds users and permissions.
 //!
 //! In two cases, etcd's behavior differs from its documentation, and this store follows the documentation:
 //!

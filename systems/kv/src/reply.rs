@@ -122,8 +122,8 @@ pub struct TxnAnswer {
     pub answers: Vec<(Revision, Answer)>,
 }
 
-/// The reason why a request was rejected. The messages match etcd's exactly, because its clients compare
-/// them.
+/// The reason why a request was rejected. Except for `Malformed`, the messages match etcd's exactly, because
+/// its clients compare them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum Refusal {
     /// A key is empty.

@@ -136,8 +136,8 @@ impl Store {
         self.changes.behind(move |change| change.revision <= revision)
     }
 
-    /// A hash of the whole state. It is equal on replicas with equal states, and almost certainly different
-    /// otherwise.
+    /// A hash of the revisions, key histories, changes, leases and alarms. It is equal on replicas with equal
+    /// states, and almost certainly different if any of those parts differ.
     pub fn digest(&self) -> u64 {
         let mut digest = Digest::new();
         digest.number(self.revision.0.cast_unsigned());

@@ -45,7 +45,7 @@ pub(crate) struct Mark {
     memory: u64,
 }
 
-/// A change of one field.
+/// A change of one field, or the removal of a whole record.
 #[derive(PartialEq, Debug)]
 pub(crate) enum Change {
     Set(Value),
@@ -139,7 +139,8 @@ impl<'a> Changes<'a> {
     /// Emits an event. It is appended to the output stream of the projection, exactly once.
     ///
     /// # Errors
-    /// The data cannot be expressed as JSON, is too large, or the type is invalid.
+    /// The data cannot be expressed as JSON, the type is invalid, or the input event has emitted too many
+    /// events or bytes.
     pub fn emit(&mut self, kind: &str, data: &impl Serialize) -> Result<(), String> {
         if self.emits {
             let data = serde_json::to_vec(data).map_err(|why| why.to_string())?;

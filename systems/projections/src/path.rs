@@ -11,7 +11,7 @@ use crate::value::Value;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Path {
     source: Source,
-    /// The path as it was written.
+    /// The path as it was written. For a string literal, the leading `=` is removed.
     text: String,
 }
 
@@ -96,7 +96,7 @@ impl Path {
         self.source == Source::Constant
     }
 
-    /// The path as it was written.
+    /// The path as it was written. For a string literal, the leading `=` is removed.
     pub(crate) fn text(&self) -> &str {
         &self.text
     }

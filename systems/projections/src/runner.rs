@@ -125,7 +125,8 @@ impl<S: Storage> Runner<S> {
     /// schedule of automatic state files.
     ///
     /// # Errors
-    /// The version is gone or has stopped, or the file cannot be written.
+    /// The version is gone or has stopped, its output stream contains an event that it didn't emit, or the
+    /// file cannot be written.
     pub fn snapshot(&self, id: &Id) -> Result<u64, SnapshotError> {
         let Running { fold, outbox, .. } = self.running.get(id).ok_or(SnapshotError::Gone)?;
         if let Some(failure) = fold.failure() {

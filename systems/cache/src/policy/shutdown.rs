@@ -7,7 +7,8 @@
 //! * The node holds no shards. It exits immediately, and no data is lost.
 //! * No other node can take its copies, but each of its shards has a member that keeps running. The node
 //!   exits after `GIVE_UP_TIMEOUT`, and the data survives with fewer copies.
-//! * All running nodes are shutting down. The node exits within `RESTART_GRACE`, and the data is lost.
+//! * All running nodes are shutting down. The node exits within `RESTART_GRACE`, and the data is lost. A
+//!   crashed peer counts as running until it has been silent for `GIVE_UP_TIMEOUT`.
 //! * No peer responds. The node exits after `GIVE_UP_TIMEOUT`, and the data is lost unless an unreachable
 //!   member survives.
 //!

@@ -99,7 +99,7 @@ pub enum Action {
         last: bool,
     },
     /// An eviction request. All shards that the sender holds must shrink by this many parts per million to
-    /// fit in its memory. Only sent if there is a memory limit.
+    /// fit in its memory. A value of 0 withdraws the previous request.
     Shrink(u32),
     /// A pub/sub message for the receiver's subscribers. It isn't tied to a shard, and requires cluster
     /// feature level 2.

@@ -142,8 +142,9 @@ struct Holding {
     /// In async mode, the last batch that all members had acknowledged when this process last stopped being
     /// the shard's primary.
     ended_with: u64,
-    /// In async mode, the last batch whose writes may have been lost, because this process stopped being the
-    /// primary before all members had acknowledged the batch.
+    /// In async mode, the last batch of an older primary term whose writes may have been lost, because that
+    /// term ended before all members had acknowledged the batch. The most recently ended term is tracked by
+    /// `ended` and `ended_with` instead.
     unsure: u64,
 }
 
@@ -269,7 +270,7 @@ pub enum Fault {
         from: NodeId,
         /// The last record that this process has.
         has: u64,
-        /// The record number at which the sender's data resumes.
+        /// The record number at which the sender's data resumes, or the piece number for a copy.
         next: u64,
     },
     /// Another process has registered as the same node.
@@ -417,7 +418,8 @@ impl Node {
         self.changed + self.copy_on_write_bytes()
     }
 
-    /// Returns the locally stored value of a key, even if the key has expired and is waiting to be removed.
+    /// Returns the locally stored value of a key in database 0, even if the key has expired and is waiting to
+    /// be removed.
     pub fn value(&self, key: &[u8]) -> Option<&[u8]> {
         self.shards[self.shard_of(key)].data.as_ref()?.store.value(key)
     }

@@ -29,8 +29,8 @@ const NOT_ENABLED: &str = "TRYAGAIN lists, sets and sorted sets are not enabled 
 pub enum Refusal {
     /// The client gets this error.
     Error(String),
-    /// The command should be retried after the next tick. Its shard is being handed over, or writes are
-    /// throttled until a copy or an eviction catches up.
+    /// The command should be retried after the next tick. Its shard is paused for a change of primary, or
+    /// writes are throttled until a copy or an eviction catches up.
     Later,
 }
 

@@ -94,7 +94,7 @@ pub(super) enum Use {
 /// The initial LFU counter. It gives a new entry a chance to be used before it is evicted.
 const NEW: u8 = 5;
 
-/// All entries of a store.
+/// All entries of one database.
 #[derive(Debug, Default)]
 pub(super) struct Entries {
     classes: Vec<Class>,

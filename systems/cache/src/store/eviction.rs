@@ -7,7 +7,8 @@ use super::Millis;
 use super::entries::{AccessStamp, Place, Use};
 use super::table::Table;
 
-/// The number of keys sampled per eviction. The least recently or least frequently used sample is evicted.
+/// The number of keys sampled per LRU or LFU eviction. The least recently or least frequently used sample is
+/// evicted.
 const SAMPLES: usize = 10;
 
 /// A limit for the memory of a store.

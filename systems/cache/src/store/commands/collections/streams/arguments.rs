@@ -9,7 +9,7 @@ use crate::store::commands::collections::is;
 
 const INVALID_ID: Refused = Refused::Other("ERR Invalid stream ID specified as stream command argument");
 
-/// Approximate trimming removes only whole batches of this many entries, as Redis does by default.
+/// Approximate trimming removes only whole batches of up to this many entries, as Redis does by default.
 const BATCH_ENTRIES: usize = 100;
 /// The size in bytes at which a trimming batch ends early, so that a stream of large entries stays close to
 /// its `MAXLEN` or `MINID` threshold.
