@@ -1,5 +1,5 @@
-//! Checks that crates depend only on lower layers, and that pure crates do no I/O. [`modules`] checks the
-//! layers inside `runner` and the CLI.
+//! Checks that crates depend only on lower layers, and that pure crates don't depend on I/O packages.
+//! [`modules`] checks the layers inside `runner` and the CLI.
 //!
 //! The rules come from the tables in `contributing/architecture.md`, so the page cannot go out of date.
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]

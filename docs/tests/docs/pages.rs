@@ -11,7 +11,8 @@ pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-/// The manual pages, the README, the page for contributors and the list of Raft tests, with their text.
+/// The manual pages, the READMEs of the project and the harness, the page for contributors and the list of
+/// Raft tests, with their text.
 pub(crate) fn pages() -> Vec<(PathBuf, String)> {
     let others =
         ["README.md", ".github/CONTRIBUTING.md", "harness/README.md", "systems/raft/tests/README.md"];

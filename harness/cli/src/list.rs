@@ -80,7 +80,7 @@ fn systems() -> Vec<Row> {
     catalogue::names().into_iter().map(row).collect()
 }
 
-/// The options of all systems, for `--set`.
+/// The options of the catalog systems, for `--set`.
 fn options() -> Vec<Row> {
     let mut rows = Vec::new();
     for entry in catalogue::entries() {

@@ -10,8 +10,8 @@ use itertools::Itertools as _;
 use nemesis::{AnySchedule, AnyStep, End, Sever, Span, Start, Time, Wait};
 
 const FACTOR: u32 = 20;
-/// The minimum time to hold a connection after a lost request or response. The original fault often resets
-/// the connection quickly, which would never trigger a timeout.
+/// The minimum time to hold a connection after a lost request or response, as far as `MAX_TOTAL` allows. The
+/// original fault often resets the connection quickly, which would never trigger a timeout.
 const MIN_HOLD_TIME: Duration = Duration::from_secs(10);
 const MAX_LENGTH: Duration = Duration::from_mins(1);
 /// The total duration to divide among all lengthened faults. An unreduced run can have dozens of faults, and

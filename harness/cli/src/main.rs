@@ -2,8 +2,8 @@
 //!
 //! The binary also contains the built-in servers, and uses `argv[0]` to decide which program to run. For
 //! example, the runner starts a Raft node by running this binary under the name `raft-node`. A run therefore
-//! needs only this one file, and always tests the servers from the same build. Under the name `maelstrom`,
-//! the binary acts as `harness maelstrom`.
+//! needs only this one file, and by default tests the servers from the same build. Under the name
+//! `maelstrom`, the binary acts as `harness maelstrom`.
 //!
 //! A panic means that the harness itself failed, so it has its own exit code, which no verdict uses.
 //!

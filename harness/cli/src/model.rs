@@ -124,7 +124,8 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Searches one profile after the other, up to the first violation.
+    /// Searches one profile after the other. Stops at the first violation, at the time limit, or if
+    /// interrupted.
     fn run(&self, output: &Output) -> Result<Vec<Searched>, Refusal> {
         let started = Instant::now();
         let board = Board::new();
@@ -173,8 +174,8 @@ impl Search<'_> {
             if output.verbose {
                 output.print(&table::total(searched))?;
             }
-            // Print the counterexample even without `--verbose`, because a search can take hours and doesn't
-            // save it.
+            // Print the counterexample even without `--verbose`, because a search can take a long time and
+            // doesn't save it.
             output.print(&counterexample.map(table::Counterexample::path).unwrap_or_default())?;
             let script = counterexample.map(table::Counterexample::script_text).unwrap_or_default();
             output.print_summary(&script, &self.summary(searched))?;

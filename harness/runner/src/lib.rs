@@ -21,9 +21,10 @@
 //! * [`execute`](mod@execute) ties these parts together, and [`heal()`] cleans up after a run that was
 //!   killed.
 //!
-//! If the system under test misbehaves, this crate doesn't return an error. It records the behavior in the
-//! history, where the checkers find it. An [`Error`] means that the user's input is invalid, or that the
-//! harness or the machine failed. The run then ends without a verdict.
+//! If the system under test misbehaves after its first startup, this crate doesn't return an error. It
+//! records the behavior in the history, where the checkers find it. An [`Error`] means that the user's input
+//! is invalid, that the cluster didn't start, or that the harness or the machine failed. The run then ends
+//! without a verdict.
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "bench")]

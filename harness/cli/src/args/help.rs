@@ -23,7 +23,8 @@ const GROUPS: &[(&str, &[&str])] = &[
 const WORKLOAD: &str = "Workload and checks";
 const OUTPUT: &str = "Output";
 
-/// The help headings in display order, each with its flags. Any other flag is listed under "Options".
+/// The help headings in display order, each with its flags. `heading_of` adds the flags of workloads and
+/// report formats. Any other flag is listed under "Options".
 const HEADINGS: &[(&str, &str)] = &[
     ("System", "system nodes node-count bin set bug check"),
     (

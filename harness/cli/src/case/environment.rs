@@ -39,7 +39,8 @@ pub(crate) struct Environment {
 }
 
 /// Returns the environment variables for a run in virtual time: the current `variables` without those in
-/// `REMOVED`. For a replay, the variables in `RESTORED` get their `recorded` values.
+/// `REMOVED`. For a replay, the variables in `RESTORED` get their `recorded` values. `TZ` is set to UTC, and
+/// `PATH` is padded.
 pub(crate) fn variables_for_run(mut variables: Variables, recorded: Option<&Environment>) -> Variables {
     variables.retain(|name, _| !is_listed(REMOVED, &name.to_string_lossy()));
     if let Some(recorded) = recorded {

@@ -31,7 +31,7 @@ pub(super) fn prove_or_load(
     })?;
     let torn = reader.torn();
     let started = Instant::now();
-    // The HTML report shows every transaction, so it needs the unpacked history.
+    // The HTML report needs the unpacked history.
     let proven = if args.html.is_some() { None } else { check.prove(&packed, budget) };
     let Some(verdict) = proven else {
         let history = History { torn, ..packed.unpack() };

@@ -1,8 +1,8 @@
 //! Suggests what a user meant by an unknown flag or command.
 //!
 //! clap suggests any name with enough letters in common, such as `--isolation` for `--duration`. A wrong
-//! suggestion is worse than none, so this module replaces clap's. It suggests only a known synonym, or a name
-//! that differs by a typo.
+//! suggestion is worse than none, so this module replaces clap's. It suggests only a known synonym, a name
+//! that differs by a typo, or a name that the user abbreviated.
 
 use std::ffi::OsString;
 

@@ -30,7 +30,8 @@ pub(crate) struct LastWords {
 }
 
 impl LastWords {
-    /// The last fatal line or panic in these files, or else the last line of the first file that has one.
+    /// Returns the last fatal line or panic of the first file that has one. If no file has one, returns the
+    /// last line of the first file with any output.
     ///
     /// The output passes through `redact` before any line is shortened.
     pub(crate) fn read(files: &[&Path], redact: impl Fn(&str) -> String) -> Option<LastWords> {

@@ -75,7 +75,7 @@ pub struct Report {
     pub folder: PathBuf,
     /// Node failures that don't show in the clients' results, such as crashes or diverged replicas.
     pub failings: Failings,
-    /// All faults that were injected and healed, and whether they had an effect.
+    /// The built-in faults that were injected and healed, and whether they had an effect.
     #[serde(serialize_with = "with_texts")]
     pub faults: Vec<FaultReport>,
     /// All faults that could not be injected, each with the reason.

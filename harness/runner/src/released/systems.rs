@@ -17,8 +17,8 @@ use crate::registry;
 use crate::settings::plan::Plan;
 use crate::systems::find;
 
-/// The names of the built-in protocols. The `command` protocol, which runs a user's client program, is not
-/// included.
+/// The names of the built-in database protocols. The `http` and `command` protocols, which a system file
+/// configures, are not included.
 pub const PROTOCOLS: [&str; 5] = ["etcd", "redis", "kurrent", "postgres", "mysql"];
 
 /// Returns the protocol with this name.

@@ -165,8 +165,8 @@ fn count_writes<O: Operation>(checked: &Checked, history: &History<O, O::Ret>, i
     }
 }
 
-/// Returns the observed leaders over time. The result is empty if there is only one node, or if the run
-/// doesn't observe the leader.
+/// Returns the observed leaders over time. The result is empty if the default role has only one node, or if
+/// the run doesn't observe the leader.
 fn observed(leadership: &[(Time, Option<NodeId>)], layout: &Layout) -> Leadership {
     if layout.leader != LeaderSource::Observed || layout.roles.default_role().nodes().len() == 1 {
         return Leadership::default();

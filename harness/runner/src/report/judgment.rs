@@ -1,9 +1,9 @@
 //! Decides the verdict of a run from its findings and doubts. A *doubt* is a reason why the run is
 //! inconclusive, for example that no fault had an effect.
 //!
-//! A violation makes a run *invalid*, whatever else went wrong. Without a violation, any doubt makes it
-//! *unknown*. A crash or a hang doesn't contradict the history. It is reported as a finding, but only makes
-//! the run *unknown*, unless the user passes `--fail-on-crash`.
+//! A violation makes a run *invalid*, unless the harness itself failed or the system was allowed to lose its
+//! data. Without a violation, any doubt makes it *unknown*. A crash or a hang doesn't contradict the history.
+//! It is reported as a finding, but only makes the run *unknown*, unless the user passes `--fail-on-crash`.
 
 use std::time::Duration;
 

@@ -38,7 +38,7 @@ pub use crate::released::again;
 #[doc(hidden)]
 pub use crate::released::results::{Report, Results};
 
-/// The statistics of a run. They don't affect the verdict.
+/// The statistics of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Figures {

@@ -12,7 +12,8 @@ use crate::settings::layout::Layout;
 use crate::settings::secrets::Secrets;
 
 impl Error {
-    /// Converts this error to a finding if the system under test crashed or hung during its first startup.
+    /// Converts this error to a finding if the system under test crashed during its first startup, or if a
+    /// built-in system never became ready.
     ///
     /// A node that dies from a fatal signal or a panic has crashed. Any other error exit is how a server
     /// [rejects a setting](Error::is_rejected_setting).

@@ -28,7 +28,8 @@ const GRACE: Duration = Duration::from_secs(1);
 /// least `MIN_OTHERS` of them.
 const USUAL_PERCENT: usize = 80;
 const MIN_OTHERS: usize = 3;
-/// The report mentions a fault if its score is at least this percentage of the best score.
+/// The report mentions a fault for its timing only if its score is at least this percentage of the best
+/// score.
 const CITED_PERCENT: usize = 45;
 const MAX_CITED: usize = 3;
 

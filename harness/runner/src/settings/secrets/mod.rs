@@ -189,7 +189,8 @@ impl Secrets {
         }
     }
 
-    /// Returns the text with all known secrets replaced.
+    /// Returns the text with known secrets and passwords replaced. Short secrets from ops and weak passwords
+    /// such as `2024` are kept.
     pub(crate) fn concealed(&self, text: &str) -> String {
         let found = self.lock().matcher.find(text);
         self.replace(text, found)

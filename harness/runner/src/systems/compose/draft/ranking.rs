@@ -1,8 +1,8 @@
 //! Guesses which role of a Compose project clients should connect to, and with which port and protocol.
 //!
 //! An application with a port usually outranks a database. A proxy ranks just below the service behind it,
-//! unless it is the only published way to reach an application. Tools and read replicas come last, and are
-//! dropped if anything else exists.
+//! unless it is the only published way to reach an application, or a web server next to a single database
+//! server. Tools and read replicas come last, and are dropped if anything else exists.
 
 use std::cmp::Reverse;
 
