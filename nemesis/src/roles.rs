@@ -120,7 +120,8 @@ impl Roles {
         self.all.iter().flat_map(|role| role.nodes.iter().copied()).collect()
     }
 
-    /// Returns the roles that allow this kind. `None` means a user-defined fault, which every role allows.
+    /// Returns the roles that allow this kind. `None` means a fault without a `Kind` variant, such as a
+    /// user-defined fault, and selects every role.
     pub(crate) fn that_allow(&self, kind: Option<Kind>) -> impl Iterator<Item = &Role> {
         self.all.iter().filter(move |role| kind.is_none_or(|kind| role.allows(kind)))
     }

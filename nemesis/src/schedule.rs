@@ -259,7 +259,7 @@ impl Schedule {
         self.steps.iter().map(done).collect()
     }
 
-    /// When the last fault is healed, if that is known in advance.
+    /// Returns `until` if it is set, and otherwise the time of the last heal, if that is known in advance.
     pub fn last(&self) -> Option<Time> {
         last_heal(self.until, self.random.as_ref(), self.steps.iter().map(Step::until))
     }
@@ -276,7 +276,8 @@ fn aim_at_packets<'a>(aims: impl Iterator<Item = &'a mut Aim>, seed: u64) {
     }
 }
 
-/// Returns the time of the last heal, if it is known. `ends` yields each explicit step's end time, if known.
+/// Returns `until` if it is set, and otherwise the time of the last heal, if known. `ends` yields each
+/// explicit step's end time, if known.
 fn last_heal(
     until: Option<Time>,
     random: Option<&RandomFaults>,

@@ -170,8 +170,8 @@ impl RequestTraps {
         self.planner.on_release(id);
     }
 
-    /// Returns each distinct request that was seen after its sender's startup, with the number of faults
-    /// injected into it.
+    /// Returns each distinct request in the catalog, with the number of faults injected into it. Requests
+    /// during the sender's startup are only added to the catalog if a step is waiting for them.
     pub fn counts(&self) -> Vec<RequestCounts> {
         self.catalog.counts()
     }

@@ -49,7 +49,7 @@ impl Kind {
     /// All kinds, in display order.
     pub const ALL: [Kind; 14] = *Kind::VARIANTS.as_array().unwrap();
 
-    /// The kinds that can be injected into real processes using only signals, proxies and admin requests.
+    /// The basic kinds for real processes. They need only signals, proxies and admin requests.
     pub const REAL: [Kind; 5] = [Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Membership];
 
     /// The kinds that `--nemesis all` selects in the simulator.

@@ -23,10 +23,10 @@ pub enum Trouble {
 
 /// A cluster that faults can be injected into.
 ///
-/// Each call has taken effect by the time it returns. An error means that the requested state couldn't be
-/// reached, which is a harness failure and ends the run. A target without simulated disks, clocks or links
-/// keeps the default methods, which return an error. [`Kinds::parse`](crate::Kinds::parse) rejects such
-/// faults before the run.
+/// Each call except `transfer` has taken effect by the time it returns. An error means that the requested
+/// state couldn't be reached, which is a harness failure and ends the run. A target without simulated disks,
+/// clocks or links keeps the default methods, which return an error. [`Kinds::parse`](crate::Kinds::parse)
+/// rejects such faults before the run.
 pub trait Target {
     /// Cuts these links. The caller guarantees that none of them is already cut.
     fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()>;

@@ -17,7 +17,8 @@ use crate::span::{Shift, Span};
 const MILLISECOND: u64 = 1_000_000;
 
 impl Fault {
-    /// Returns weaker variants of this fault, weakest first. Every variant still breaks something.
+    /// Returns weaker variants of this fault, starting with those that have fewer nodes or links. Every
+    /// variant still breaks something.
     pub fn weaker(&self) -> Vec<Fault> {
         match self {
             Fault::Partition { grudge, sever } => {

@@ -9,7 +9,7 @@ use crate::aim::Who;
 use crate::fault::spec::{KindSpec, MAINTENANCE};
 use crate::schedule::turn::{Aimed, AnyAim, Name};
 
-/// A user-defined fault and its default target.
+/// A fault without a `Kind` variant, such as a user-defined fault or `maintenance`, and its target.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct OwnFault {
     pub(crate) name: String,

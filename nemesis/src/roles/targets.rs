@@ -115,7 +115,7 @@ fn aim_at_links(aim: &mut Aim, links: BTreeSet<Link>) {
     }
 }
 
-/// Parses a target such as `db` or `db.leader`. `kind` is `None` for a user-defined fault.
+/// Parses a target such as `db` or `db.leader`. `kind` is `None` for a fault without a `Kind` variant.
 pub(super) fn nodes_of_role<'a>(
     text: &str,
     kind: Option<Kind>,

@@ -184,12 +184,12 @@ impl AnySchedule {
         steps.into()
     }
 
-    /// Returns the [`Aim`] (fault and target) of each step that has a built-in fault.
+    /// Returns the [`Aim`] (fault and target) of each step whose fault has a `Kind` variant.
     pub fn aims(&self) -> impl Iterator<Item = &Aim> {
         self.steps.iter().filter_map(|step| step.aim.built_in())
     }
 
-    /// Returns mutable references to the aims of the steps with built-in faults.
+    /// Returns mutable references to the aims of the steps whose fault has a `Kind` variant.
     pub fn aims_mut(&mut self) -> impl Iterator<Item = &mut Aim> {
         self.steps.iter_mut().filter_map(|step| built_in_mut(&mut step.aim))
     }
@@ -202,13 +202,13 @@ impl AnySchedule {
         self
     }
 
-    /// When the last fault is healed, if that is known in advance.
+    /// Returns `until` if it is set, and otherwise the time of the last heal, if that is known in advance.
     pub fn last(&self) -> Option<Time> {
         last_heal(self.until, self.random.as_ref(), self.steps.iter().map(AnyStep::until))
     }
 
-    /// Converts to a plain [`Schedule`]. Steps without a built-in fault are dropped, and the other steps keep
-    /// only `start`, `every`, `end` and `aim`.
+    /// Converts to a plain [`Schedule`]. Steps whose fault has no `Kind` variant are dropped, and the other
+    /// steps keep only `start`, `every`, `end` and `aim`.
     pub fn built_in(&self) -> Schedule {
         let steps = self.steps.iter().filter_map(|AnyStep { start, every, end, aim, .. }| {
             Some(Step { start: *start, every: *every, end: *end, aim: aim.built_in()?.clone() })

@@ -20,7 +20,8 @@ pub enum Trigger {
     PreviousReacted,
     /// The previous fault was healed. This lets a step interrupt the recovery.
     PreviousHealed,
-    /// All earlier steps were healed, and a write has succeeded since.
+    /// All earlier steps were healed, and either a write has succeeded since or the wait for a write has
+    /// timed out.
     Serving,
     /// Like `Serving`, and every node also passes its readiness check. This wait has no time limit.
     Recovered,

@@ -5,9 +5,9 @@
 //! schedule that repeats the run.
 //!
 //! A step that is due may have to wait for a leader to be known. It also waits for any other fault on the
-//! same node or link, because healing one fault must not undo another. After waiting as long as it would have
-//! lasted, the step is skipped and reported, so that the run doesn't appear to have tested it. A step with a
-//! [`Moment`] also waits for that moment, for as long as its end time allows.
+//! same node or link, because healing one fault must not undo another. After waiting at least as long as it
+//! would have lasted, the step is skipped and reported, so that the run doesn't appear to have tested it. A
+//! step with a [`Moment`] also waits for that moment, for as long as its end time allows.
 
 mod requests;
 
@@ -360,8 +360,8 @@ impl Nemesis {
 
     /// Returns the next action. The caller executes it and then calls this method again.
     ///
-    /// A built-in fault is delayed while `may_begin` returns false for it, because some systems must recover
-    /// from one fault before they can survive another.
+    /// A fault that has a `Fault` variant is delayed while `may_begin` returns false for it, because some
+    /// systems must recover from one fault before they can survive another.
     pub fn next_turn(&mut self, now: Time, seen: &Seen, may_begin: &mut dyn FnMut(&Fault) -> bool) -> Turn {
         self.decide(now, seen, &mut |fault| fault.built_in().is_none_or(&mut *may_begin))
     }

@@ -68,8 +68,8 @@ impl Name {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum AnyClaim {
     BuiltIn(Claim),
-    /// A node with a user-defined fault. The user's commands could change anything, so a node can have only
-    /// one such fault at a time.
+    /// A node with a user-defined or `maintenance` fault. The user's commands could change anything, so a
+    /// node can have only one such fault at a time.
     Own(NodeId),
 }
 

@@ -21,7 +21,7 @@ fn led_by(node: u16) -> impl Fn(Time) -> Seen {
     move |_| Seen { leader: Some(NodeId(node)), ..Seen::default() }
 }
 
-/// Plays the schedule to its end in virtual time. Returns all actions with their times.
+/// Plays the schedule to its end in virtual time. Returns the injections, heals and skips with their times.
 fn play(nemesis: &mut Nemesis, seen: impl Fn(Time) -> Seen) -> Vec<(Time, Action)> {
     let (mut now, mut done) = (Time::default(), Vec::new());
     loop {

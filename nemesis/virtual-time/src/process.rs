@@ -140,8 +140,9 @@ impl Process {
         self.tracer.shift_clock(host, offset)
     }
 
-    /// Advances the clock to the next multiple of `period` and reseeds the random number generators. The rest
-    /// of the run is then independent of how many calls the program has made so far.
+    /// Advances the clock to the next multiple of `period` and reseeds the scheduler and the hosts' random
+    /// number generators. The rest of the run is then independent of how many calls the program has made so
+    /// far.
     pub fn reseed(&mut self, seed: u64, period: Duration) {
         let now = self.tracer.now().next_multiple_of(nanoseconds(period));
         self.tracer.reseed(seed, now);

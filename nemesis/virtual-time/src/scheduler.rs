@@ -39,8 +39,8 @@ const SPIN_WEIGHT: u32 = 2_000;
 /// The weight of a poll that finds nothing. Other calls weigh 1. Event loops normally poll a few times before
 /// blocking.
 const EMPTY_POLL_WEIGHT: u32 = 250;
-/// After a forced sleep, a thread's weight is this far below `SPIN_WEIGHT`. The gap is small because the
-/// thread will probably keep spinning.
+/// After a forced sleep, a thread's weight is at least this far below `SPIN_WEIGHT`. The gap is small because
+/// the thread will probably keep spinning.
 const NAP_WEIGHT: u32 = 100;
 const MIN_BACKOFF: Time = 20_000;
 const MAX_BACKOFF: Time = 4_000_000;

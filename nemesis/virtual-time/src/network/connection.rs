@@ -40,7 +40,7 @@ pub(super) struct End {
     pub(super) host: Ipv4Addr,
     address: SocketAddrV4,
     /// The Unix stream through which the network talks to the program's socket. `None` before this end is
-    /// opened, and after a reset.
+    /// opened.
     pub(super) stream: Option<UnixStream>,
     /// The program's socket. On the server, it is `None` until the connection is accepted.
     pub(super) socket: Option<SocketId>,

@@ -64,7 +64,7 @@ use crate::scheduler::{Scheduler, ThreadId, Time, Wakeup};
 use crate::sys;
 pub(crate) use crate::sys::continue_in_child;
 
-/// The maximum virtual time that passes in one call to `run`.
+/// The virtual time after which one call to `run` stops scheduling threads.
 const MAX_LEAD: Time = 1_000_000;
 /// How long a cluster's thread sleeps, in virtual time, after the watchdog has interrupted it. This gives a
 /// short timeout the chance to kill a runaway process.

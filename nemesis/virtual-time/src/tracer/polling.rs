@@ -51,7 +51,7 @@ impl Watched {
 /// The kind of call that is waiting for files, with the data needed to write its result.
 pub(super) enum WaitKind {
     Transfer,
-    /// A read or write in a cluster, on the socket with this inode.
+    /// A call in a cluster on the socket with this inode, or a write to the pipe with this inode.
     Socket(SocketId),
     /// A read of this `signalfd`.
     Signal(FileId),

@@ -17,7 +17,7 @@ use crate::scheduler::{ThreadId, Time};
 
 /// The length of the instruction `syscall`.
 const INSTRUCTION: u64 = 2;
-/// The delay between attempts to acquire a file lock, in nanoseconds.
+/// The minimum delay between attempts to acquire a file lock, in nanoseconds.
 const LOCK_INTERVAL: Time = 500_000;
 
 /// The tracer's remaining work when a system call returns.
