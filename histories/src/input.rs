@@ -74,7 +74,8 @@ impl<R: BufRead> Input<R> {
         }
     }
 
-    /// Decodes the next bytes of the source. An incomplete character at its end is dropped.
+    /// Decodes the next bytes of the source. An incomplete UTF-16 code unit at the end of the source is
+    /// dropped.
     fn decode(&mut self) -> io::Result<()> {
         self.ready.clear();
         self.taken = 0;

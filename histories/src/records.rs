@@ -260,8 +260,8 @@ impl<R: BufRead> Records<R> {
             }
             Ok(Some((place, datum))) => {
                 self.line = place.line;
-                // Report a column only if the datum isn't the first on its line. Column 2 still counts as
-                // first, as in `[{…}`.
+                // Omit the column if the datum is at the start of its line. Column 2 still counts as the
+                // start, as in `[{…}`.
                 self.column = Some(place.column).filter(|&column| column > 2);
                 Ok(Some(datum))
             }

@@ -4,7 +4,8 @@
 //! - Indexes are consecutive from 0 or 1, and timestamps never decrease. The reader relaxes this rule for
 //!   some inputs, such as Jepsen's EDN.
 //! - A process has at most one open op, and only an open op can complete.
-//! - A completion has the same `f`, key and node as its invocation. The invocation may omit the node.
+//! - A completion has the same `f`, key and node as its invocation. The completion may omit the key, and
+//!   either line may omit the node.
 //! - A process is never reused after an `info`. Its op may still take effect, so a later op of the same
 //!   process would be incorrectly ordered after it.
 

@@ -4,8 +4,9 @@
 //! example when files from several clients were concatenated. Some checks also need elapsed time.
 //!
 //! Unless the user specifies the [unit](TimeUnit), timestamps are nanoseconds if all are integers, and
-//! seconds if any has a fractional part. This depends on the value, not the syntax, because programs may
-//! write `5000.0` for 5000 or `6` for 6.0. Op durations indicate whether a different unit is also plausible.
+//! seconds if the first nonzero timestamp has a fractional part. Any other mix is an error. This depends on
+//! the value, not the syntax, because programs may write `5000.0` for 5000 or `6` for 6.0. Op durations
+//! indicate whether a different unit is also plausible.
 
 use std::ops::Range;
 

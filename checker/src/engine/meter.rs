@@ -181,7 +181,7 @@ impl Meter {
         Meter { deadline: self.deadline.map(|deadline| deadline.max(Instant::now() + time)), ..self }
     }
 
-    /// How long the check has taken so far.
+    /// Returns the time since this meter was created.
     pub(crate) fn elapsed(&self) -> Duration {
         self.started.elapsed()
     }

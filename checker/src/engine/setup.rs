@@ -32,7 +32,9 @@ pub enum Choice {
     /// Uses a specialized algorithm if the history meets its assumptions, and otherwise the frontier search.
     #[default]
     Auto,
-    /// Always uses the frontier search, which tracks all possible states in one pass over the history.
+    /// Skips the specialized algorithms and uses the frontier search, which tracks all possible states in one
+    /// pass over the history. It falls back to the Wing-Gong-Lowe search if there are too many states or
+    /// concurrent ops.
     Frontier,
     /// The Wing-Gong-Lowe search, which the other engines are tested against.
     Wgl,

@@ -13,11 +13,10 @@
 //! **The 2014 logs** come from the first etcd test, which used a single unnamed register. Ambiguities are
 //! resolved as follows:
 //! - **A `:fail :cas` line that shows the op's arguments, not an error keyword, means that the comparison
-//!   failed.** `:fail :cas [0 3]` means that the
-//!   register did *not* hold 0 at some point during the op, so it is checked as an `ok` with the result
-//!   false. Knossos ignores these lines and misses incorrect rejections. *This is only sound for these logs*,
-//!   whose client is known to fail a compare-and-set for no other reason. All other files default to
-//!   [`Reading::Knossos`].
+//!   failed.** `:fail :cas [0 3]` means that the register did *not* hold 0 at some point during the op, so it
+//!   is checked as an `ok` with the result false. Knossos ignores these lines and misses incorrect
+//!   rejections. *This is only sound for these logs*, whose client is known to fail a compare-and-set for no
+//!   other reason. All other logs default to [`Reading::Knossos`].
 //! - A `:fail` with a keyword, such as `:timed-out`, means that the op definitely did not happen. In these
 //!   logs only reads fail this way, and reads have no effect.
 //! - `:info` means that the outcome is unknown, so the op stays open until the history ends.

@@ -28,7 +28,7 @@ pub trait Operation: Sized + Clone {
     const HAS_DETAILS: bool = false;
 
     /// Whether timestamps in a JSON history may decrease, as when several threads write to one file.
-    /// Timestamps that contradict the order of two ops are always rejected.
+    /// Timestamps that contradict the order of two successful ops are still rejected.
     const TIMES_MAY_DECREASE: bool = false;
 
     /// Encodes this op as the fields of an invocation.

@@ -81,7 +81,7 @@ pub(crate) fn search(problem: &Problem<'_>) -> Result<Solution, Stop> {
         0..=64 => search_with::<1>(problem),
         65..=256 => search_with::<4>(problem),
         257..=1024 => search_with::<16>(problem),
-        // Fall back to depth-first search. With over 1,024 open ops, the frontier would not fit in memory.
+        // Fall back to depth-first search, because the widest bitset holds only 1,024 open ops.
         _ => wgl::search(problem),
     }
 }

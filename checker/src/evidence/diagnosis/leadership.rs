@@ -104,7 +104,8 @@ impl Leadership {
         Some(Seen { leader, is_deposed, sentence })
     }
 
-    /// Describes the last leader change in this period, and counts the others. `None` if there was none.
+    /// Describes the last leader change in this period, and counts the changes. Returns `None` if no change
+    /// was observed in the period or within `MAX_LAG` after it.
     pub(super) fn changes(&self, period: Period, names: &Names, clock: Clock) -> Option<String> {
         let tenures = self.tenures();
         let changes: Vec<&[Tenure]> =

@@ -142,8 +142,8 @@ impl Diagnosis {
         self.synopses().next().cloned().unwrap_or_default()
     }
 
-    /// Returns a synopsis for each of the [anomalies](Diagnosis::anomalies), or a single one if none has a
-    /// name.
+    /// Returns a synopsis for each of the [anomalies](Diagnosis::anomalies), or for each reported witness if
+    /// no anomaly has a name.
     pub fn synopses(&self) -> impl Iterator<Item = &Synopsis> {
         self.reports.iter().map(AnomalyReport::synopsis)
     }

@@ -46,7 +46,7 @@ pub(super) struct Context {
     /// True if `node` was a former leader that another node had recently replaced.
     pub(super) deposed: bool,
     /// The time span of the anomaly, as in [`AnomalyReport::period`]. `None` if the history has no
-    /// timestamps.
+    /// timestamps, or if no single response is to blame.
     #[serde(flatten)]
     period: Option<Period>,
     /// The faults that were active at some time of the period.

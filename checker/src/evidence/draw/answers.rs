@@ -1,4 +1,5 @@
 //! Computes the answers to two questions in the HTML report: was anything lost, and how long did writes stop?
+//! For locks, the first question is instead whether two clients held a lock at the same time.
 //!
 //! An answer claims no more than the history shows. A question that the workload can't answer is left out.
 

@@ -97,7 +97,7 @@ fn series(mut latencies: Vec<u64>) -> Value {
     json!({ "ok": latencies.len(), "p50": quantile(&latencies, 500), "p99": quantile(&latencies, 990) })
 }
 
-/// Returns the time from the first invocation to the last completion, or `None` if there are no timestamps.
+/// Returns the time from the first op or fault to the last completion, or `None` if there are no timestamps.
 pub(crate) fn length<O: Operation>(history: &History<O, O::Ret>) -> Option<u64> {
     let end = history.attempts.iter().filter_map(|attempt| attempt.completed).map(|at| at.time).max()?;
     let length = end.saturating_sub(start(history));

@@ -46,7 +46,7 @@ impl RunDetails {
     }
 
     /// Adds the run's findings, including any reasons for an `unknown` verdict. The first finding becomes the
-    /// headline of the report.
+    /// headline of the report, unless the history is invalid and no finding describes its witness.
     #[must_use]
     pub fn with_findings(self, findings: Vec<ReportedFinding>) -> RunDetails {
         RunDetails { findings, ..self }

@@ -1,8 +1,8 @@
 //! Checks real histories from other projects against the verdicts of other checkers.
 //!
 //! The files are not part of this repository, but in `../shared/histories`, with an `INDEX.tsv` (file,
-//! format, model, number of ops, verdict). The checker must agree with the verdicts on all files whose format
-//! it can read.
+//! format, model, number of ops, verdict). The checker must agree with the verdicts on all register, mutex
+//! and key-value histories whose format it can read.
 #![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 use std::fs::{self, File};

@@ -8,7 +8,7 @@
 //! - It *survived* if a later read or compare-and-set shows it. An earlier read proves nothing, because the
 //!   write may have been lost since. In a split brain, the losing side keeps showing writes that are about to
 //!   be discarded. So if the node that missed the write was accepting writes during a fault, a later read
-//!   counts only if it went to that same node.
+//!   counts only if it went to that same node or is a final read.
 //! - Otherwise its fate is unknown.
 //!
 //! Two concurrent writes to a register may take effect in either order. If one read returns the first and a

@@ -312,7 +312,7 @@ impl Counter {
         !self.can_mask && sum(read) == Some(self.floor)
     }
 
-    /// The fewest adds whose loss explains the sum that was read.
+    /// Returns a lower bound on the number of adds whose loss explains the sum that was read.
     fn fewest_missing(&self, read: &LastRead) -> usize {
         let shortfall = sum(read).and_then(|sum| u128::try_from(self.floor - sum).ok()).unwrap_or(0);
         let fewest = shortfall.div_ceil(u128::from(self.largest.max(1).unsigned_abs()));

@@ -22,7 +22,7 @@ pub(crate) struct Outage {
 }
 
 impl Outage {
-    /// The longest outage; `None` if no client tried to write.
+    /// Returns the longest outage, or `None` if the history has no writes other than rejected ones.
     pub(crate) fn longest<O: Operation>(history: &History<O, O::Ret>) -> Option<Outage> {
         let is_refused =
             |attempt: &Attempt<O, O::Ret>| attempt.ret().is_some() && succeeded(attempt).is_none();
