@@ -64,7 +64,7 @@ use crate::work::Work;
 /// kind for each state.
 const MAX_KINDS: usize = 8;
 /// If a check passes every state, it is given deliberately damaged files to see whether it can fail at all.
-/// The first pass tries this many crash points.
+/// The first pass tries up to this many crash points.
 const DAMAGE_TEST_POINTS: usize = 8;
 
 /// Runs `harness crash`. The command line `_argv` is ignored.

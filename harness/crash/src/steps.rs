@@ -71,7 +71,7 @@ impl Action {
         matches!(self, Action::Append | Action::Overwrite | Action::Store)
     }
 
-    /// True if the action can destroy existing data.
+    /// True for a truncation, a rename or a removal, each of which can discard a file's contents.
     pub(crate) fn is_destructive(self) -> bool {
         matches!(self, Action::Truncate | Action::Rename | Action::Remove)
     }

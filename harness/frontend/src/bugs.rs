@@ -1,7 +1,7 @@
 //! Looks up the deliberate bugs that `--bug` can enable in our own servers.
 //!
-//! `run` passes their names to the system's program. The simulator and the model checker enable them in the
-//! linked code, so they need the typed values that [`of_raft`] returns.
+//! `run` passes their names to the system's program. The model checker enables Raft bugs in the linked code,
+//! so it needs the typed values that [`of_raft`] returns.
 
 use known_bugs::{cache, cache_added, event_store, event_store_added, kv, kv_added, raft};
 

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | 0 | valid, or done |
 //! | 1 | invalid: a guarantee was violated, and the evidence is printed |
-//! | 2 | unknown: a limit was reached, or no requested fault had an effect |
+//! | 2 | unknown: for example, a limit was reached, or no requested fault had an effect |
 //! | 254 | wrong arguments or input |
 //! | 255 | the harness or the machine failed |
 

@@ -1,5 +1,5 @@
 //! Runs the same `etcdctl` commands against etcd and `raft-node`, and compares output, errors and exit codes.
-//! Names of servers, ids and times are masked.
+//! Addresses, IDs, versions, sizes and times are masked.
 //!
 //! `transcript.txt` has the commands for a single node, `three.txt` those for three nodes, and `members.txt`
 //! those that change members. A line `$ …` is a command, lines `< …` below it are its standard input, and `#`

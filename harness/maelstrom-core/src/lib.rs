@@ -45,7 +45,7 @@ pub use settings::{Distribution, FaultKind, Settings};
 pub use variation::{Choice, Variation};
 pub use workloads::{Topology, Workload};
 
-/// Nanoseconds in a millisecond. All times of this crate are nanoseconds.
+/// Nanoseconds in a millisecond. Times in this crate are in nanoseconds, unless stated otherwise.
 pub const MILLISECOND: u64 = 1_000_000;
 
 /// Nanoseconds in a second.

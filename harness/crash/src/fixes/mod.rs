@@ -3,8 +3,8 @@
 //! The first candidate is a sync after the first lost op. It is inserted into the recording there and after
 //! all similar ops, as a code change would do. Then the new recording's states are checked. If one still
 //! fails in the same way, its first lost op gives the next candidate. A sync is suggested only if the failure
-//! disappears with that sync and recurs without it. We report that no sync helps only if the failure remains
-//! with a sync after every op.
+//! disappears with that sync and recurs without it. We report that no sync helps only if the failure needs no
+//! data loss, or remains with a sync after every op.
 //!
 //! Each kind of failure has its own search. [`combine`] then merges the results into one list, and verifies
 //! that list.

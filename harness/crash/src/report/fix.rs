@@ -52,7 +52,8 @@ fn describe_ops(sync: &AddedSync) -> String {
     }
 }
 
-/// Describes the fix for one kind of failure. Returns `None` if the search for a fix was skipped.
+/// Describes the fix for one kind of failure. Returns `None` if the search for a fix was skipped or
+/// interrupted.
 pub(super) fn describe_fix(remedy: &SuggestedFix) -> Option<String> {
     let advice = match remedy {
         SuggestedFix::Syncs { syncs, is_complete } => {

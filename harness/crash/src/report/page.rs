@@ -66,7 +66,7 @@ impl Report {
         frame(&title, self.record.verdict, &headline, include_str!("page.css"), &out)
     }
 
-    /// Returns the list of fsyncs to add, and the advice for the failures that no fsync prevents.
+    /// Returns the list of fsyncs to add, and the advice for the failures that have no suggested fsyncs.
     fn fix_card(&self) -> String {
         let mut out = String::new();
         if let Some(fix) = &self.fix {

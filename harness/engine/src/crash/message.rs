@@ -104,7 +104,7 @@ fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     })
 }
 
-/// Removes everything in quotes, braces and square brackets.
+/// Replaces each value in quotes, braces or square brackets with `0`.
 fn strip_values(message: &str) -> String {
     let mut kept = String::new();
     let mut quote = None;

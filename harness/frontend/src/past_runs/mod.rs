@@ -2,7 +2,7 @@
 //!
 //! There is no database. Each directory is recognized by its path and by files such as `results.json`, so
 //! runs of earlier releases and interrupted runs are found too, and a user can move or delete directories
-//! freely. Histories are never read, and symbolic links are never followed.
+//! freely. Histories are never read, and symbolic links such as `latest` aren't listed.
 
 mod activity;
 mod index;

@@ -279,8 +279,8 @@ impl Series {
         self.part_folder.as_ref().map_or(Ok(()), |folder| folder.save(&self.record))
     }
 
-    /// Reduces the smallest failing run of each finding. An interrupted reduction isn't saved, so it starts
-    /// over when the part resumes.
+    /// Reduces the smallest failing run of each finding, unless that run already has a directory. An
+    /// interrupted reduction isn't saved, so it starts over when the part resumes.
     pub fn reduce_failures(&mut self, engine: &impl Engine) -> Result<(), Refusal> {
         for (signature, group) in self.totals().failures.clone() {
             let mut example = group.smallest;

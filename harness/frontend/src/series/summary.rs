@@ -312,8 +312,8 @@ impl Summary {
         case
     }
 
-    /// Returns the CI test cases: one per finding, and one for the whole series unless it stopped at a
-    /// failure.
+    /// Returns the CI test cases: one per finding, including known findings, and one for the whole series
+    /// unless it stopped at a failure.
     pub fn cases(&self) -> Vec<TestCase> {
         let mut cases = Vec::new();
         if !self.ended_at_failure {

@@ -334,7 +334,7 @@ fn kind_without_success(results: &Results) -> Option<(&String, &Counts)> {
     results.by_f.iter().find(|(f, counts)| counts.ok == 0 && *f != "crash")
 }
 
-/// Checks that each kind of op succeeded at least once.
+/// Checks that each kind of op except `crash` succeeded at least once, if the settings require that.
 fn successes(settings: &Settings, record: &Record, results: &Results) -> Verdict {
     if !settings.needs_successes {
         return Verdict::Valid;

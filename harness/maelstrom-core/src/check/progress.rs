@@ -70,8 +70,9 @@ pub(crate) fn kind_of(asked: &Asked) -> Option<String> {
     }
 }
 
-/// True if an op succeeded, or failed with error 20 (key absent) or 22 (value differs). A transaction
-/// conflict doesn't count, because progress requires some transaction to commit.
+/// True if an op succeeded, if a `read` or `cas` failed with error 20 (key absent), or if a `cas` failed with
+/// error 22 (value differs). A transaction conflict doesn't count, because progress requires some transaction
+/// to commit.
 pub(crate) fn is_served<R>(asked: &Asked, outcome: &Outcome<R>, error_code: Option<i64>) -> bool {
     match outcome {
         Outcome::Ok(_) => true,

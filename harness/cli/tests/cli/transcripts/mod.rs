@@ -1,9 +1,9 @@
 //! Transcripts: commands with their whole output, as a user sees it.
 //!
-//! Each test compares its transcript with the `.txt` file of the same name in `expected/`. In those files,
-//! `[..]` matches any text within a line. After a deliberate change, run the tests with `SNAPSHOTS=overwrite`
-//! and review the difference. No transcript starts a cluster: summaries of real runs are rendered from the
-//! results in `stored/`.
+//! Each test compares its transcript with a `.txt` file in `expected/`. In those files, `[..]` matches any
+//! text within a line. After a deliberate change, run the tests with `SNAPSHOTS=overwrite` and review the
+//! difference. No transcript starts a cluster: summaries of real runs are rendered from the results in
+//! `stored/`.
 
 mod arguments;
 mod bad_input;

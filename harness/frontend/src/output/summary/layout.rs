@@ -1,8 +1,8 @@
 //! Shortens, wraps and colors each section of the terminal summary, so that it fits in a limited number of
 //! rows.
 //!
-//! Text is always shortened as if the screen had 100 columns, so a log and every terminal get the same words.
-//! The real width only decides where lines are wrapped.
+//! Prose is always shortened as if the screen had 100 columns, so a log and every terminal get the same
+//! words. The real width only decides where prose is wrapped, and where the lines of a figure are cut.
 
 use std::fmt::Write as _;
 
