@@ -5,8 +5,8 @@
 //! and a message is an entry in an event queue, so a minute of virtual time takes about a tenth of a second.
 //! Every random choice comes from a seed, so a failure can be reproduced exactly on any machine.
 //!
-//! Each simulated node runs the production code: the `replica`, `raft` and `wal` crates, with `kv` or
-//! `events` as the state machine. The simulator replaces only the sockets and the event loop of the `node`
+//! Each simulated node runs the production code: the `replica`, `raft` and `wal` crates, with `kv`, `events`
+//! or `cache` as the state machine. The simulator replaces only the sockets and the event loop of the `node`
 //! crate.
 //!
 //! * [`mod@run`] executes one run. It drives clients and faults, heals the faults, and checks progress and

@@ -245,7 +245,7 @@ impl System {
         }
     }
 
-    /// Returns the workloads that this system supports.
+    /// Returns the workloads that this system supports, except for the queue workloads, which have no `Name`.
     pub fn workloads(self) -> &'static [Name] {
         match self {
             System::Raft => &Name::ETCD,

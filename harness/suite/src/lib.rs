@@ -283,7 +283,7 @@ fn search_raft(
     Ok(exit)
 }
 
-/// Checks that all output files can be written, and sets the number of threads.
+/// Checks that the report files and the `--out` directory can be written, and sets the number of threads.
 fn prepare(args: &SuiteArgs) -> Result<(), Refusal> {
     args.output.reports.check()?;
     args.out.as_deref().map(|path| writable_folder("--out", path)).transpose()?;

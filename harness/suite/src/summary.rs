@@ -15,8 +15,8 @@ pub(super) struct Tally {
     pub(super) false_alarm: Option<String>,
     /// Why the verdict is unknown.
     pub(super) doubts: Vec<String>,
-    /// The command that reproduces the false alarm. Without a false alarm, the command that searches longer
-    /// for the first missed bug.
+    /// The command that reproduces the false alarm. Without a false alarm, a suite in the simulator gives the
+    /// command that searches longer for the first missed bug.
     pub(super) command: Option<String>,
 }
 

@@ -278,7 +278,8 @@ impl RoleSpec {
         commands
     }
 
-    /// Returns the names of all placeholders in the role's commands, environment and templates.
+    /// Returns the names of the placeholders in the role's startup and check commands, environment and
+    /// templates.
     pub fn placeholders(&self) -> impl Iterator<Item = &str> {
         let words = self.commands().into_iter().flat_map(|(_, command)| &command.words);
         let templates = self.templates.iter().map(|template| &template.text);

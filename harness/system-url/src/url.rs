@@ -95,7 +95,7 @@ impl WrittenUrl {
     }
 
     /// Like `resolve`, for a [list of addresses](WrittenUrl::of_addresses). The user and database fall back
-    /// to `default`.
+    /// to `default`, except that a PostgreSQL database is named after the user.
     pub fn resolve_list(
         &self,
         given: &GivenLogin,
@@ -136,7 +136,8 @@ fn has_tls(scheme: &Scheme, settings: &Settings, hosts: &[Host]) -> Result<bool,
         let is_consistent = hosts.iter().all(|host| host.socket.is_some()) && scheme.has_tls != Some(true);
         return if is_consistent { Ok(false) } else { Err(Problem::MixedSockets) };
     }
-    // Default to TLS for remote hosts, so that a password isn't sent in plain text by accident.
+    // The SQL schemes don't determine TLS. They default to it for remote hosts, so that a password isn't sent
+    // in plain text by accident.
     let by_default = settings.has_certificates() || !hosts.iter().all(Host::is_loopback);
     Ok(scheme.has_tls.or(requested).unwrap_or(by_default))
 }

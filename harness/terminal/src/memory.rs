@@ -40,7 +40,8 @@ fn in_status(text: &str, field: &str) -> Option<u64> {
     Some(kilobytes * 1024)
 }
 
-/// The processor time of all threads of this process; 0 where the kernel does not report it.
+/// The processor time of this process's threads, excluding threads that have exited. Returns 0 if the kernel
+/// doesn't report it.
 pub fn processor_time() -> Duration {
     let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
     let spent = threads.filter_map(|thread| {

@@ -282,7 +282,8 @@ impl Source {
     }
 
     /// Selects an eventually consistent model for a set or counter history that has final reads, or that
-    /// comes from an eventually consistent Maelstrom workload. This may read the whole file.
+    /// comes from an eventually consistent Maelstrom workload. This may read the whole file. Does nothing if
+    /// the history has a run record.
     pub fn look_for_final_reads(&mut self) -> Result<(), Refusal> {
         if self.run.is_some() {
             return Ok(());

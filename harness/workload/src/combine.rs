@@ -7,7 +7,8 @@
 //! Parts don't coordinate, so two parts can generate the same keys or values. Give them separate keys and
 //! values, or use a checker that tolerates duplicates.
 //!
-//! At the end, every part issues its final reads, even if it finished early or never ran.
+//! At the end, every part issues its final reads, even if it finished early or never ran. The exception is a
+//! part of `reserve` that has no client slots.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -30,7 +30,7 @@ use crate::cluster::{SimCluster, index_of, slot_at};
 use crate::run::settings::OperatorRequest;
 use crate::system::{Machine, Removal};
 
-/// How often the operator acts, in nanoseconds.
+/// The minimum interval between two checks by the operator, in nanoseconds.
 pub(crate) const POLL_INTERVAL: u64 = 50_000_000;
 /// The timeout for the operator's requests, in nanoseconds.
 const ANSWER_TIMEOUT: u64 = 2_000_000_000;
@@ -48,8 +48,8 @@ pub(crate) struct Operator {
     to_vacate: Vec<bool>,
     /// For each slot whose member has been removed but still runs, the time at which to switch it off.
     lingering: Vec<Option<u64>>,
-    /// The schedule for random extra requests, as (mean interval in nanoseconds, next due time, allowed
-    /// kinds).
+    /// The schedule for random extra requests, as (approximate interval in nanoseconds, next due time,
+    /// allowed kinds).
     optional: Option<(u64, u64, OperatorRequest)>,
     /// True once faults have ended. The operator then makes no more random requests, and shuts down removed
     /// members immediately.
@@ -72,7 +72,7 @@ enum Todo<Q> {
 
 impl Operator {
     /// Creates an operator for `slots` machines. `optional` enables random extra requests, and gives their
-    /// mean interval in nanoseconds and the allowed kinds.
+    /// approximate interval in nanoseconds and the allowed kinds.
     pub(crate) fn new(slots: usize, optional: Option<(u64, OperatorRequest)>, rng: ChaCha8Rng) -> Operator {
         let optional = optional.map(|(every, requests)| (every.max(POLL_INTERVAL), 0, requests));
         Operator {

@@ -76,7 +76,7 @@ const MAX_MEMBERSHIP_CHANGES: u32 = 50;
 /// kilobytes per op.
 pub const MOST_OPS: u64 = 1_000_000;
 
-/// Everything that determines a run, except the ops of its clients.
+/// Everything that determines a run, except its system, its workload and the ops of its clients.
 #[derive(Clone, Debug)]
 pub struct RunConfig {
     /// The seed of all random streams.
@@ -128,8 +128,8 @@ pub struct RunResult {
     pub unproven: Option<String>,
     /// The coverage counters.
     pub coverage: Coverage,
-    /// A hash of the run: the time and content of every message, every change on a disk, the state of every
-    /// node, what clients saw, and the outcome.
+    /// A hash of the run: the time and content of every delivered message, the disk changes, the final state
+    /// of each running node, what clients saw, and the outcome.
     pub digest: u64,
     /// The faults as they were injected.
     pub faults: Vec<AppliedFault>,

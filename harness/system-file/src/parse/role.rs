@@ -67,7 +67,7 @@ pub(super) const SYSTEM_KEYS: [&str; 11] = [
     "system",
 ];
 
-/// The faults that need only signals and links, so that every system supports them.
+/// The default faults for nodes that the harness starts. They need only signals and links.
 pub(super) const DEFAULT_FAULTS: [Kind; 5] =
     [Kind::Partition, Kind::Kill, Kind::Pause, Kind::Packets, Kind::Restart];
 

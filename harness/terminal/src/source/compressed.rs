@@ -70,7 +70,7 @@ impl Read for Decompressor {
 
 impl Drop for Decompressor {
     fn drop(&mut self) {
-        // Ignore errors, which only occur if the program has already exited.
+        // Stop the program if it is still running, and reap it.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -100,8 +100,8 @@ impl Source {
 
 /// Returns the indexes of `entries`, sorted by timestamp.
 ///
-/// Among lines with equal timestamps, invocations come first and completions last, so that the ops overlap.
-/// However, a completion always stays before the same client's next invocation.
+/// Among lines with equal timestamps, invocations come first, and `ok` and `fail` completions come last, so
+/// that the ops overlap. However, a completion always stays before the same client's next invocation.
 ///
 /// If two clients each complete an op and invoke another at the same timestamp, several orders are possible.
 /// The caller must make sure that a violation doesn't depend on the chosen order.

@@ -140,7 +140,7 @@ struct Program {
 
 struct Memory {
     steps: Box<dyn Steps>,
-    /// Maps each step sent so far to the next state, or to `None` if the step is impossible.
+    /// Maps each cached step to the next state, or to `None` if the step is impossible.
     known: FxHashMap<String, Option<State>>,
     bytes: usize,
     failure: Option<String>,

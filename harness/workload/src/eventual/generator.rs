@@ -1,5 +1,5 @@
 //! Generates adds and reads on rotating keys. At the end, waits for the nodes to converge, and then reads
-//! every key on every node.
+//! every key on every node that has a client.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

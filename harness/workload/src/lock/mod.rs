@@ -134,7 +134,7 @@ impl Workload for Locks {
 const HOLD_TIME: Range<u64> = 1_000_000..20_000_000;
 /// The time for which a paused client holds a lock, in nanoseconds.
 const PAUSE_TIME: Range<u64> = 500_000_000..2_000_000_000;
-/// With the `pause` fault, each lock holder pauses with probability `1 / PAUSE_ONE_IN`.
+/// With the `pause` fault, each lock holder after the first pauses with probability `1 / PAUSE_ONE_IN`.
 const PAUSE_ONE_IN: u32 = 20;
 /// The time that a client waits before it requests a lock again, in nanoseconds.
 const IDLE_TIME: Range<u64> = 1_000_000..50_000_000;

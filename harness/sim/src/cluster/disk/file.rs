@@ -69,7 +69,7 @@ impl File {
         self.unsynced.push(edit);
     }
 
-    /// Makes all changes durable.
+    /// Makes the edits since the last sync durable. The edits of a failed sync aren't written again.
     pub(super) fn sync(&mut self) {
         if !self.unsynced.is_empty() {
             self.synced_last.clear();

@@ -241,7 +241,8 @@ impl SimDisk {
         self.state().files().map(file::File::unsynced_bytes).sum()
     }
 
-    /// Returns a file's durable content, or `None` if its directory entry isn't durable.
+    /// Returns a file's durable content up to its last written byte, or `None` if its directory entry isn't
+    /// durable.
     pub fn durable(&self, name: &str) -> Option<Vec<u8>> {
         let state = self.state();
         let (_, id) = state.names.durable().find(|(there, _)| *there == name)?;

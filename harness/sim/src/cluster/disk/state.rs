@@ -42,7 +42,8 @@ pub(super) struct State {
     pub(super) slowed: u64,
     /// The last flipped bit, unless newer data has overwritten or hidden it.
     pub(super) rot: Option<Rot>,
-    /// All flipped bits, each as its file, its bit offset and the corrupted byte's value.
+    /// The flipped bits that haven't been repaired, each as its file, its bit offset and the corrupted byte's
+    /// value.
     pub(super) rotten: Vec<(FileId, usize, u8)>,
     pub(super) digest: Digest,
     /// The machine's second disk, if it has one. See [`SimDisk::add_second`].
