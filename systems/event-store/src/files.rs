@@ -125,8 +125,8 @@ pub(crate) struct Shelf {
     indexed: Arc<Semaphore>,
 }
 
-/// An operation that reads events. It is first tried on the events in memory. If it needs an event file, it
-/// is run again on a blocking thread.
+/// An operation that reads events. Unless it uses the index, it is first tried on the events in memory. If it
+/// needs the index or an event file, it runs on a blocking thread.
 pub(crate) trait Job: Clone + Send + 'static {
     type Found: Send + 'static;
 

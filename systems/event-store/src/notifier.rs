@@ -1,8 +1,8 @@
 //! Wakes subscriptions when there are new events for them.
 //!
-//! Each event is examined once, when it is applied. It wakes only the subscriptions to its stream, unfiltered
-//! subscriptions to `$all`, and subscriptions whose filter matches. This keeps thousands of idle
-//! subscriptions cheap.
+//! Each event is examined once, when it is applied. An ordinary event wakes only the subscriptions to its
+//! stream, unfiltered subscriptions to `$all`, and subscriptions whose filter matches. This keeps thousands
+//! of idle subscriptions cheap.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};

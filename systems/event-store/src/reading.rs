@@ -161,7 +161,8 @@ impl ReadOptions {
                 (Source::All, begin)
             }
         };
-        // Only filtered reads need checkpoints, because they can skip many events without sending anything.
+        // Only filtered subscriptions need checkpoints, because they can skip many events without sending
+        // anything.
         let (filter, interval) = match options.filter_option {
             Some(FilterOption::Filter(given)) if source == Source::All => decode_filter(given)?,
             Some(FilterOption::Filter(_)) => {

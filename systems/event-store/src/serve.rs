@@ -187,7 +187,7 @@ fn with_gate(router: Router, auth: Arc<Auth>, incomplete: Incomplete, largest: u
     }))
 }
 
-/// Adds the plain HTTP routes of the client port.
+/// Adds the client port's plain HTTP routes, and the admin RPCs for consumer groups and projections.
 fn with_pages(router: Router, extension: Arc<Extension>) -> Router {
     let router = extension.groups.add_routes(router);
     let router = extension.projections.add_routes(router);

@@ -31,7 +31,7 @@ use crate::incomplete::Incomplete;
 use crate::metrics::{Figures, Metric};
 use crate::projections::Outputs;
 
-/// How much memory the appends in progress may take, in KiB.
+/// How much memory the appends in progress may reserve, in KiB. A larger append reserves all of it.
 const MAX_MEMORY_KIB: u32 = 16 << 10;
 
 /// The mean fsync time below which commits count as quick (see `commits_quickly`). Such an fsync costs less

@@ -22,8 +22,8 @@ use crate::inferred::{Source, Version};
 use crate::level::Visibility;
 use crate::meter::Meter;
 
-/// For each read, saturation considers this many writers of the key before and after the writer that was
-/// read.
+/// For each read, saturation considers up to this many writers of the key before and after the writer that
+/// was read.
 const NEAR_WRITERS: usize = 32;
 
 /// Maps each point in the window to its row in the [`Closure`] matrix.

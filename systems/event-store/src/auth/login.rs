@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use node::credentials::{PasswordFileError, read_password};
 use tonic::metadata::AsciiMetadataValue;
 
-/// A plaintext password, which `Debug` doesn't show.
+/// A password or password hash, which `Debug` doesn't show.
 #[derive(Clone)]
 pub(crate) struct Secret(pub(crate) String);
 

@@ -106,8 +106,9 @@ impl Node {
     }
 }
 
-/// Connects to the first node that knows a leader. A successful connection isn't enough, because the kernel
-/// also accepts connections for a node that hangs, and a partitioned node can't serve requests.
+/// Connects to a node. Among several addresses, prefers the first node that knows a leader. A successful
+/// connection isn't enough, because the kernel also accepts connections for a node that hangs, and a
+/// partitioned node can't serve requests.
 pub(crate) async fn connect(node: &Node) -> Result<Channel, String> {
     if let [only] = &node.url.addresses[..] {
         return node.connect_to(only).await;

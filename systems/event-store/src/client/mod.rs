@@ -30,7 +30,7 @@ pub(crate) use self::connection::{Channel, Node, PASSWORD_FILE_VARIABLE, USER_VA
 use crate::backup::{Backup, Restore, Scavenge};
 use crate::errors::LOGIN_REQUIRED;
 
-/// The timeout for connecting to a node, and for each response.
+/// The timeout for connecting to a node, and for the headers of each response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What to do on a running node.

@@ -137,7 +137,7 @@ async fn send_views(
                 }
             }
         };
-        // Ignore a send error. The projection thread runs until the process exits.
+        // Ignore a send error, which means that the projection thread has exited.
         let _ = reply.send(view);
     }
 }

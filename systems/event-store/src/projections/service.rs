@@ -35,7 +35,7 @@ use crate::writing::Writer;
 
 /// How long a query waits for the latest events to be applied.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How long one attempt to reach the leader may take.
+/// The timeout of the first attempt to reach the leader. It doubles after each timeout.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long to wait before asking for a leader again.
 const ELECTION_POLL: Duration = Duration::from_millis(20);

@@ -36,7 +36,7 @@ fn define(stream: &str, settings: Settings) -> DefineReq {
     DefineReq { options: Some(options) }
 }
 
-/// Builds a request to create a group with the default settings.
+/// Builds a request to create a group that resolves links, and otherwise has the default settings.
 pub(super) fn define_named(stream: &str, group: &str) -> DefineReq {
     let mut request = define(stream, Settings::default());
     group.clone_into(&mut request.options.as_mut().unwrap().group_name);

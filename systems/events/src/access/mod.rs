@@ -44,8 +44,8 @@ const USER: u8 = 1;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Caller {
-    /// A client that hasn't logged in. It may do everything while authentication is off, and nothing while it
-    /// is on.
+    /// A client that hasn't logged in. It may access every stream while authentication is off, and none while
+    /// it is on.
     #[default]
     Anonymous,
     /// The server itself, for example when it stores a group's checkpoint.

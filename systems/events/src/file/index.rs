@@ -91,7 +91,8 @@ impl Index {
     }
 
     /// Reads the events for a prefix of the positions in `at`, which must be ascending or descending. Reads
-    /// at least one event, and continues through consecutive blocks up to about `enough` bytes.
+    /// at least one event. If `at` is ascending, continues through consecutive blocks up to about `enough`
+    /// bytes.
     pub(super) fn events(
         &self,
         files: &impl Files,
@@ -147,7 +148,8 @@ impl Index {
         let malformed = |why| self.damaged(format!("an event {why}"));
         let mut events = Vec::with_capacity(here.len());
         for wanted in here {
-            // Positions have no gaps, so the number of records to skip follows from the positions.
+            // Positions within a file have no gaps, so the number of records to skip follows from the
+            // positions.
             for _ in position..wanted {
                 Event::skip(&mut rest).map_err(malformed)?;
             }

@@ -40,7 +40,7 @@ const END: [u8; 8] = *b"evt-last";
 const LEVEL: u16 = 1;
 const HEADER: usize = 8 + 2 + 8 + 8 + 32;
 const FOOTER: usize = 7 * 8 + 8;
-/// The minimum size of a block, in bytes. The sparse index has one entry (a mark) per block.
+/// The size at which a block ends, in bytes. The sparse index has one entry (a mark) per block.
 const BLOCK: u64 = 16 << 10;
 /// The memory limits for cached sparse indexes and for cached Bloom filters, in bytes.
 const MARKS: usize = 32 << 20;
@@ -131,8 +131,8 @@ impl<F: Files> Archive<F> {
     }
 
     /// Reads the events for a prefix of the positions in `at`, which must be ascending or descending and must
-    /// start in this file. Reads at least one event, and continues through consecutive blocks up to about
-    /// `enough` bytes.
+    /// start in this file. Reads at least one event. If `at` is ascending, continues through consecutive
+    /// blocks up to about `enough` bytes.
     pub(crate) fn events(
         &self,
         number: u64,

@@ -5,8 +5,9 @@
 //! starts at the checkpoint.
 //!
 //! For a stream or an index, the number of unread events is a subtraction. On `$all`, a filter decides which
-//! events count, so they have to be scanned. The meter remembers what it has scanned. It reads each event at
-//! most twice: once to add it to the count, and once to subtract it after the group has passed it.
+//! events count, so they have to be scanned. The meter remembers what it has scanned. Unless the group moves
+//! backward, it reads each event at most twice: once to add it to the count, and once to subtract it after
+//! the group has passed it.
 
 use std::collections::VecDeque;
 use std::ops::Range;

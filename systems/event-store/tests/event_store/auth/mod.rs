@@ -26,7 +26,7 @@ const APPEND: &str = "/event_store.client.streams.Streams/Append";
 const READ: &str = "/event_store.client.streams.Streams/Read";
 const USERS: &str = "/event_store.client.users.Users";
 
-/// Every password in these tests starts with this string, so that a search for it finds any leak.
+/// The prefix of every password that `password` generates. Tests search for it to find leaks.
 const PASSWORD_PREFIX: &str = "hunter2-";
 
 fn password(user: &str) -> String {

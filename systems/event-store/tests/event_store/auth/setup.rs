@@ -187,7 +187,7 @@ async fn authentication_needs_every_member_and_survives_a_failover() {
 }
 
 impl Client {
-    /// Repeats a read while the cluster has no leader. Any other error is a failure.
+    /// Retries a read until it succeeds. Panics if the read is denied or the login is rejected.
     async fn wait_until_allowed(&self, stream: &str) {
         let assert_not_rejected = |why: &Status| {
             assert!(!matches!(why.code(), Code::PermissionDenied | Code::Unauthenticated), "{why}");
