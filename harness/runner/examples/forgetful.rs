@@ -33,7 +33,7 @@ enum Defect {
     TextValues,
     /// Reads of existing keys return a number that no client wrote.
     InventedValues,
-    /// Every second read fails with `UNAVAILABLE`.
+    /// Every second read fails with `UNAVAILABLE`, except for health checks.
     RefusedReads,
     /// Reads hang forever, except for health checks.
     SilentReads,

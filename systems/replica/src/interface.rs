@@ -269,7 +269,8 @@ pub enum Noted<R> {
 pub enum Discarded {
     /// No more pieces arrived, and another snapshot was offered.
     Stuck,
-    /// The peer no longer has the snapshot, or has a different snapshot with the same name.
+    /// The peer no longer has the snapshot or has a different snapshot with the same name, or no member can
+    /// send one of its attachments.
     Gone,
     /// The snapshot is complete, but corrupt.
     Damaged,

@@ -60,7 +60,7 @@ impl<M: StateMachine> Salvaged<M> {
     /// [`Config::membership`].
     ///
     /// # Errors
-    /// Fails for the same reasons as [`Replica::open`].
+    /// Fails for the same reasons as [`Replica::open`], or if this build can't apply an entry.
     pub fn from_disk<D: Disk>(
         identity: Identity,
         membership: Membership,

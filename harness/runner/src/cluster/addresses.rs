@@ -77,7 +77,8 @@ impl Endpoints {
         self.folder.join("data")
     }
 
-    /// The directory of the control files that inject clock and disk faults into a bundled server.
+    /// The directory of the control files for clock faults, and for the disk faults that a bundled server
+    /// simulates.
     pub fn faults(&self) -> PathBuf {
         self.folder.join("faults")
     }

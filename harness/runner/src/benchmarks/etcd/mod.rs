@@ -74,8 +74,8 @@ pub struct Contender {
     pub system: String,
     /// A server binary to use instead of the default.
     pub bin: Option<PathBuf>,
-    /// Server settings. The throughput benchmark adds default heartbeat and election timeouts, which these
-    /// override.
+    /// Server settings. The throughput and watch benchmarks add default heartbeat and election timeouts,
+    /// which these override.
     pub settings: BTreeMap<String, String>,
 }
 

@@ -10,7 +10,7 @@
 //! Always granting the full start timeout would let one hung op block a client for an entire fault.
 //!
 //! Outcomes are recorded in the history and checked as usual. Malformed output is a bug in the program, not
-//! in the database, so it aborts the run with an error.
+//! in the database, so it aborts the run with an error. So does an exit before any process has responded.
 
 use std::fs::File;
 use std::os::fd::OwnedFd;

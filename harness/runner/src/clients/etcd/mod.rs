@@ -2,7 +2,8 @@
 //!
 //! The workload [decides](workload::store) which calls an op makes: up to three, all to the same node.
 //! Neither this code nor its gRPC library retries a call, because the first attempt could take effect even if
-//! the second is rejected. Every error maps to one of two outcomes:
+//! the second is rejected. Workloads treat a missing lease or a compacted revision as a result. Every other
+//! error maps to one of two outcomes:
 //!
 //! * *fail*: the op definitely did not happen. Either there was no connection, so the request was never sent,
 //!   or the error is listed in [`DEFINITE`]. Both the code and the message must match, so that a transport

@@ -21,7 +21,7 @@ const MAX_WORD: usize = 14;
 /// The JSON fields that commonly hold error messages. They stay visible when other values are hidden.
 const MESSAGE_FIELDS: [&str; 6] = ["detail", "error", "error_description", "errors", "message", "reason"];
 
-/// Returns the body as JSON if it is JSON, and otherwise as a string.
+/// Returns the body as JSON if it is JSON, as `null` if it is empty, and otherwise as a string.
 pub(super) fn body_of(response: &Response) -> Value {
     let text = body_text(response);
     serde_json::from_str(text).unwrap_or_else(|_| if text.is_empty() { Value::Null } else { text.into() })

@@ -1,8 +1,9 @@
 //! A client for Redis and compatible servers. It also decides whether an unsuccessful op is recorded as
 //! `fail` (no effect) or `info` (unknown outcome).
 //!
-//! Each command is sent once. An error means `fail` only if its code is in [`DEFINITE`]: Redis checks those
-//! before it executes anything. After any other error, a command that could change something is `info`.
+//! Each command is sent once. Outside a transaction, an error reply to a write means `fail` only if its code
+//! is in [`DEFINITE`]: Redis checks those before it executes anything. After any other error, a command that
+//! could change something is `info`.
 
 pub mod cache;
 mod client_cache;

@@ -1,8 +1,9 @@
 //! A client for PostgreSQL, MySQL and compatible databases.
 //!
-//! An op is one transaction, which sets the run's isolation level explicitly. Its statements are sent as
-//! text, one at a time, and are never retried. Any failure before the client sends `COMMIT` is definite.
-//! After that, only a [fixed list](dialect::Dialect::is_definite) of errors proves that nothing changed.
+//! An op is usually one transaction. The built-in workloads set the run's isolation level explicitly, and
+//! user-defined ops use the server's default. Statements are sent as text, one at a time, and are never
+//! retried. Any failure before the client sends `COMMIT` is definite. After that, only a [fixed
+//! list](dialect::Dialect::is_definite) of errors proves that nothing changed.
 //!
 //! Some transactions stay open until many others have committed. This tests whether the database discards its
 //! state about old transactions too early.
