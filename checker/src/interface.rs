@@ -113,7 +113,7 @@ pub trait Model: Sized + Send + Sync {
         explain::written_answer(op, ret)
     }
 
-    /// Explains why the history is not linearizable, in one sentence that names at least two ops. The search
+    /// Explains why the history is not linearizable, in one sentence that names the ops involved. The search
     /// knows only that it failed, while the model knows how its ops can contradict each other.
     fn explain(&self, refuted: &Refuted<'_, Self>) -> Explanation {
         explain::in_general(refuted)

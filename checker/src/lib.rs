@@ -3,8 +3,8 @@
 //! **To check your own code from a test, start with [`testkit`].**
 //!
 //! A checker sees only the clients' requests and responses. It knows nothing about the system's code or
-//! internal state. Every verdict comes with evidence. [`Verdict::Valid`] gives a sequential order of the ops
-//! in which every response is correct, [`Verdict::Invalid`] lists the ops that contradict each other, and
+//! internal state. Verdicts come with evidence. [`Verdict::Valid`] can give a sequential order of the ops in
+//! which every response is correct, [`Verdict::Invalid`] lists the ops that contradict each other, and
 //! [`Verdict::Unknown`] says which budget ran out.
 //!
 //! The main modules are:

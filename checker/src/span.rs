@@ -1,6 +1,6 @@
 //! Represents the ops of each key as intervals within a prefix of the history.
 //!
-//! This is the only place that defines what an op's outcome means for a checker:
+//! This module defines what an op's outcome means for a linearizability checker:
 //! - `ok`: the op took effect once between invocation and completion, and its result must match the model.
 //! - `fail`: it did not take effect, and is left out.
 //! - `info`, or no outcome: the op is *open*. It may take effect at any time after its invocation, even after

@@ -154,8 +154,8 @@ pub struct Witness {
     /// prefix, or ran out of budget while looking.
     pub shortest: bool,
     /// The ops that contradict each other ([`WitnessOp::needed`]) and the ops that `sentence` mentions, in
-    /// invocation order. If the budget ran out before reduction, this holds the last ops of the prefix
-    /// instead, and none is marked as needed.
+    /// invocation order. If the contradiction couldn't be reduced to a few ops, this holds the last ops of
+    /// the prefix instead, and none is marked as needed.
     pub ops: Vec<WitnessOp>,
     /// True if the needed ops are minimal: ignoring the result of any one of them removes the contradiction.
     /// False if the checker didn't reduce them, or ran out of budget during reduction.
@@ -166,7 +166,8 @@ pub struct Witness {
     /// any state that earlier ops could have produced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<u64>,
-    /// The number of other ops on this key in the prefix. Their results don't affect the contradiction.
+    /// The number of other ops on this key in the prefix. If any op is marked as needed, the results of these
+    /// other ops don't affect the contradiction.
     pub others: usize,
     /// The possible states of the key at the point where the search got stuck. A long list is truncated.
     pub states: Vec<String>,

@@ -87,8 +87,8 @@ impl Writes {
         self.lost_is_exact
     }
 
-    /// The longest period in which clients tried to write and no write succeeded, or `None` if they never
-    /// tried.
+    /// The longest period in which clients tried to write and no write succeeded, or `None` if there were no
+    /// writes other than rejected ones.
     pub fn longest_outage(&self) -> Option<Duration> {
         Duration::try_from_secs_f64(self.longest_outage_s?).ok()
     }

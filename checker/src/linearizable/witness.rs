@@ -43,7 +43,8 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         let ends = self.spans(u64::MAX).iter().filter_map(Span::to).collect();
         let mut bisection = Bisection::new(ends, refutation);
 
-        // Give the bisection as much time as the verdict took, but at least a second.
+        // Give the bisection as much time as the verdict took, or a second if that is longer, within the
+        // remaining budget.
         let meter = self.meter.part(self.meter.elapsed().max(Duration::from_secs(1)));
         bisection.run(&|cut| self.decide_prefix(cut, &meter));
         if bisection.first_suspect() < bisection.cut()

@@ -79,7 +79,7 @@ pub(crate) fn check<O: Operation>(
     Verdict::Invalid {
         witness: Box::new(Witness {
             sentence,
-            // The contradiction concerns the global order, not a single key.
+            // Name no key, because the contradiction may involve several keys.
             key: None,
             by: By { engine: "order".into(), since: since.into() },
             prefix_ends: last,

@@ -276,8 +276,8 @@ fn frontier_agrees_with_brute_force() {
     agrees(Setup { engine: Choice::Frontier, ..Setup::default() }, 12_000);
 }
 
-/// Tests each of the frontier engine's state-space reductions twice: as the only one disabled, and as the
-/// only one enabled.
+/// Tests each of the frontier engine's state-space reductions, except `race`, twice: as the only one
+/// disabled, and as the only one enabled.
 #[test]
 fn frontier_agrees_with_brute_force_for_all_reductions() {
     let all = Reductions::default();

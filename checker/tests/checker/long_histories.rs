@@ -67,7 +67,7 @@ impl<M: Model> Clients<M> {
         self.history.attempts[op].outcome = Outcome::Ok(response);
     }
 
-    /// Runs one op while no other op is in flight.
+    /// Invokes, executes and acknowledges one op, with no other event in between.
     fn run_alone(&mut self, op: M::Op) -> usize {
         let op = self.invoke(op);
         let response = self.execute(op);

@@ -17,8 +17,8 @@
 //! - `search` looks for a witness if the earlier steps reached no verdict, and `uncommitted` checks the
 //!   weakest isolation level. `decide` chooses which searches to run.
 //! - `replay` verifies a witness, and `explain` describes an anomaly in a sentence.
-//! - `durability` finds committed writes that are missing at the end of the history. This check applies to
-//!   every isolation level.
+//! - `durability` finds committed writes that are missing at the end of the history. Callers run it
+//!   separately through `lost_commit`, for any isolation level.
 //!
 //! The `checker` crate checks linearizability, and the `history` crate reads history files.
 #![forbid(unsafe_code)]

@@ -1,7 +1,7 @@
 //! Verifies the witness of a *valid* verdict by replaying the transactions in order and checking every read.
 //!
-//! This is the definition of each level from read committed up. It shares no code with the modules that find
-//! an order, so a bug in them cannot make a history valid.
+//! This is the definition of each level from read committed up. It shares only two small accessors with the
+//! modules that find an order, so a bug in their algorithms cannot make a history valid.
 
 use std::borrow::Cow;
 

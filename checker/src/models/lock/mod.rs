@@ -108,7 +108,7 @@ impl Operation for Op {
         Answered { value: self.ask().value, result }
     }
 
-    /// Ignores extra data in the response, such as a lease.
+    /// Ignores extra data, such as a lease, in the `value` of an acquire or a release.
     fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
         if answered.value == Value::Bool(false) {
             return match &answered.result {

@@ -52,7 +52,8 @@ pub enum Values {
 /// The error to plant in a history. It occurs after the fraction `at` of all ops, so 0.9 is near the end.
 ///
 /// With unique values, the error makes the history non-linearizable, provided that a suitable op comes after
-/// `at`. Any reasonably long history has one. With few values, the corrupted result may happen to be valid.
+/// `at`. A reasonably long history usually has one, except for `WrongValue::Old` in a log. With few values,
+/// the corrupted result may happen to be valid.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Planted {
     /// No error.
