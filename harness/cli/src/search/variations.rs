@@ -1,7 +1,8 @@
 //! Runs variations of a failed real run, to measure its failure rate or to test a fix.
 //!
-//! A variation has another seed, and its faults come up to a second later. It never uses a reduced list of
-//! operations, because such a list fails only as long as the system's timing stays the same.
+//! Variation 0 is the saved case. Every other variation has another seed, and its faults come up to a second
+//! later. It never uses a reduced list of operations, because such a list fails only as long as the system's
+//! timing stays the same.
 
 mod requests;
 

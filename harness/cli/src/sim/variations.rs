@@ -1,9 +1,9 @@
 //! Reruns a failed simulation with other seeds (*variations*), so that `harness recheck` can tell whether its
 //! bug is fixed.
 //!
-//! A reduced run depends on exact timing, which any change to the code alters, so no variation uses its list
-//! of operations. Odd-numbered variations inject its faults under the normal workload. Even-numbered
-//! variations use the original flags with a different seed.
+//! A reduced run depends on exact timing, which any change to the code alters, so only variation 0 replays
+//! its list of operations. Odd-numbered variations inject its faults under the normal workload. The other
+//! even-numbered variations use the original flags with a different seed.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

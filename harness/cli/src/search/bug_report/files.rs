@@ -230,8 +230,8 @@ fn inserts_rows(script: &str) -> bool {
     })
 }
 
-/// True if the file consists only of `NAME=value` lines. The content is checked because an environment file
-/// can have any name.
+/// True if the file consists only of `NAME=value` lines, and its extension is not in `SOURCE_ENDINGS`. The
+/// content is checked because an environment file can have any name.
 fn is_environment(path: &Path, text: &str) -> bool {
     let is_variable = |line: &str| {
         let assignment = line.trim_start_matches("export ").split_once('=');

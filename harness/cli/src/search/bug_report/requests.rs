@@ -31,7 +31,7 @@ struct Line {
 }
 
 /// Returns a line for each operation whose invocation index is in `indexes`. If `indexes` is empty, lists the
-/// last operations before the time `end`, in seconds.
+/// last operations before the time `end`, in seconds. Either way, only the last `MAX_REQUESTS` are listed.
 pub(super) fn list(history: impl BufRead, indexes: &[u64], end: f64, clients: u64) -> Vec<String> {
     let mut selected = VecDeque::new();
     let mut completions = BTreeMap::new();

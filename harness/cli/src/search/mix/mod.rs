@@ -65,7 +65,7 @@ mod dimension {
 
 /// The choices from which the cases of a search are sampled.
 pub(super) struct Mix {
-    /// The user's flags, except `--nemesis` and `--chain`.
+    /// The user's flags, except `--nemesis`, `--chain`, `--seed` and `--fail-fast`.
     fixed: Case,
     /// The user's flags as a JSON object, cached for the frequent lookups in `is_fixed`.
     fixed_flags: serde_json::Value,
@@ -208,7 +208,8 @@ impl Mix {
         }
     }
 
-    /// The faults that the system allows, and that this machine can cause.
+    /// The faults that the system allows, and that this machine can cause. `wipe` is left out, because a
+    /// correct system need not survive it.
     fn possible_faults(&self) -> Vec<FaultEntry> {
         let fair = self.system.allowed_faults().into_iter().filter(|kind| kind.is_fair());
         let built_in = fair.map(|kind| FaultEntry::new(kind.name(), None));
