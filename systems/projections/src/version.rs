@@ -107,8 +107,8 @@ impl Version {
         self.emits_after().is_some_and(|after| position > after)
     }
 
-    /// Returns the author of a stream's events. A projection never consumes output from any of its own
-    /// versions.
+    /// Returns the author of a stream's events. A version that can emit events never consumes output from any
+    /// version of its own projection. For a version that can't emit, the author is always `Other`.
     pub(crate) fn author_of(&self, stream: &[u8]) -> Author {
         let number = stream
             .strip_prefix(OUTPUT.as_bytes())

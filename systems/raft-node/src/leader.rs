@@ -1,8 +1,8 @@
 //! Rejects requests with the metadata `hasleader: true` while this node has no leader.
 //!
 //! etcd clients set this metadata to detect that their node is partitioned (`clientv3.WithRequireLeader`). It
-//! applies to every call, including reads that the node could serve from local state. Streams that set it end
-//! when the node loses its leader.
+//! even applies to reads that the node could serve from local state. Streams that set it end when the node
+//! loses its leader.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};

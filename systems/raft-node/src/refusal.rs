@@ -1,7 +1,7 @@
 //! The gRPC status codes and error messages that clients receive.
 //!
-//! The messages match etcd's exactly, because its clients compare them to decide whether to retry. The
-//! harness also uses them to record an op as failed or unknown.
+//! Where etcd has the same error, the messages match exactly, because its clients compare them to decide
+//! whether to retry. The harness also uses them to record an op as failed or unknown.
 //!
 //! These errors guarantee that the request had no effect:
 //! - `etcdserver: no leader` (`Unavailable`): no leader received the request, or its entry was overwritten.

@@ -132,8 +132,8 @@ impl Mono {
     }
 }
 
-/// A wall-clock time in nanoseconds since 1970. No protocol decision depends on it. The leader only uses it
-/// to timestamp entries, and ensures that timestamps never decrease.
+/// A wall-clock time in nanoseconds since 1970. Elections and commit rules don't depend on it. The leader
+/// only uses it to timestamp entries, and ensures that timestamps never decrease.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Wall(pub u64);
 

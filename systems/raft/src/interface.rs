@@ -106,7 +106,8 @@ pub struct Output {
     /// caller can collect the writes of several steps in one `Output`, and then sync them together.
     pub persist: Vec<Persist>,
     /// Messages to send once every write in this output and in earlier outputs is durable. These are votes,
-    /// vote requests and append acknowledgments.
+    /// vote requests and append acknowledgments. Heartbeat replies also wait here while a change to the term
+    /// or vote is pending.
     pub send_after: Vec<Envelope>,
     /// The checkpoint of a snapshot to load into the state machine. The caller must load it before applying
     /// entries.

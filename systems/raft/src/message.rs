@@ -1,7 +1,8 @@
 //! Messages between nodes.
 //!
-//! Every message travels in an [`Envelope`] with its sender's term, so that any message can tell a leader
-//! that it was deposed (§5.1). A reply only counts if its envelope has the receiver's current term.
+//! Every message travels in an [`Envelope`] with its sender's term, which can tell a leader that it was
+//! deposed (§5.1). A reply only counts if its envelope has the receiver's current term, except for replies to
+//! forwarded requests.
 
 use std::fmt;
 
@@ -85,7 +86,8 @@ pub enum Message {
         /// The round number of the acknowledged heartbeat.
         round: u64,
     },
-    /// The reply to a message with a stale term. The reply's envelope carries the current term.
+    /// The reply to a vote or pre-vote request, append, heartbeat or snapshot offer with a stale term. The
+    /// reply's envelope carries the current term.
     Outdated,
     /// Forwards client proposals from a follower to the leader. The receiver never forwards them again.
     Forward {

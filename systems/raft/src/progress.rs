@@ -109,7 +109,7 @@ impl Progress {
         }
     }
 
-    /// Whether another append may be sent now.
+    /// Whether another append or snapshot offer may be sent now.
     pub fn open(&self, limit: Window) -> bool {
         match &self.flow {
             Flow::Probe { waiting } => !waiting,

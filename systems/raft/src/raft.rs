@@ -33,7 +33,7 @@ pub struct Config {
     /// This node's ID.
     pub id: NodeId,
     /// The shortest election timeout. A node that heard from a leader within this time grants no votes
-    /// (dissertation §4.2.3).
+    /// (dissertation §4.2.3), except in a leadership transfer.
     pub election_min: Duration,
     /// The maximum size of the entries in one append, in bytes. A single entry may exceed this limit.
     pub append_bytes: usize,
@@ -117,7 +117,7 @@ pub struct Raft {
     /// ignores vote requests, unless they are part of a leadership transfer.
     pub(crate) leader_heard_at: Option<Mono>,
     /// After a restart, the node grants no votes until this time, because it may have heard from a leader
-    /// just before it stopped.
+    /// just before it stopped. Leadership transfers are exempt.
     no_vote_until: Option<Mono>,
     /// The latest snapshot, to offer to followers.
     pub(crate) snapshot: Checkpoint,

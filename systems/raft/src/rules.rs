@@ -1,7 +1,7 @@
 //! The rules that Raft's safety and liveness depend on, each as a small pure function.
 //!
-//! The other modules call the rules through [`Rules`](crate::mutants::Rules), which can swap in a broken rule
-//! to check that the tests detect it.
+//! The other modules call most rules through [`Rules`](crate::mutants::Rules), which can swap in a broken
+//! rule to check that the tests detect it.
 //!
 //! See `quorum.rs` for majorities, `membership.rs` for valid membership changes, and `interface.rs` for the
 //! messages that must wait for the disk.

@@ -13,8 +13,8 @@ const INTEGERS: [&str; 5] = [
     "snapshot-catchup-entries",
     "snapshot-count",
 ];
-/// The minimum interval between progress notifications. As in etcd, shorter intervals are raised to this
-/// value.
+/// The minimum interval between progress notifications, if the configuration file gives the interval as a
+/// number of nanoseconds. As in etcd, a shorter interval is raised to this value.
 const MIN_PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the value for the flag, or an empty string if the flag keeps its default. A value that etcd would
@@ -51,7 +51,8 @@ fn boolean(value: &str) -> Option<bool> {
     }
 }
 
-/// Parses a whole number in any notation of YAML 1.1, such as `8_000_000_000` or `8e9`.
+/// Parses a whole decimal number, which may have underscores or an exponent, such as `8_000_000_000` or
+/// `8e9`.
 fn integer(value: &str) -> Option<i64> {
     let digits = value.replace('_', "");
     if let Ok(number) = digits.parse() {

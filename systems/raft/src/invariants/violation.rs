@@ -286,7 +286,7 @@ pub enum Violation {
     TermForgotten {
         /// The node that restarted with an older term.
         node: NodeId,
-        /// The highest term in which the node sent messages before the restart.
+        /// The highest term that the node must have persisted, given the messages it sent before the restart.
         promised: Term,
         /// The term that the node recovered from its disk.
         found: Term,

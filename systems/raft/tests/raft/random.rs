@@ -76,7 +76,7 @@ fn bug_violates_an_invariant() {
     elect(&mut cluster, 2);
 }
 
-/// An append that conflicts with a committed entry is reported, and changes nothing.
+/// An append that conflicts with a committed entry is reported, and leaves the log unchanged.
 #[test]
 fn overwriting_committed_entry_fences_node() {
     let restored = Restored::blank(Membership::of([1, 2, 3].map(NodeId)));
