@@ -157,7 +157,8 @@ impl Member {
         place: &dyn Place,
         disks: &mut MountedDisks,
     ) -> Result<u32, LaunchError> {
-        // Drop the old handle first. Dropping it later would kill the restarted container.
+        // Drop the old handle first. Dropping it later would disable the restarted container's restart policy
+        // and health checks.
         self.process = None;
         self.incarnation = Incarnation::begin(&self.launch);
         let mut launch = self.launch.clone();
@@ -348,7 +349,8 @@ impl Cluster {
         Ok(self.member(node)?.endpoints.data())
     }
 
-    /// Takes the node's process handle, so that the caller can stop or kill it.
+    /// Takes the node's process handle, so that the caller can stop or kill it. Returns `None` if there is no
+    /// handle, or if the node is a one-time job that has finished.
     pub(crate) fn take(&mut self, node: NodeId) -> io::Result<Option<Box<dyn NodeProcess>>> {
         Ok(self.member(node)?.process.take_if(|process| !process.has_finished()))
     }

@@ -40,7 +40,8 @@ use crate::settings::Settings;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 
-/// The polling interval for checks that run a command from the system file.
+/// The polling interval while waiting for the cluster to settle, and the longest pause between readiness
+/// checks.
 const SETTLE_POLL: Duration = Duration::from_millis(500);
 
 impl Member {
@@ -383,7 +384,7 @@ impl Cluster {
         format!("{node} {state}, and its output is in {}{restarts}", folder.display())
     }
 
-    /// Fails if a node has exited.
+    /// Fails if a node has exited, or if the environment reports a startup failure.
     fn check_running(&mut self) -> Result<(), Error> {
         let ended = self.ended();
         self.place.pending_startup()?;

@@ -36,8 +36,8 @@ struct Flip {
 }
 
 impl Aftermath {
-    /// Starts watching for delayed effects of a fault that was just healed. Ignores faults that can't damage
-    /// a disk.
+    /// Starts watching for delayed effects of a fault that was just healed. Only full disks, failed syncs and
+    /// bit flips are watched.
     pub(super) fn add(&mut self, fault: &Fault, began: Time, injected: Evidence, healed: Evidence) {
         match fault {
             Fault::FullDisk { nodes } | Fault::FailedSync { nodes } => self.restartable.extend(nodes),

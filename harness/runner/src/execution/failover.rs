@@ -1,7 +1,7 @@
 //! Makes sure that a fault on the leader lasts long enough to cause a failover.
 //!
-//! Faults last 5 s, but many clusters need 20 s to replace a leader. If the old leader simply comes back, the
-//! run doesn't test failover, which is when most writes are lost.
+//! By default, faults last 5 s, but many clusters need 20 s to replace a leader. If the old leader simply
+//! comes back, the run doesn't test failover, which is when most writes are lost.
 //!
 //! So if the system declares a failover timeout, the schedule pauses during the first fault of each kind that
 //! takes down the leader. It resumes when another node leads and has accepted a write. After the heal, it

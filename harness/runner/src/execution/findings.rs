@@ -38,8 +38,8 @@ impl fmt::Display for Program {
     }
 }
 
-/// Node failures that were detected outside the history. A `disagreement` makes the verdict `invalid`. The
-/// other fields make it `unknown`, unless it is already `invalid`.
+/// Node failures that were detected outside the history. A `disagreement` makes the verdict `invalid`. By
+/// default, the other fields make it `unknown`, unless it is already `invalid`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Failings {

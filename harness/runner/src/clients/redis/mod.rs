@@ -2,8 +2,9 @@
 //! `fail` (no effect) or `info` (unknown outcome).
 //!
 //! Each command is sent once. Outside a transaction, an error reply to a write means `fail` only if its code
-//! is in [`DEFINITE`]: Redis checks those before it executes anything. After any other error, a command that
-//! could change something is `info`.
+//! is in [`DEFINITE`]: Redis checks those before it executes anything. The errors with which `cache-server`
+//! rejects new commands during an upgrade count too. After any other error, a command that could change
+//! something is `info`.
 
 pub mod cache;
 mod client_cache;

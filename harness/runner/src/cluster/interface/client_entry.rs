@@ -70,7 +70,7 @@ pub(crate) enum Identity {
     Independent,
     /// The server is a replica, but shares no ID with its primary.
     Replica,
-    /// The server supports none of the queries for a cluster ID.
+    /// The server reports no usable cluster ID, for example because it supports none of the queries.
     Unknown,
 }
 

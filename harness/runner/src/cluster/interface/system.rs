@@ -188,8 +188,8 @@ pub trait System: Send + Sync {
         Links::PerPair
     }
 
-    /// True if a node reports the version of its own software. False for the built-in servers, which report
-    /// the version of the API that they implement.
+    /// True if a node reports the version of its own software. False for the built-in servers, some of which
+    /// report the version of the API that they implement.
     fn reports_own_version(&self) -> bool {
         !self.is_bundled()
     }

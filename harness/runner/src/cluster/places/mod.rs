@@ -206,9 +206,9 @@ pub(crate) trait Place: Send + Sync {
     /// can.
     fn breakdown(&self) -> Option<String>;
 
-    /// If a node tried to use a feature that this environment doesn't support, returns a description of the
-    /// feature. The harness then doesn't report the node's failure as a bug, because the environment may have
-    /// caused it.
+    /// Describes a problem with the environment, such as an unsupported feature that a node needs, or a
+    /// container that couldn't be run. The harness then doesn't report the node's failure as a bug, because
+    /// the environment may have caused it.
     fn obstacle(&self) -> Option<String> {
         None
     }

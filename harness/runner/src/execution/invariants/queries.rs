@@ -67,7 +67,7 @@ impl QueryRecord {
 pub(crate) enum FinalState {
     Violated,
     Holds,
-    /// The final query failed or never ran.
+    /// The final query failed, never ran, or left the invariant undecided.
     NotChecked,
 }
 
