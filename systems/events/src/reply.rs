@@ -8,7 +8,7 @@ use crate::view::View;
 /// The reply to a log entry or a query.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Reply {
-    /// The events were appended, or the stream was deleted.
+    /// The command succeeded. For example, the events were appended, or the stream was deleted.
     Done {
         /// The last revision of each written stream, in the order of the writes. None for a stream without
         /// events.

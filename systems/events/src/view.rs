@@ -42,7 +42,8 @@ pub struct View {
     pub(crate) groups: Map<Arc<Group>>,
     pub(crate) last_group_version: u64,
     pub(crate) access: Arc<AccessControl>,
-    /// The highest feature level among the applied commands. It determines the snapshot format.
+    /// The highest feature level that an applied command, a restore or a scavenge has required. It determines
+    /// the snapshot format.
     pub(crate) level: u32,
     /// The position from which stream deletions appear as links in `$ce-CATEGORY` and `$et-$deleted`. `None`
     /// until that feature is enabled.

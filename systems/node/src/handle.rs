@@ -257,8 +257,8 @@ impl<M: StateMachine> Handle<M> {
         }
     }
 
-    /// Transfers leadership to `to` or, if that is `None`, to the node with the most complete log. Fails
-    /// unless this node is the leader.
+    /// Transfers leadership to `to` or, if that is `None`, to the recently active voter with the most
+    /// complete log. Fails unless this node or `to` is the leader.
     pub async fn transfer(&self, to: Option<NodeId>) -> Outcome<M::Reply> {
         self.call(Call::Transfer(to), Outcome::Unknown(Unknown::Halted)).await
     }

@@ -15,7 +15,8 @@ use tonic::{Code, Request, Status};
 
 /// The gRPC header that carries the digest of the peer password.
 const HEADER: &str = "peer-password-bin";
-/// The status code for a password mismatch or a TLS rejection. No other error uses it.
+/// The status code for a password mismatch or a TLS rejection. The `Roster` RPC must not use it for other
+/// errors.
 pub(crate) const REFUSED: Code = Code::Unauthenticated;
 
 /// The password of a cluster, or none. Only its digest is kept, and `Debug` does not show it.

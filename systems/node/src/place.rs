@@ -127,7 +127,7 @@ pub enum Misplaced {
         /// The current members and their addresses, formatted for the message.
         members: String,
     },
-    /// No node returned the member list.
+    /// No node returned an up-to-date member list.
     #[error("cannot join: {0}")]
     Silence(#[from] Silence),
 }

@@ -53,7 +53,7 @@ impl Roster {
     }
 }
 
-/// No node returned a member list.
+/// No node returned an up-to-date member list.
 #[derive(Debug, thiserror::Error)]
 #[error("{why}")]
 pub struct Silence {

@@ -9,8 +9,8 @@
 //!
 //! An attachment is written under a temporary name (as a *draft*), synced and renamed, and then the directory
 //! is synced. A file with its final name is therefore complete, unless it was corrupted later. Corruption is
-//! detected on read, and affects only that block, not the log. Attachments are opened lazily, so they don't
-//! slow down startup.
+//! detected on read, and affects only that attachment, not the log. Attachments are opened lazily, so they
+//! don't slow down startup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -99,7 +99,7 @@ pub struct SyncTimes {
 }
 
 impl SyncTimes {
-    /// The number of syncs.
+    /// The number of file syncs. Directory syncs are not counted.
     pub fn count(&self) -> u64 {
         self.histogram.buckets().map(|(_, count)| count).sum()
     }

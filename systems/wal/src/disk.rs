@@ -100,8 +100,9 @@ pub trait Disk {
         self.request(Change::Edit(file, Edit::SetLen(length)))
     }
 
-    /// Makes all earlier changes to this file durable. If the sync fails, the caller must stop. There is no
-    /// way to tell which changes reached the disk, even if a retry succeeds.
+    /// Makes all earlier changes to this file durable. If the sync fails, the caller must stop, or abandon
+    /// the file if it is a draft. There is no way to tell which changes reached the disk, even if a retry
+    /// succeeds.
     fn sync(&mut self, file: FileId) -> Ticket {
         self.request(Change::Sync(file))
     }

@@ -64,10 +64,10 @@ pub enum Reason {
     /// The record is valid, but its index or term doesn't follow the previous record's.
     #[error("the record does not continue the log")]
     Discontinuous,
-    /// The record is valid, but its entry cannot be decoded.
+    /// The checksum is valid, but the log entry or the snapshot's checkpoint cannot be decoded.
     #[error("the entry cannot be decoded: {0}")]
     Entry(#[from] raft::codec::Malformed),
-    /// The header of a segment is damaged.
+    /// The header of a segment or snapshot is damaged.
     #[error("the segment's header is damaged")]
     Header,
     /// The segment belongs to another cluster.

@@ -119,7 +119,7 @@ impl fmt::Display for Identity {
     }
 }
 
-/// The inverse of `{:?}` for strings. `None` for escapes that `{:?}` does not produce.
+/// The inverse of `{:?}` for strings. Returns `None` for missing quotes or an unknown escape.
 fn unquote(quoted: &str) -> Option<String> {
     let mut rest = quoted.strip_prefix('"')?.strip_suffix('"')?.chars();
     let mut plain = String::new();

@@ -1,5 +1,4 @@
-//! An in-memory disk that can lose unsynced changes. It is used in tests and by nodes without a data
-//! directory.
+//! An in-memory disk that can lose unsynced changes. It is used in tests.
 //!
 //! Each file has its durable contents and a list of the changes since the last sync. A simulated power
 //! failure keeps the durable contents and an arbitrary subset of the unsynced pieces, because real disks

@@ -47,7 +47,7 @@ pub struct Recovered {
     pub snapshot: Option<Checkpoint>,
     /// The entries after the snapshot, or from entry 1.
     pub entries: Vec<Entry>,
-    /// The start of the torn write that was truncated, if any.
+    /// The start of the torn write or stale data after the end of the log, if any.
     pub cut: Option<Cut>,
 }
 

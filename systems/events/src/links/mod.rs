@@ -247,7 +247,7 @@ pub fn is_computed(view: &View, source: &Source) -> bool {
 }
 
 /// Returns the last revision of a stream, or the last position of `$all`, including hidden events. Returns
-/// `None` if there are no events.
+/// `None` if there are no events, or if the stream is tombstoned.
 ///
 /// # Errors
 /// The source consists of computed links, and events that are not indexed yet cannot be read.

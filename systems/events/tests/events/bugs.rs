@@ -1,5 +1,5 @@
-//! Checks that each switchable bug causes its documented misbehavior, and that the store is correct with the
-//! bug off.
+//! Checks that switchable bugs in appends, sealing and reads cause their documented misbehavior, and that the
+//! store is correct without them.
 #![cfg(feature = "bugs")]
 #![expect(clippy::unwrap_used, reason = "a test ends where something is missing")]
 

@@ -20,7 +20,7 @@ use super::{CredentialsError, hash_password, matches};
 
 /// The maximum number of entries in each of the password cache's two sets, `current` and `previous`.
 const MAX_CACHED: usize = 8192;
-/// After a wrong password, no other password from that address is checked for this long.
+/// After a wrong password, no other password from that address is hashed for this long.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
 
 /// Hashes and verifies passwords for one server. Clones share the cache and the limits.

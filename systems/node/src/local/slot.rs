@@ -6,7 +6,7 @@ use super::server::{Node, Observation};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum State {
-    /// The process has not responded yet.
+    /// The process has not responded since it was started or resumed.
     Starting,
     Running,
     /// The process has responded before, but not to the last two polls.

@@ -41,7 +41,7 @@ impl View {
     }
 
     /// In non-interactive mode, prints the data directory and the example commands. The interactive screen
-    /// always shows them.
+    /// shows them if it has room.
     pub(super) fn introduce(&self, cluster: &Supervisor<'_>) -> io::Result<()> {
         if self.is_interactive() {
             return Ok(());

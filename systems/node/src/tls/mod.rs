@@ -70,8 +70,8 @@ impl Tls {
         self.0.settings.callers != Callers::Certified
     }
 
-    /// True if a client certificate for the port `other` could also be used on this port: the two ports share
-    /// a CA, and this port doesn't restrict certificate names.
+    /// True if a client certificate for the port `other` could also be used on this port: `other` asks for
+    /// certificates, the two ports share a CA, and this port doesn't restrict certificate names.
     pub(crate) fn accepts_callers_of(&self, other: &Tls) -> bool {
         let Settings { common_names, host_names, .. } = &self.0.settings;
         let accepts_any_name = common_names.is_empty() && host_names.is_empty();

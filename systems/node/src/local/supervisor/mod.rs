@@ -33,7 +33,7 @@ pub(super) struct Supervisor<'a> {
     epoch: u64,
     /// The last logged messages about the leader and the primary, kept to avoid repeating them.
     announced: [Option<String>; 2],
-    /// The last note about the whole cluster that was logged.
+    /// The leader's note about the whole cluster, as of the last time that the cluster became ready.
     note: String,
     /// Status messages, such as "n2 was killed", that haven't been displayed yet.
     events: Vec<String>,

@@ -57,8 +57,8 @@ impl Supervisor<'_> {
         }
     }
 
-    /// True if there is a leader, and every node that isn't down or paused has reported since the last action
-    /// that it can serve clients.
+    /// True if there is a leader and a primary, and every node that isn't down or paused has reported since
+    /// the last action that it can serve clients. False while a running node is leaving.
     pub(in crate::local) fn is_ready(&self) -> bool {
         let is_ready = |slot: &Slot| {
             let reports_ready = slot.observation.as_ref().is_some_and(|observation| observation.is_ready);
