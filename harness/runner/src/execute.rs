@@ -7,9 +7,9 @@
 //! - A node doesn't start after a power failure.
 //! - A node printed a line that the system file declares to be a finding.
 //!
-//! The exception is a failure of the harness's own file system, after which nothing counts as a finding. With
-//! `fails_on_crash`, a crash, a failed restart or a cluster that doesn't recover also makes the verdict
-//! *invalid*.
+//! The exception is a failure of the harness's own file system or of the nodes' environment, after which
+//! nothing counts as a finding. With `fails_on_crash`, a crash, a failed restart or a cluster that doesn't
+//! recover also makes the verdict *invalid*.
 //!
 //! Otherwise the verdict is *valid* only if the run could have found a bug. It is *unknown*, with a reason,
 //! unless all of the following hold:

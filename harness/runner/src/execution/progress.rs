@@ -57,7 +57,8 @@ pub trait Progress: Send + Sync {
     fn activity(&self, _line: &str) {}
     /// Reports that a fault was injected, healed or skipped.
     fn fault(&self, _time: Duration, _line: &str) {}
-    /// Announces a change that the run is about to make outside its own processes.
+    /// Shows a line before the clients start, such as a change that the run is about to make outside its own
+    /// processes.
     fn announce(&self, _line: &str) {}
     /// Warns the user before the run ends. The warning also appears as a note in the report.
     fn warning(&self, _line: &str) {}

@@ -71,7 +71,8 @@ impl<Op, Ret> ReadRound<Op, Ret> {
         nodes: usize,
         max_failures: u32,
     ) -> ReadRound<Op, Ret> {
-        // Use the first `nodes` client slots, which are all connected to different nodes.
+        // Use the first `nodes` client slots, which are all connected to different nodes. With fewer slots,
+        // some nodes aren't read.
         let by_slot = vec![Lane::default(); slots.min(nodes)];
         let lanes = Lanes { by_slot, reads: reads.len(), slots: slots as u64, max_failures };
         ReadRound { reads, lanes, results: PhantomData }

@@ -66,8 +66,8 @@ impl Maintenance {
             .collect()
     }
 
-    /// Kills the `running` commands whose nodes a fault has just stopped. Any error would be due to the
-    /// fault, and a command that kept running could retry after the restart.
+    /// Kills the `running` commands whose nodes have all just been stopped by a fault. Any error would be due
+    /// to the fault, and a command that kept running could retry after the restart.
     pub(super) fn interrupt(&mut self, running: &[usize], stopped: &Nodes) {
         for index in running {
             let command = &mut self.active[*index];
