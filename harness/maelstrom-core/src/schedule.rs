@@ -2,8 +2,8 @@
 //!
 //! Message faults (loss, delay and duplication) stay active for the whole fault period. The other faults
 //! happen one at a time, usually with a quiet period in between. If they overlapped, a working majority would
-//! rarely remain, and a cluster that makes no progress reveals no bugs. With only `partition`, this is
-//! Maelstrom's schedule.
+//! rarely remain, and a cluster that makes no progress reveals no bugs. With only `partition`, `Script::draw`
+//! generates Maelstrom's schedule.
 
 use history::NodeId;
 use rand::RngExt as _;
@@ -67,8 +67,8 @@ impl Script {
         kinds.shuffle(rng);
         kinds.truncate(rng.random_range(1..=kinds.len().max(1)));
 
-        // In two thirds of the cases, repeatedly isolate the current leader, because most consensus bugs need
-        // several leader changes.
+        // If `isolate` is enabled, repeatedly isolate the current leader in two thirds of the cases, because
+        // most consensus bugs need several leader changes.
         let chases = rng.random_ratio(2, 3) && settings.nemesis.contains(&FaultKind::Isolate);
         if chases {
             kinds.retain(|kind| matches!(kind, FaultKind::Loss | FaultKind::Late | FaultKind::Duplicates));

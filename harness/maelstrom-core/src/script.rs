@@ -87,11 +87,12 @@ pub enum Fault {
         /// The typical time between two partitions, unless a message triggers the next one earlier.
         interval: u64,
     },
-    /// Replies are held back until the requester sends the same type of request again after a quiet period.
-    /// For example, a vote then arrives during a later election.
+    /// Messages between nodes are held back. Each is treated as a reply, and may be released when its
+    /// receiver sends the same type of request again after a quiet period. For example, a vote then arrives
+    /// during a later election.
     #[non_exhaustive]
     Hold {
-        /// The percentage of messages to hold.
+        /// The percentage of messages to hold. Role-change messages, such as votes, may be held more often.
         percent: u32,
     },
     /// Messages are lost.

@@ -135,7 +135,8 @@ pub enum Distribution {
 #[strum(serialize_all = "kebab-case")]
 #[non_exhaustive]
 pub enum FaultKind {
-    /// The network is partitioned, in one of the four shapes that Maelstrom uses.
+    /// The network is partitioned, in one of the four shapes that Maelstrom uses. `Script::draw_mixed` may
+    /// also isolate every node.
     Partition,
     /// The node that sends the most messages is cut off.
     Isolate,

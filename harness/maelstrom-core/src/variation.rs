@@ -100,7 +100,7 @@ impl Variation {
                     settings.min_timeout = timeout.map_or(0, u64::from) * MILLISECOND;
                     settings.init_delay = u64::from(self.init_delay_ms) * MILLISECOND;
                 }
-                // These only affect how the script is generated, so `Settings::varied` handles them.
+                // A `Variation` doesn't store these two settings. `Settings::varied` samples them.
                 Choice::TimeLimit | Choice::Interval => {}
             }
         }

@@ -87,8 +87,8 @@ pub fn detectable() -> Vec<Bug> {
 }
 
 /// Returns the plans for Raft bugs: each workload on 3 and 5 nodes, at a low and a high rate, with all faults
-/// that `visibility` allows. A fault-free plan follows each round of workloads, because faults can mask bugs
-/// that a healthy cluster exposes.
+/// that `visibility` allows. Black-box plans use only the two register workloads. A fault-free plan follows
+/// each round of workloads, because faults can mask bugs that a healthy cluster exposes.
 pub fn plans(visibility: Visibility) -> Vec<Plan> {
     match visibility {
         Visibility::WhiteBox => mixed(&WORKLOADS, &Kind::SIMULATED),
@@ -180,7 +180,7 @@ pub struct Found {
     pub sentence: String,
 }
 
-/// Searches for a bug of `raft`, on one thread. `progress` is called after each run.
+/// Searches for a bug of `raft`, on one thread. `progress` is called after each run that doesn't fail.
 pub fn search_raft(
     bug: Bug,
     visibility: Visibility,
@@ -192,7 +192,7 @@ pub fn search_raft(
 }
 
 /// Runs seed after seed with these bugs, on one thread, until a run fails or the budget is spent. `progress`
-/// is called after each run.
+/// is called after each run that doesn't fail.
 pub fn search(
     bugs: Bugs,
     plans: &[Plan],

@@ -12,7 +12,7 @@ use super::failure::Failure;
 /// The applied entries and term changes of a cluster, stamped with the simulator's true time.
 #[derive(Default)]
 pub(crate) struct Timeline {
-    /// The applied entries in log order, each with the time at which a node first applied it.
+    /// The entries of executed requests in log order, each with the time at which a node first applied it.
     pub(crate) entries: Vec<(u64, Entry)>,
     /// When the first node entered each term.
     pub(crate) terms: BTreeMap<Term, u64>,

@@ -14,7 +14,8 @@
 //!   the change takes effect when the entry is appended.
 //!
 //! A bug that affects all nodes equally is left to the history checkers. A session that was evicted and
-//! reopened may legitimately execute its first request twice, but no run has enough sessions for that.
+//! reopened may legitimately execute its first request twice, so runs with client sessions don't lower the
+//! session limit.
 
 use std::collections::BTreeMap;
 use std::hash::Hash;

@@ -154,7 +154,7 @@ pub enum RunOutcome {
     Passed,
     /// A violation was detected during the run.
     Broken(Breach),
-    /// An assertion of the system or of the simulator failed, with this message.
+    /// An assertion of the system or of the simulator failed, or the log audit found a violation.
     Panicked(String),
     /// The history of the clients is not valid.
     Invalid(Box<checker::Witness>),
@@ -233,7 +233,7 @@ pub enum OutcomeKind {
     Passed,
     /// A violation was detected inside the nodes.
     Broken,
-    /// An assertion failed.
+    /// An assertion or the log audit failed.
     Panicked,
     /// A violation was visible to clients.
     Invalid,
@@ -293,7 +293,7 @@ impl RunOutcome {
         self.reason().signature(self.kind())
     }
 
-    /// Whether the run violated safety or made no progress.
+    /// Whether the run violated safety, failed an assertion or made no progress.
     pub fn is_failure(&self) -> bool {
         !matches!(self.kind(), OutcomeKind::Passed | OutcomeKind::Unknown)
     }

@@ -25,7 +25,7 @@ pub(super) const FIGURE_8: &str = "timeout 1\ndeliver 1→2\ndeliver 2→1\ndeli
     timeout 1\ndeliver 1→2\ndeliver 2→1\ndrop 1";
 
 /// The cluster starts with four voters. As leader of term 1, n1 added n5, but only n1 and n5 have that log
-/// entry. n1 then restarted, and n2 won term 2. n2's first messages as leader are in flight to n3, n4 and n5.
+/// entry. n1 then restarted, and n2 won term 2. n2's first messages as leader are in flight to n3 and n4.
 pub(super) const RIVAL_CHANGES: &str = "timeout 1\ndeliver\nchange 1 +voter\ndeliver 1→5\ndeliver 5→1\ndeliver 1→5\n\
     drop 1\ncrash 1\n\
     timeout 2\ndeliver 2→1\ndeliver 2→3\ndeliver 2→4\ndeliver 1→2\ndeliver 3→2\ndeliver 4→2\n\

@@ -29,7 +29,7 @@ const MAX_STALENESS: u64 = 2_000_000_000;
 /// The state that the invariant checks keep across passes and processes.
 #[derive(Default)]
 pub(crate) struct Observer {
-    /// The time of the first response for each shard and primary term.
+    /// The time of the first response for each shard and primary term. Only recorded in sync mode.
     first: LiteMap<(usize, Index), u64>,
     /// The start time of every event loop iteration, by process.
     passes: LiteMap<(NodeId, Incarnation), Vec<u64>>,
