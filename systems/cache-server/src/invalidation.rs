@@ -106,7 +106,8 @@ fn add(connection: &mut Connection, notices: &[Notice], prefixes: &[Bytes], upto
 /// mode.
 fn messages(connection: &Connection, notices: &[Notice], prefixes: &[Bytes]) -> Vec<u8> {
     let mut out = Vec::new();
-    // In RESP2, only a client that has subscribed to the channel can receive invalidations.
+    // In RESP2, only a subscriber can receive invalidations. It doesn't matter which channel it has
+    // subscribed to.
     if !connection.speaks_resp3 && !connection.is_subscribed {
         return out;
     }

@@ -1,4 +1,5 @@
-//! The values for `/health` and `/metrics`. The event loop updates them, and the Raft thread reads them.
+//! The values for `/health` and `/metrics`. The event loop updates them, and the thread that serves HTTP
+//! reads them.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -2,7 +2,7 @@
 //!
 //! Data is only kept in memory, so a process loses its copies when it exits. The map therefore tracks
 //! processes as well as nodes: each process has a unique *incarnation* number. A shard's *members* are its
-//! in-sync nodes, which have every acknowledged write. One member is the primary.
+//! in-sync nodes, which have every acknowledged write (except in async mode). One member is the primary.
 //!
 //! Any node can propose a change at any time, and proposals may be delayed or duplicated. Each proposal
 //! therefore identifies the state that it was based on, and is ignored if that state has changed. These rules

@@ -170,7 +170,8 @@ impl User {
         self.is_enabled && is_correct
     }
 
-    /// True if the user may use all commands, keys and channels.
+    /// True if the user's main permissions, without its parenthesized selectors, allow all commands, keys and
+    /// channels.
     pub(crate) fn is_unrestricted(&self) -> bool {
         self.root.allows_everything()
     }

@@ -19,7 +19,7 @@ pub(super) struct Waiter {
     pub(super) spec: &'static Spec,
     pub(super) words: Vec<Bytes>,
     pub(super) database: usize,
-    /// The keys from which the command can pop. There is at least one.
+    /// The keys that the command is waiting for. There is at least one.
     pub(super) keys: Vec<Bytes>,
     /// The time on the monotonic clock at which the command times out.
     pub(super) deadline: Option<Duration>,

@@ -23,8 +23,8 @@ const ENCODING_HINTS: [(&[&str], i64); 5] = [
     (&["zset-max-listpack-value", "zset-max-ziplist-value"], 64),
 ];
 
-/// The settings that `CONFIG SET` can change at runtime. The two script timeouts are in milliseconds, and 0
-/// disables them.
+/// The settings that `CONFIG SET` can change at runtime, except for the memory limit and its eviction policy.
+/// The two script timeouts are in milliseconds, and 0 disables them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     pub(super) busy_reply_threshold: i64,
@@ -56,7 +56,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Returns each numeric setting with its names and its minimum.
+    /// Returns each numeric setting, except for the encoding hints, with its names and its minimum.
     fn all(&mut self) -> [(&'static [&'static str], i64, &mut i64); 7] {
         [
             (&["busy-reply-threshold", "lua-time-limit"], 0, &mut self.busy_reply_threshold),

@@ -170,8 +170,8 @@ impl Turn<'_> {
         let commands: Vec<(&Spec, Vec<&[u8]>)> =
             queue.iter().map(|(spec, words)| (*spec, words.iter().map(Vec::as_slice).collect())).collect();
         let any = |flag| commands.iter().any(|(spec, _)| spec.has(flag));
-        // Shards can lose writes independently, so the watched keys must be in the same shard as the other
-        // keys.
+        // Shards can lose writes independently, so in a sharded cluster the watched keys must be in the same
+        // slot as the other keys.
         let watched = transaction.watched.iter().map(|watched| &*watched.key);
         let keys = commands.iter().flat_map(|(spec, words)| spec.keys(words)).chain(watched);
         let unit = match self.unit_for(keys, any(table::WRITES) || any(table::COUNTED_KEYS)) {

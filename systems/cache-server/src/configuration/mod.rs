@@ -85,7 +85,8 @@ pub(crate) fn resolve(command: &Command, arguments: Vec<OsString>) -> Result<Con
     let mut configuration =
         Configuration { arguments, warnings: reader.warnings, ..Configuration::default() };
 
-    // Check every directive, but apply only the last one with each name.
+    // Check every directive from a file. Apply only the last directive with each name, except that each
+    // `user` directive defines a user.
     let mut directives = Directives::new();
     let mut default_user = None;
     for mut directive in reader.directives.into_iter().chain(from_flags) {

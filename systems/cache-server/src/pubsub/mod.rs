@@ -2,9 +2,10 @@
 //!
 //! A message is delivered at most once, to the clients that are subscribed at that moment. In a cluster, it
 //! first waits in the [`Outbox`] until the writes before it are replicated, so a subscriber never hears of a
-//! write that a failover could still lose. The node then delivers the message to its own subscribers and
-//! forwards it to the other nodes. Messages for shard channels aren't forwarded, because their publishers and
-//! subscribers all use the shard's primary.
+//! write that a failover could still lose, except in async mode, where messages are released as early as
+//! replies. The node then delivers the message to its own subscribers and forwards it to the other nodes.
+//! Messages for shard channels aren't forwarded, because their publishers and subscribers all use the shard's
+//! primary.
 
 mod outbox;
 mod subscriptions;

@@ -67,7 +67,7 @@ pub enum Command {
     Ttl(Bytes, Unit),
     /// Count the keys.
     DbSize,
-    /// Remove all keys (`FLUSHALL`).
+    /// Remove all keys (`FLUSHALL` or `FLUSHDB`).
     FlushAll,
     /// Server information (`INFO`).
     Info,
@@ -330,7 +330,7 @@ impl Command {
     /// Parses a request of at least one word, received at the time `now`.
     ///
     /// # Errors
-    /// The request is not a valid command. The error message matches Redis's.
+    /// The request is not a valid command. Most error messages match Redis's.
     pub fn parse(words: &[Bytes], now: Millis) -> Result<Command, Refused> {
         let plain: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
         let spec = table::find(&plain)?;

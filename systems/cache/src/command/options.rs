@@ -113,7 +113,7 @@ fn of_write<'a>(options: &[&'a [u8]], known: &[&'static str]) -> Result<Write<'a
     Ok(write)
 }
 
-/// The options of `SCAN` or `HSCAN`.
+/// The options of `SCAN` and its variants, such as `HSCAN`.
 pub(crate) struct Scan<'a> {
     pub(crate) pattern: &'a [u8],
     pub(crate) count: usize,

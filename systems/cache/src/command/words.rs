@@ -8,8 +8,8 @@ use crate::reply::{self, Sink};
 use crate::store::{Context, Millis};
 
 impl Command {
-    /// If this is a store command, converts it back to request arguments and passes them to `call`.
-    /// Otherwise, writes a reply to `out` and returns `None`.
+    /// If this is a store command or `Command::Other`, converts it back to request arguments and passes them
+    /// to `call`. Otherwise, writes a reply to `out` and returns `None`.
     pub(crate) fn as_call<T>(
         &self,
         now: Millis,
@@ -27,7 +27,8 @@ impl Command {
         None
     }
 
-    /// Returns the words of the equivalent request, or an empty list for a server command.
+    /// Returns the words of the equivalent request, or an empty list for a server command that has its own
+    /// variant.
     pub(super) fn words(&self) -> Vec<Bytes> {
         let time = |at: &Millis| Bytes::from(at.0.clamp(1, i64::MAX.unsigned_abs()).to_string());
         let flags = |all: &[(&'static str, bool)]| {

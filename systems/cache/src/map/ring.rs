@@ -22,7 +22,7 @@ use crate::placement::Strategy;
 /// A log entry in format version 2, which releases without the hash ring can't read or write.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum RingEntry {
-    /// Selects the ring, unless the shards have already been assigned.
+    /// Selects the ring, unless the shards have already been assigned or the cluster is unsharded.
     Select,
     /// A [`Proposal::Register`] from a process that supports the ring.
     Register(Proposal),
