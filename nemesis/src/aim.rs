@@ -185,7 +185,7 @@ impl Aim {
         }
     }
 
-    /// True if the targets depend on the current leader.
+    /// True if the aim always targets the current leader, if there is one.
     pub fn follows_leader(&self) -> bool {
         match self {
             Aim::Partition { shape, .. } => matches!(shape, Shape::IsolateLeader | Shape::Majority),

@@ -47,7 +47,8 @@ pub struct PerKey<S: Subject> {
 /// Creates a generator that runs the subject's ops on these keys, using random free processes.
 ///
 /// In the main phase, every op has a key, [a fixed fraction](Subject::READS) of the ops are reads, and no key
-/// exceeds its limits (see [`Keys`]). The final reads cover exactly the keys that were used.
+/// is chosen after it has reached a limit (see [`Keys`]). The final reads cover exactly the keys that were
+/// used.
 pub fn per_key<S: Subject>(subject: S, keys: Keys, seed: u64) -> PerKey<S> {
     let rng = ChaCha8Rng::seed_from_u64(seed);
     PerKey { subject, keys, rng, open: BTreeMap::new(), readers: BTreeSet::new(), finish: None }

@@ -12,7 +12,8 @@
 //! * After `fail` or `info`, a slot *backs off* exponentially before its next op. Otherwise a dead node,
 //!   which fails thousands of ops a second, would flood the history. A replacement process backs off too,
 //!   because its node may be the same or just as unhealthy.
-//! * An op times out after [`PATIENCE`], however many calls it takes. It may still take effect afterwards.
+//! * By default, an op times out after [`PATIENCE`], however many calls it takes. It may still take effect
+//!   afterwards.
 //! * With real nodes, clients [stay with a node that times out](ClientSlots::persistent).
 //!
 //! Like a generator, [`ClientSlots`] is a pure state machine. It receives the time and the history lines, and
@@ -34,7 +35,7 @@ use history::{Key, Kind, NodeId, Observation, Process};
 
 use crate::generator::{Generator, Next, Now};
 
-/// How long a client waits for the outcome of an op.
+/// The default time that a client waits for the outcome of an op.
 pub const PATIENCE: Duration = Duration::from_secs(1);
 /// The backoff after the first `fail` or `info`. It doubles with each consecutive failure.
 pub const FIRST_REST: Duration = Duration::from_millis(50);
@@ -75,8 +76,8 @@ struct Slot {
     backoff_until: u64,
     /// The start time of the latest op.
     began: u64,
-    /// True if the slot asked the generator to make its current or next op a read, which happens after a
-    /// timeout.
+    /// True if the slot asked the generator to make its current or next op a read. Only persistent clients do
+    /// this, after an `info` outcome.
     reads: bool,
 }
 

@@ -61,7 +61,7 @@ pub(crate) fn read(state: &mut State, inode: Inode, offset: u64, size: u64) -> V
 }
 
 /// Checks that there is space for a write. On a full disk, a file can still use its existing blocks (rule 8
-/// in the `model` module).
+/// in `docs/testing/disks.md`).
 pub(crate) fn claim_space_for_write(state: &mut State, inode: Inode, bytes: Range<u64>) -> Result<(), Errno> {
     let content = state.files.node(inode).content();
     let grows = bytes.end > content.len().next_multiple_of(PAGE);

@@ -250,12 +250,14 @@ impl Disk {
         self.shared.change(|state| state.faults.is_stuck = is_stuck);
     }
 
-    /// Sets whether the disk is full. On a full disk, no file can be created or grow.
+    /// Sets whether the disk is full. On a full disk, no file can be created, extended with `fallocate`, or
+    /// written beyond its last page.
     pub fn set_full(&self, is_full: bool) {
         self.shared.lock().faults.is_full = is_full;
     }
 
-    /// Sets whether the next sync fails. Later syncs aren't affected.
+    /// Sets whether the next sync of a file or directory fails. The fault doesn't apply to `sync` and
+    /// `syncfs`, and triggers only once.
     pub fn set_failing(&self, fails_next_sync: bool) {
         self.shared.lock().faults.fails_next_sync = fails_next_sync;
     }

@@ -1,7 +1,7 @@
 //! The thread that moves frames between the sockets of the hosts and the [`Switch`].
 //!
-//! Frames are only sent while the state is locked, so none can cross a link after the call that cuts it
-//! returns.
+//! Frames are only sent while the state is locked, so no host's IP packet can cross a link after the call
+//! that cuts it returns.
 
 use std::collections::BTreeMap;
 use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};

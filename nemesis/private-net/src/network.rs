@@ -125,7 +125,7 @@ impl Network {
         self.within(host, || addresses::listening(&["tcp", "tcp6"].map(read).concat()).collect())
     }
 
-    /// Cuts these links. When this returns, no further packet passes.
+    /// Cuts these links. When this returns, no further IP packet from a host passes. ARP isn't affected.
     pub fn sever(&self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
         self.on_each(links, |switch, _, link| switch.wire(link).sever(how)).map(drop)
     }
@@ -135,7 +135,8 @@ impl Network {
         self.on_each(links, Switch::mend)
     }
 
-    /// Applies these conditions to all packets on these links.
+    /// Applies these conditions to the packets on these links. `conditions.connections` is the percentage of
+    /// TCP connections that are affected.
     pub fn disturb(&self, links: &BTreeSet<Link>, conditions: &LinkConditions) -> io::Result<()> {
         self.on_each(links, |switch, _, link| switch.wire(link).disturb(*conditions)).map(drop)
     }

@@ -35,7 +35,8 @@ pub(crate) struct Switch {
     waiting: BTreeMap<(Duration, u64), Waiting>,
     /// The sequence number that the switch assigned to the latest frame.
     number: u64,
-    /// The highest frame number delivered on each link, ignoring duplicates. It is used to detect reordering.
+    /// The highest frame number delivered on each link, ignoring duplicates and frames that a heal delivers.
+    /// It is used to detect reordering.
     arrived: BTreeMap<Link, u64>,
     /// The number of frames dropped because the queue was full.
     pub(crate) overflows: u64,

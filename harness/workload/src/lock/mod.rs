@@ -217,7 +217,8 @@ impl Generator for Clients {
     fn observe(&mut self, seen: &Observation<Op, Ret>) {
         let process = seen.process;
         let time = seen.time;
-        // A completion event doesn't include the operation or the key, so remember them from the invocation.
+        // A completion event doesn't include the operation, and may lack the key, so remember both from the
+        // invocation.
         if let Kind::Invoke(op) = seen.kind {
             self.open.extend(seen.key.clone().map(|key| (process, (key, op))));
             return;

@@ -18,7 +18,7 @@ return read";
 
 impl Commands for ListAppend {
     fn command(&self, op: &Txn, _: Option<&Key>, dialect: Dialect) -> Command {
-        // Give all keys the same hash tag, because a cluster requires a script's keys to be in one slot.
+        // For `cache-server`, give all keys the same hash tag, because a script's keys must be in one slot.
         let tag = if dialect == Dialect::Cache { "{lists}" } else { "" };
         let steps = op.0.iter().map(|step| match step {
             MicroOp::Append(key, element) => (format!("{tag}{}", key.as_str()), element.to_string()),

@@ -70,7 +70,8 @@ impl Entry {
         self.forms.contains(&form)
     }
 
-    /// True if the workload has an op with this name.
+    /// True if the workload has an op with this name. Always false for a workload that can't be recognized by
+    /// its op names, such as `lease` and `application`.
     pub fn has_op(&self, f: &str) -> bool {
         (self.has_op)(f)
     }

@@ -36,7 +36,8 @@ pub const WHOLE_FILE: Range<u64> = 0..i64::MAX as u64;
 /// A directory entry: the inode of the directory, and the entry's name.
 pub type Name = (Inode, OsString);
 
-/// An operation that has succeeded. The same ops in the same order lead to the same state.
+/// An operation that has succeeded, or a sync that has failed. The same ops in the same order lead to the
+/// same state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Op {

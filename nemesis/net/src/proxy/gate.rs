@@ -74,7 +74,7 @@ pub struct Traffic {
     pub sent: u64,
 }
 
-/// Cumulative counts of the effects of a link's toxics.
+/// Counts of the effects of a link's toxics. All except `held` are cumulative.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Disturbed {
     /// The number of data chunks that were delayed or sliced.

@@ -96,7 +96,8 @@ impl Conversation {
         responses.names
     }
 
-    /// True if the last [`Self::server_sent`] reported only empty responses, such as nil or zero rows.
+    /// True if the last [`Self::server_sent`] reported at least one response, and all of them were empty,
+    /// such as nil or zero rows.
     pub(crate) fn response_was_empty(&self) -> bool {
         self.response_was_empty
     }
