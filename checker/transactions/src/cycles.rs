@@ -57,7 +57,7 @@ const G2_ITEM: Search = Search {
         if layer == 0 { (why == Why::Replaced).then_some(1) } else { upto(Why::Replaced, why).map(|_| 1) }
     },
 };
-/// Finds any cycle with a session edge. `IN_TIME` finds any cycle with a real-time edge.
+/// Finds a cycle with at least one session edge and no real-time edges.
 const IN_SESSION: Search =
     Search { first: Why::Session, layers: [0; 2], step: |_, why| upto(Why::Session, why) };
 const IN_TIME: Search = Search { first: Why::Time, layers: [0; 2], step: |_, why| upto(Why::Time, why) };

@@ -106,7 +106,7 @@ pub enum Fate {
     Cut,
     /// The fault `loss` dropped it.
     Lost,
-    /// Its receiver was down.
+    /// The receiver was down, or the message came from a client and the receiver was still initializing.
     Down,
 }
 

@@ -114,7 +114,8 @@ impl Row {
 pub(super) struct Catalog {
     pub(super) rows: BTreeMap<Key, Row>,
     pub(super) overflows: BTreeSet<(String, String)>,
-    /// The prefixes whose next word is a value and is replaced by `*`, such as `GET /users/`.
+    /// Request-name prefixes that are followed by a variable part, such as an ID. With the prefix
+    /// `GET /users/`, `GET /users/alice` is counted as `GET /users/*`.
     families: BTreeSet<Key>,
     /// The faults that the planner should inject, by the sender's role.
     wanted: BTreeMap<String, Vec<RequestFault>>,

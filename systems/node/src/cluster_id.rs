@@ -1,7 +1,7 @@
 //! A random cluster ID, which detects a data directory left over from a different cluster.
 //!
 //! A cluster that is recreated with the same flags has the same name and members, and reuses terms and
-//! indexes. Raft would mistake the entries in an old directory for those of the new cluster, and the nodes
+//! indexes. Raft would mistake the entries in an old directory for the new cluster's entries, and the nodes
 //! would diverge.
 //!
 //! Nodes agree on the ID through the log. Each node includes it in the member description that it publishes
@@ -129,7 +129,7 @@ pub(crate) struct Claims {
 #[derive(Debug)]
 struct State {
     own: Claim,
-    /// For each peer, the log index by which it reports that the cluster ID was committed.
+    /// The log index that each peer reported. The peer's cluster ID was committed at or before that index.
     settled_at: BTreeMap<NodeId, Index>,
     /// The peers that reject this node because its cluster ID differs from theirs.
     foreign: BTreeSet<NodeId>,

@@ -212,7 +212,7 @@ impl<'m, const W: usize> Configs<'m, W> {
 impl Keep {
     /// True if configuration `one` makes `two` redundant. That holds if `one` has applied every open op that
     /// `two` has, and has used a subset of the unanswered ops that `two` has used. Both must have the same
-    /// model state.
+    /// model state, and their bits may differ only for read-only ops.
     #[inline]
     fn dominates<const W: usize>(self, one: &Config<W>, two: &Config<W>, used_sets: &UsedSets<'_>) -> bool {
         let within = |one, two| one == two || (self.dominance && used_sets.within(one, two));

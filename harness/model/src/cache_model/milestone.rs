@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 pub enum Milestone {
     /// A client received a response.
     Answered,
-    /// Another node became primary of a shard.
+    /// A shard's primary and its membership changed together, as in a failover.
     Takeover,
     /// A deposed primary holds a response that it can never send.
     Void,

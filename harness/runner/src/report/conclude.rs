@@ -190,7 +190,8 @@ fn keep_data(folder: &Folder, is_kept: bool, has_findings: bool) -> Result<Optio
     Ok(folder.data())
 }
 
-/// Returns a note if faults targeted the leader but didn't test a failover.
+/// Returns a note if faults targeted the leader of a multi-node cluster, but the leader was only assumed or
+/// no failover was tested.
 fn note_on_leader(leaders: &[LeaderChange], layout: &Layout, played: &Played) -> Option<String> {
     let fault = played.failovers.first_hit.as_ref()?;
     if layout.roles.default_role().nodes().len() == 1 {

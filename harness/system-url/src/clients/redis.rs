@@ -1,5 +1,5 @@
-//! Resolves connection settings as `redis-cli` does. That client has no URL parameters, so we accept those of
-//! the registered `redis` URI scheme and of `redis-py`.
+//! Resolves connection settings as `redis-cli` does. That client has no URL parameters, so we accept the
+//! parameters of the registered `redis` URI scheme and of `redis-py`.
 
 use super::{Client, nothing};
 use crate::environment::Environment;

@@ -1,8 +1,9 @@
 //! Generates the ops of the `lease` workload.
 //!
-//! After each success, a holder chooses its next step: it releases the lock, renews the lease, moves the key,
-//! or leaves. Some renewals are timed to race with the expiry. At the end, each lock is requested until it is
-//! free.
+//! After acquiring or extending a lock, a client releases it, renews its lease, attaches the lock's key to a
+//! new lease, or abandons the lock so that the lease expires. Some renewals are timed to race with the
+//! expiry. At the end, clients request each lock until they acquire it or it has been denied for
+//! `MAX_EXPIRY_TIME`.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -56,7 +56,7 @@ pub enum Op {
     Link(Inode, Name),
     /// Removes the name of a file or of an empty directory.
     Remove(Name),
-    /// Moves the first name to the second one, which it may replace.
+    /// Renames a file or directory from the first name to the second, replacing the destination if it exists.
     Rename(Name, Name),
     /// Swaps what two names refer to.
     Exchange(Name, Name),

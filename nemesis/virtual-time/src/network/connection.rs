@@ -326,7 +326,7 @@ impl Network {
             socket.error = match socket.state {
                 State::Connecting => Some(Errno::ECONNREFUSED),
                 // Report no error if this end has already received the end of the stream. Reads return 0 and
-                // writes fail with `EPIPE`, which the Unix socket does by itself.
+                // writes fail with `EPIPE`, which the Unix socket does automatically.
                 _ if has_seen_finish => None,
                 _ => Some(Errno::ECONNRESET),
             };

@@ -91,8 +91,8 @@ impl Slot {
             return (!self.member.is_leaving).then(|| "is not responding".to_owned());
         };
 
-        // Log a summary only once two consecutive polls agree, which skips transient states such as those of
-        // shard rebalancing.
+        // Log a summary only once two consecutive polls agree, which skips transient states during, for
+        // example, shard rebalancing.
         let is_stable = self.observation.as_ref().is_some_and(|last| last.summary == observation.summary);
         let summary = observation.summary.clone();
         self.state = State::Running;

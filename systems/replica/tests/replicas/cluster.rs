@@ -74,7 +74,7 @@ pub(crate) struct Cluster {
     pub(crate) outcomes: BTreeMap<CallId, Outcome>,
     pub(crate) halts: Vec<(NodeId, Halt)>,
     pub(crate) invariants: Option<Invariants>,
-    /// A timer that never fires by itself, to simulate a replica that forgets to arm it.
+    /// A timer that never fires automatically, to simulate a replica that forgets to arm it.
     pub(crate) unarmed: Option<Timer>,
     pub(crate) now: Now,
     calls: u64,

@@ -21,7 +21,7 @@ pub(crate) enum DiskRequest {
     EndStartup,
     /// Marks all writes so far as synced.
     Settle,
-    /// Returns the files that were written at startup and never synced.
+    /// Returns the files that were written at startup and never synced, but have become durable anyway.
     SparedFiles,
     /// Simulates a power failure, and returns the [`Damage`](super::damage::Damage). Saves a copy of the
     /// surviving files in the directory `record`.
