@@ -13,6 +13,8 @@
 //!
 //! Without a primary, a node executes node commands and connection setup under its own users, so that
 //! operators can still reach it. If that connection is relayed later, the primary checks the login again.
+//! A node without users doesn't ask the primary about node commands either, unless the connection is already
+//! relayed.
 
 mod admission;
 mod failover;
