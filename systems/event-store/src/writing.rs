@@ -22,7 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wire::event_store::client::AllStreamPosition;
 
 use crate::args::MAX_APPEND_SIZE;
-use crate::auth::LocalAccess;
+use crate::auth::{LocalAccess, typos};
 use crate::deletion_features::DeletionFeatures;
 use crate::errors::{Error, answered};
 use crate::file_size::FileSize;
@@ -367,10 +367,13 @@ impl Writer {
         Err(Error::Refused(refusal, expected))
     }
 
-    /// Warns, once per process, if a client writes an ACL while authentication is off and ACLs aren't
-    /// enforced.
+    /// Warns if a client writes an ACL that looks mistyped. Also warns, once per process, if authentication
+    /// is off and ACLs aren't enforced.
     fn warn_of_ignored_acl(&self, stream: &Bytes, events: &[NewEvent]) {
         static WARNING: Once = Once::new();
+        for event in events {
+            typos::log(stream, &event.data);
+        }
         let has_acl = |event: &NewEvent| event.data.windows(6).any(|text| text == b"\"$acl\"");
         let is_acl = stream == "$settings" || stream.starts_with(b"$$") && events.iter().any(has_acl);
         if is_acl && !self.access.is_enabled() {

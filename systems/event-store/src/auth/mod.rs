@@ -7,13 +7,14 @@
 //! [`events::access`].
 //!
 //! `users` serves `KurrentDB`'s `Users` service. `switch` turns authentication on and off. `etcd_login` lets
-//! `etcdctl` log in.
+//! `etcdctl` log in. `typos` finds mistyped access rules.
 
 mod etcd_login;
 mod gate;
 mod login;
 mod rules;
 mod switch;
+pub(crate) mod typos;
 mod users;
 
 use std::sync::Arc;

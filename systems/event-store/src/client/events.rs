@@ -29,7 +29,8 @@ use wire::read_models::queries_client::QueriesClient;
 use wire::read_models::{LocateRequest, Moment};
 
 use super::time::{moment, shown};
-use super::{Channel, Node, REQUEST_TIMEOUT, ahead, connect, error_message, print};
+use super::{Channel, Node, REQUEST_TIMEOUT, ahead, connect, error_message, print, print_warnings};
+use crate::auth::typos;
 use crate::convert;
 
 /// The name of the stream that contains every event.
@@ -216,6 +217,10 @@ impl Append {
     /// Appends some events, and returns the position of the last one.
     async fn append(&self, client: &mut StreamsClient<Channel>, data: Vec<String>) -> Result<u64, Failed> {
         use wire::event_store::client::streams::append_resp::{Result as Done, success::PositionOption};
+        let warnings: Vec<String> = data
+            .iter()
+            .filter_map(|event| typos::in_event(self.stream.as_bytes(), event.as_bytes()))
+            .collect();
         let parts = append_requests(&self.stream, ExpectedStreamRevision::Any(Empty {}), &self.kind, data);
         // Retries are safe: they reuse the event IDs, so the server deduplicates an append whose response was
         // lost.
@@ -243,6 +248,7 @@ impl Append {
                 }
             }
         };
+        print_warnings(warnings);
         match answer.result {
             Some(Done::Success(done)) => Ok(match done.position_option {
                 Some(PositionOption::Position(position)) => position.commit_position,

@@ -169,6 +169,14 @@ pub(crate) fn error_message(status: &Status) -> String {
     }
 }
 
+/// Prints warnings to standard error.
+fn print_warnings(warnings: impl IntoIterator<Item = String>) {
+    for warning in warnings {
+        // Ignore a write error, so that an unprintable warning doesn't fail the command.
+        let _ = writeln!(std::io::stderr(), "warning: {}", printable(&warning));
+    }
+}
+
 /// Prints `text` with control characters escaped, or nothing if it is empty. Returns false if stdout is a
 /// closed pipe, as after `| head`.
 pub(crate) fn print(text: &str) -> std::io::Result<bool> {

@@ -10,9 +10,9 @@ use wire::event_store::client::users::{
     reset_password_req,
 };
 
-use super::{Channel, Failure, Node, connect, error_message};
+use super::{Channel, Failure, Node, connect, error_message, print_warnings};
 use crate::admin;
-use crate::auth::{DisableAuth, EnableAuth, GetAuthStatus, Secret};
+use crate::auth::{DisableAuth, EnableAuth, GetAuthStatus, Secret, typos};
 
 pub(super) const USER_EXAMPLES: &str = "Examples:
   event-store user add admin --group '$admins' --new-password-file admin.password
@@ -132,6 +132,9 @@ impl Target {
 
 impl UserAction {
     pub(super) async fn run(self) -> Result<String, Failure> {
+        if let UserAction::Add { groups, .. } | UserAction::SetGroups { groups, .. } = &self {
+            print_warnings(groups.iter().map(String::as_str).filter_map(typos::in_role));
+        }
         let (target, result) = match self {
             UserAction::List { json, node } => return list(&node, json).await,
             UserAction::Add { target, new, groups, full_name } => {

@@ -233,7 +233,8 @@ async fn missing_features_are_not_silent() {
         let refused = read(&mut client, of_stream(stream, 0)).await.unwrap_err();
         assert!(refused.message().contains(&format!("`{stream}` is not supported")), "{refused}");
     }
-    append(&mut client, "$$a", vec![event(1, r#"{"$acl":{"$r":"ops"}}"#)]).await.unwrap();
+    append(&mut client, "$$a", vec![event(1, r#"{"$acl":{"$r":"$op"}}"#)]).await.unwrap();
+    server.until_logged("`$op` is not a built-in role");
     server.until_logged("$acl is stored, but not enforced");
 }
 

@@ -1,16 +1,14 @@
 //! `event-store acl`: shows or changes the `$acl` in a stream's metadata.
 
-use std::io::Write as _;
-
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
-use history::printable;
 use serde_json::value::to_raw_value;
 use serde_json::{Map, Value};
 
 use super::metadata::{self, Metadata};
 use super::{connect, stream_name};
-use crate::client::{Failure, Node};
+use crate::auth::typos;
+use crate::client::{Failure, Node, print_warnings};
 
 const KEY: &str = "$acl";
 
@@ -84,9 +82,7 @@ impl Acl {
                     "`{field}` can't be both set and inherited; remove one of the flags"
                 )));
             }
-            for role in roles {
-                warn_of_likely_typo(role);
-            }
+            print_warnings(roles.iter().map(String::as_str).filter_map(typos::in_role));
         }
         let mut client = connect(&self.node).await?;
         metadata::edit(&mut client, &self.stream, |metadata| self.apply(metadata)).await
@@ -128,17 +124,4 @@ impl Acl {
         }
         Ok(Value::Object(acl).to_string())
     }
-}
-
-/// Warns about a role that probably matches nobody. It isn't an error, because a group can have any name.
-fn warn_of_likely_typo(role: &str) {
-    let problem = if role.contains(',') {
-        "is treated as a single role; repeat the flag to list several roles"
-    } else if role.starts_with('$') && !["$all", "$admins", "$ops"].contains(&role) {
-        "is not a built-in role; those are `$all`, `$admins` and `$ops`"
-    } else {
-        return;
-    };
-    // Ignore a write error, so that an unprintable warning doesn't fail the command.
-    let _ = writeln!(std::io::stderr(), "warning: `{}` {problem}", printable(role));
 }
