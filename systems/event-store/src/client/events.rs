@@ -189,6 +189,9 @@ impl Append {
                 }
                 line = if lines.len() < MAX_BATCH_EVENTS { input.try_recv().ok() } else { None };
             }
+            if lines.is_empty() {
+                continue;
+            }
             let more = lines.len();
             position = match self.append(&mut client, lines.clone()).await {
                 // The batch may have exceeded the server's size limit, so retry its events one at a time.

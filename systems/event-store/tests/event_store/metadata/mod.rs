@@ -34,6 +34,8 @@ async fn commands_match_their_transcript_and_keep_other_metadata() {
     assert!(actual == expected, "the transcript differs:\n{actual}");
     let metadata = r#"{"$acl":{"$d":"hr","$r":["sales","ann"]},"$tb":9223372036854775807,"price":1.10}"#;
     assert_eq!(stored_metadata(&server, "user-1").await, metadata);
+    // Blank input sends no append, so it succeeds even though the stream is tombstoned.
+    assert!(server.run("append user-2 noted", "\n").status.success());
     // `run` splits its arguments at spaces, so the trailing space passes an empty stream name.
     assert_eq!(server.run("delete ", "").status.code(), Some(254));
 }
