@@ -126,7 +126,7 @@ impl<'a> Changes<'a> {
         self.push(key.into(), field, Change::Add(number.into()));
     }
 
-    /// Appends a value to the list in a record's field.
+    /// Appends a value to the list in a record's field. A missing or non-list field counts as an empty list.
     pub fn append(&mut self, key: impl Into<String>, field: &'a str, value: impl Into<Value>) {
         self.push(key.into(), field, Change::Append(value.into()));
     }
@@ -177,10 +177,29 @@ impl Change {
                 return;
             }
             (Change::Add(value), number) => number.plus(&value).unwrap_or(value),
-            (Change::Set(value) | Change::Append(value), _) => value,
+            (Change::Append(value), _) => Value::List(vec![value]),
+            (Change::Set(value), _) => value,
             (Change::Remove, _) => return,
         };
         *memory = *memory + memory::of_field(field, &new) - memory::of_field(field, old);
         *old = new;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn append_to_non_list_starts_a_list() {
+        let mut record = Record::new();
+        let mut size = 0;
+        Change::Set(Value::Null).apply(&mut record, "items", &mut size);
+        Change::Append(Value::Integer(1)).apply(&mut record, "items", &mut size);
+        Change::Append(Value::Integer(2)).apply(&mut record, "items", &mut size);
+
+        let list = Value::List(vec![Value::Integer(1), Value::Integer(2)]);
+        assert_eq!(record["items"], list);
+        assert_eq!(size, memory::of_field("items", &list));
     }
 }
