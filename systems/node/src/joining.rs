@@ -62,7 +62,7 @@ async fn ask(
     match ClusterClient::new(channel).member_add(security.password.request(request)).await {
         Ok(_) => Ok(()),
         // The URL is already a member's. Treat that as success, because an earlier attempt may have added it
-        // and lost the response.
+        // and lost the response. etcd's protocol identifies an error by its message, so this string is fixed.
         Err(status) if status.message() == Rejected::UrlTaken.to_string() => Ok(()),
         Err(status) => Err(status.message().to_owned()),
     }

@@ -2,7 +2,8 @@
 //!
 //! Besides its name and [`NodeId`], a member has a 64-bit ID for etcd clients, which is a hash of the cluster
 //! name and the node ID. Recovering from the loss of a quorum changes the cluster name and therefore all IDs,
-//! so clients cannot mistake the recovered cluster for the old one.
+//! so clients cannot mistake the recovered cluster for the old one. The event store's client port hashes only
+//! the cluster token, so a restore with the same flags keeps its IDs, as in etcd.
 
 use raft::{Membership, NodeId};
 use sha2::{Digest, Sha256};

@@ -275,6 +275,8 @@ pub(crate) async fn keep(link: Arc<Link>, retry: Retry, removed: CancellationTok
         *link.channel() = None;
         if let Err(status) = &ended {
             link.failed_dials.fetch_add(1, Ordering::Relaxed);
+            // Any other error clears an earlier rejection. The peer may have been stopped to replace its
+            // data, and this node must not halt on outdated evidence.
             link.introduction.claims.record_rejection(link.peer, status.code() == FOREIGN);
         }
         match ended {
