@@ -10,11 +10,15 @@ use super::{Setting, Source};
 /// The file's TLS sections, each with the prefix that turns its keys into flag names.
 const SECTIONS: [(&str, &str); 2] = [("client-transport-security", ""), ("peer-transport-security", "peer-")];
 
-/// Returns one setting for each key, and adds a warning for each key that is overridden.
+/// Returns one setting for each key, and adds warnings about overridden keys and ignored documents.
 pub(super) fn read(path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Setting>, String> {
     let text = node::settings::read(path)?;
+    let (document, has_more) = yaml::load(&text).map_err(|why| format!("{}: {why}", path.display()))?;
+    if has_more {
+        warnings.push(format!("{}: everything after the first YAML document is ignored", path.display()));
+    }
     let mut overridden = Vec::new();
-    let settings = parse(&text, &mut overridden).map_err(|why| format!("{}: {why}", path.display()))?;
+    let settings = parse(&document, &mut overridden).map_err(|why| format!("{}: {why}", path.display()))?;
     if !overridden.is_empty() {
         let keys = overridden.join(", ");
         warnings.push(format!(
@@ -25,11 +29,10 @@ pub(super) fn read(path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Settin
     Ok(settings)
 }
 
-fn parse(text: &str, overridden: &mut Vec<String>) -> Result<Vec<Setting>, String> {
-    let document = yaml::load(text).map_err(|why| why.to_string())?;
+fn parse(document: &Value, overridden: &mut Vec<String>) -> Result<Vec<Setting>, String> {
     let setting = |name, value, origin| Setting { name, value: text_of(value), origin, source: Source::File };
     let mut settings = Vec::new();
-    for (key, value) in entries(&document, "the file", overridden)? {
+    for (key, value) in entries(document, "the file", overridden)? {
         let name = key.to_ascii_lowercase();
         let Some((_, prefix)) = SECTIONS.iter().find(|(section, _)| *section == name) else {
             settings.push(setting(name, value, key.to_owned()));

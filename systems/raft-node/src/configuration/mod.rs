@@ -344,4 +344,14 @@ mod tests {
         assert!(resolved("", &[], "host-whitelist: '*'\nproxy: 'off'\nforce-new-cluster: false").is_ok());
         assert!(resolved("", &[], "name: [").unwrap_err().contains("etcd.yml"));
     }
+
+    #[test]
+    fn second_document_is_ignored_with_a_warning() {
+        let plain = resolved("", &[], "name: a\n").unwrap();
+        assert_eq!(resolved("", &[], "---\nname: a\n---\n").unwrap(), plain);
+
+        let (flags, warnings) = resolved("", &[], "name: a\n---\nname: b\n").unwrap();
+        assert_eq!(flags, plain.0);
+        assert!(warnings.contains("first YAML document"), "{warnings}");
+    }
 }

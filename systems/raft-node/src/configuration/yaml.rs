@@ -25,21 +25,20 @@ pub(super) enum Value {
     Map(Vec<(String, Value)>),
 }
 
-/// Loads the first document of a file.
-pub(super) fn load(text: &str) -> Result<Value, ScanError> {
+/// Loads the first document of a file. Also returns true if more content follows, which etcd ignores too.
+pub(super) fn load(text: &str) -> Result<(Value, bool), ScanError> {
     let mut loader = Loader { parser: Parser::new_from_str(text), anchors: BTreeMap::new(), size: 0 };
     loop {
         match loader.parser.peek()?.0 {
             Event::StreamStart | Event::DocumentStart => drop(loader.parser.next_token()?),
-            Event::StreamEnd => return Ok(Value::Scalar(String::new())),
+            Event::StreamEnd => return Ok((Value::Scalar(String::new()), false)),
             _ => break,
         }
     }
     let document = loader.value(0)?;
-    // Read the end of the document, so that the parser reports a malformed token right after the value. Other
-    // trailing text, such as a second document, is ignored.
+    // Read the end of the document, so that the parser reports a malformed token right after the value.
     loader.parser.next_token()?;
-    Ok(document)
+    Ok((document, loader.has_more_content()))
 }
 
 struct Loader<'a> {
@@ -111,6 +110,18 @@ impl Loader<'_> {
             }
         }
         Ok(Value::Map(entries))
+    }
+
+    /// True if the rest of the file has anything but empty documents, such as a trailing `---`.
+    fn has_more_content(&mut self) -> bool {
+        loop {
+            match self.parser.next_token() {
+                Ok((Event::StreamEnd, _)) => return false,
+                Ok((Event::DocumentStart | Event::DocumentEnd, _)) => {}
+                Ok((Event::Scalar(text, ..), _)) if Yaml::from_str(&text).is_null() => {}
+                _ => return true,
+            }
+        }
     }
 
     /// Consumes the next event and returns true if it equals `event`. Otherwise, returns false.
