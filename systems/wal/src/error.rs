@@ -67,7 +67,7 @@ pub enum Reason {
     /// The checksum is valid, but the log entry or the snapshot's checkpoint cannot be decoded.
     #[error("the entry cannot be decoded: {0}")]
     Entry(#[from] raft::codec::Malformed),
-    /// The header of a segment or snapshot is damaged.
+    /// The header of a segment is damaged.
     #[error("the segment's header is damaged")]
     Header,
     /// The segment belongs to another cluster.
@@ -82,7 +82,7 @@ pub enum Reason {
     /// The file does not exist.
     #[error("the file is missing")]
     Missing,
-    /// The checksum of a snapshot is wrong.
+    /// The header or the contents of a snapshot are damaged.
     #[error("the snapshot is damaged")]
     Snapshot,
     /// The snapshot belongs to another cluster.

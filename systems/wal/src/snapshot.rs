@@ -181,16 +181,16 @@ fn framed(piece: &[u8]) -> Bytes {
 
 /// Decodes a snapshot's header. Returns the cluster hash, the checkpoint, and the header's length in bytes.
 fn read_header(bytes: &[u8]) -> Result<([u8; 16], Checkpoint, u64), Reason> {
-    let mut rest = bytes.get(..PREAMBLE).ok_or(Reason::Header)?;
+    let mut rest = bytes.get(..PREAMBLE).ok_or(Reason::Snapshot)?;
     let mut magic = [0; 8];
     rest.copy_to_slice(&mut magic);
     let version = rest.get_u16_le();
     let length = PREAMBLE + usize::from(rest.get_u16_le());
     let mut cluster = [0; 16];
     rest.copy_to_slice(&mut cluster);
-    let mut checksum = bytes.get(length..length + 4).ok_or(Reason::Header)?;
+    let mut checksum = bytes.get(length..length + 4).ok_or(Reason::Snapshot)?;
     if magic != MAGIC || checksum.get_u32_le() != crc32c::crc32c(&bytes[..length]) {
-        return Err(Reason::Header);
+        return Err(Reason::Snapshot);
     }
     if version != VERSION {
         return Err(Reason::Version(version));
@@ -563,7 +563,7 @@ mod tests {
         for place in 0..bytes.len() {
             let mut changed = bytes.to_vec();
             changed[place] ^= 4;
-            assert_eq!(read_header(&changed), Err(Reason::Header), "byte {place} changed");
+            assert_eq!(read_header(&changed), Err(Reason::Snapshot), "byte {place} changed");
         }
     }
 
