@@ -123,14 +123,12 @@ impl Replayer {
     fn replay(&mut self, next: &Move) {
         self.wait(next.at);
         let node = next.node;
-        if !self.cluster.nodes.contains_key(&node) {
-            return;
-        }
         match &next.what {
             What::Started(hard, last) => self.start(node, *hard, *last),
-            // Defer the crash until the node's next `Started` event, which shows which writes survived.
-            What::Ended => {}
-            What::Given(input) => self.give(node, input),
+            What::Given(input) if self.cluster.nodes.contains_key(&node) => self.give(node, input),
+            // Skip inputs to a node whose start was removed while reducing.
+            // Defer a crash until the node's next `Started` event, which shows which writes survived.
+            What::Given(_) | What::Ended => {}
         }
     }
 
@@ -273,4 +271,24 @@ fn text(shape: &Shape, replayed: &Replayed) -> String {
         text.push('\n');
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn joining_node_is_replayed_from_its_start() {
+        let Ok(Command::Cluster(shape)) = "cluster nodes=3".parse::<Command>() else {
+            panic!("invalid command")
+        };
+        let node = NodeId(4);
+        let heartbeat = What::Given(Input::Timeout(Timer::Heartbeat));
+        let started = What::Started(HardState::default(), EntryId::default());
+        let moves = [heartbeat.clone(), started, heartbeat].map(|what| Move { at: 0, node, what });
+
+        let replayed = try_replay(&shape, &moves, Clock::Stopped).expect("the cluster starts");
+
+        assert_eq!(replayed.commands, [Command::Join(node), Command::Heartbeat(node)]);
+    }
 }
