@@ -5,7 +5,7 @@ use std::str::{FromStr, SplitWhitespace};
 use std::time::Duration;
 
 use crate::bug::Bug;
-use crate::ids::NodeId;
+use crate::ids::{Index, NodeId};
 use crate::membership::Change;
 
 /// The time that the script commands `wait` and `timeout` let pass by default. It equals the default minimum
@@ -173,6 +173,8 @@ fn change(word: &str) -> Result<Change, Malformed> {
     match (word.split_once('='), word.strip_prefix('-')) {
         (Some(("promote", id)), _) => Ok(Change::Promote(node(id)?)),
         (Some(("demote", id)), _) => Ok(Change::Demote(node(id)?)),
+        (Some(("describe", id)), _) => Ok(Change::Describe { node: node(id)?, context: context() }),
+        (Some(("since", index)), _) => Ok(Change::Since(Index(parse(index, "a log index")?))),
         (None, Some(id)) => Ok(Change::Remove(node(id)?)),
         _ if word == "+voter" => Ok(Change::AddVoter { context: context() }),
         _ if word == "+learner" => Ok(Change::AddLearner { context: context() }),
@@ -414,6 +416,7 @@ mod tests {
             "cluster nodes=5 append=1 window=2 tail=0 lease=50 disks=slow",
             "join 4",
             "change 1 +voter +learner promote=4 demote=2 -3",
+            "change 1 since=7 describe=2",
             "transfer 1",
             "transfer 1 2",
             "abandon 1",

@@ -24,7 +24,7 @@
 //! - `restart N` stops N if it is running, and starts it from its disk.
 //! - `propose N COMMAND` and `read N` send a client request to N.
 //! - `change N CHANGE...` asks N to change the membership: `+voter`, `+learner`, `promote=M`, `demote=M` or
-//!   `-M`.
+//!   `-M`. `describe=M` clears M's context, and `since=I` requires the membership from log index I.
 //! - `transfer N [M]` asks N to transfer leadership, optionally to M. `abandon N` fires N's transfer timer.
 //! - `snapshot N` takes a snapshot of N's applied state.
 //! - `fetch N` makes N fetch the snapshot that it was offered.
