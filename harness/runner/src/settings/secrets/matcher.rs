@@ -151,6 +151,31 @@ impl Matcher {
         found
     }
 
+    /// Returns the positions of secrets whose first number was replaced with `?`, such as `blue-?-falcon` for
+    /// `blue-42-falcon`.
+    pub(super) fn find_without_number(&self, text: &str) -> Vec<Range<usize>> {
+        let mut found = Vec::new();
+        for secret in self.long.by_ending.values().flatten() {
+            let Some(number) = secret.iter().position(u8::is_ascii_digit) else { continue };
+            let (prefix, rest) = secret.split_at(number);
+            let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
+            let suffix = &rest[digits..];
+            for (at, _) in text.match_indices('?') {
+                if !text.as_bytes()[at + 1..].starts_with(suffix) {
+                    continue;
+                }
+                let end = at + 1 + suffix.len();
+                if text.as_bytes()[..at].ends_with(prefix) {
+                    found.push(at - prefix.len()..end);
+                } else if prefix.len() < suffix.len() {
+                    // A request name drops a short prefix together with the number.
+                    found.push(at..end);
+                }
+            }
+        }
+        found
+    }
+
     /// Returns the positions of secrets whose end was cut off.
     pub(super) fn find_truncated(&self, text: &str) -> Vec<Range<usize>> {
         let mut by_beginning: HashMap<&[u8], Vec<&[u8]>> = HashMap::new();

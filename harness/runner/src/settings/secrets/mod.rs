@@ -207,12 +207,13 @@ impl Secrets {
     pub(crate) fn concealed_name(&self, name: &str) -> String {
         let known = self.lock();
         let mut found = known.weak_passwords.find(name);
-        // Request names replace the variable end of a value with `?`, so `correct-horse-9z` becomes
-        // `correct-horse-?`. In that case, also search for truncated secrets.
-        let may_be_truncated = ["…", "-?", "_?", ".?"].iter().any(|end| name.contains(end));
+        // Request names replace the variable part of a value with `?`, so `correct-horse-9z` becomes
+        // `correct-horse-?`. In that case, also search for the remaining words of secrets.
+        let may_be_partial = ["…", "-?", "_?", ".?", "?-", "?_", "?."].iter().any(|gap| name.contains(gap));
         for matcher in [&known.matcher, &known.passwords] {
             found.extend(matcher.find(name));
-            if may_be_truncated {
+            if may_be_partial {
+                found.extend(matcher.find_without_number(name));
                 found.extend(matcher.find_truncated(name));
             }
         }

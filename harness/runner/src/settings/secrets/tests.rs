@@ -164,3 +164,15 @@ fn request_name_keeps_no_leading_words_of_a_secret() {
     secrets.conceal(&mut json!({ "token": "correct-horse-battery-9z" }));
     assert_eq!(secrets.concealed_name("GET /hooks/correct-horse-battery-?"), "GET /hooks/??");
 }
+
+#[test]
+fn request_name_keeps_no_words_around_the_number_in_a_secret() {
+    let secrets = Secrets::default();
+    secrets.learn("blue-42-falcon");
+    secrets.learn("my_7_horses");
+    secrets.learn_password("Summer.2024");
+    for name in ["GET /blue-?-falcon/pay", "GET /?_horses/pay", "GET /Summer.?/pay"] {
+        assert_eq!(secrets.concealed_name(name), "GET /?/pay");
+    }
+    assert_eq!(secrets.concealed_name("GET /blue-?-cart"), "GET /blue-?-cart");
+}
