@@ -250,6 +250,26 @@ fn mirror(disks: &mut Disks, host: Ipv4Addr) -> io::Result<&mut Mirror> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::time::Duration;
+
+    use super::{Machine, Overrides, Plan};
+    use crate::settings::layout::{Layout, Ports};
+
+    #[test]
+    fn password_is_redacted_in_the_files_of_an_aborted_run() {
+        let out = tempfile::tempdir().unwrap();
+        let settings = [("db-password".to_owned(), "hush-hush-hush".to_owned())].into();
+        let plan = Plan { settings, out: out.path().to_owned(), ..Plan::default() };
+        let machine = Machine::new(&plan, &Overrides::default());
+        let node = machine.rescue_folder().join("nodes/n1");
+        fs::create_dir_all(&node).unwrap();
+        fs::write(node.join("stderr"), "rejected hush-hush-hush\n").unwrap();
+
+        machine.redact_rescued_files(&plan, &Layout::of_one_role(1, Ports::starting_at(1), Duration::ZERO));
+        assert_eq!(fs::read_to_string(node.join("stderr")).unwrap(), "rejected [redacted]\n");
+    }
+
     #[test]
     fn places_agree_with_the_tracer() {
         assert_eq!(nemesis_net::process::VIRTUAL_HOST, virtual_time::HOST_VARIABLE);
