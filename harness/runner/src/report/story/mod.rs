@@ -264,10 +264,10 @@ impl Sources<'_> {
                 .map(|time| time.since(Time::default()));
         FaultSpan {
             kind: fault.kind.clone(),
-            request: fault
-                .details
-                .get("request")
-                .map(|request| ["from", "to", "name"].map(|key| request[key].to_string())),
+            request: fault.details.get("request").map(|request| {
+                ["from", "to", "name"]
+                    .map(|key| history::printable(request[key].as_str().unwrap_or_default()).into_owned())
+            }),
             label,
             heal_label,
             nodes,

@@ -280,8 +280,7 @@ impl Narrator<'_> {
 }
 
 fn request_name(fault: &FaultSpan) -> &str {
-    let quoted = fault.label.split_once('`').and_then(|(_, rest)| rest.rsplit_once('`'));
-    quoted.map_or("", |(name, _)| name)
+    fault.request.as_ref().map_or("", |[_, _, name]| name.as_str())
 }
 
 /// Describes a fault that hit a request or response containing an offending ID.
