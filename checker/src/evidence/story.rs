@@ -14,7 +14,7 @@ pub struct Story {
     /// The entity's ID, such as the value of `order_id`.
     pub value: String,
     /// The number of violating IDs whose events were traced, including this ID.
-    pub ids: usize,
+    pub id_count: usize,
     /// The faults whose timing best matches the events of the violating IDs, best first. Each is an index
     /// into the run's faults.
     pub fault_ids: Vec<usize>,
@@ -56,8 +56,9 @@ impl Story {
     }
 
     pub(super) fn heading(&self) -> String {
-        let Story { name, value, ids, .. } = self;
-        let among = if *ids > 1 { format!(", one of {ids} IDs that were followed") } else { String::new() };
+        let Story { name, value, id_count, .. } = self;
+        let among =
+            if *id_count > 1 { format!(", one of {id_count} IDs that were followed") } else { String::new() };
         format!("What happened to {name} {value}{among}")
     }
 }

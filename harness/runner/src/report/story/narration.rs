@@ -162,7 +162,7 @@ impl Narrator<'_> {
         let mut story = Story::default();
         self.trace.origin.field.name().clone_into(&mut story.name);
         story.value = history::printable(&self.trace.origin.field.text).into_owned();
-        story.ids = self.followed;
+        story.id_count = self.followed;
         story.fault_ids = self.suspects.iter().map(|suspect| suspect.fault).collect();
 
         let overlapping =

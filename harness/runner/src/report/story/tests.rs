@@ -167,7 +167,7 @@ fn kill_between_the_lost_and_the_kept_writes_comes_first() {
     run.fault(45_000, "kill", DB);
     run.fault(75_000, "kill", WORKER);
     let story = run.story(&rows("order_id", &[1, 2, 3, 4])).unwrap();
-    assert_eq!((story.ids, story.fault_ids[0]), (4, 1));
+    assert_eq!((story.id_count, story.fault_ids[0]), (4, 1));
 }
 
 #[test]
