@@ -142,6 +142,7 @@ fn fix_must_pass_a_run_with_long_faults() {
         let result = lost_write(Some((5, 5))).recheck(&runs, scratch.path(), Duration::MAX).unwrap().object();
         assert_eq!(result["status"], status, "{result}");
         assert!(result["reason"].as_str().unwrap().contains(reason), "{result}");
+        assert!(status != "fixed" || result["long_fault_s"].is_number(), "{result}");
     }
 }
 

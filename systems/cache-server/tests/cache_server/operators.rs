@@ -104,6 +104,7 @@ fn standalone_server_has_a_status_but_no_shards() {
     let status = json(&["status"], &server);
     assert_eq!((&status["nodes"][0]["keys"], &status["cluster"]), (&2.into(), &Value::Null));
     assert_keys(&status["nodes"][0], "number name address state shards_served copies_held used_memory error");
+    assert_keys(&status, "warnings");
     let error =
         format!("cache-server: locate: {}: This instance has cluster support disabled\n", server.address);
     assert_eq!(run(&["locate", "a"], &server), (1, error));

@@ -5,7 +5,12 @@
 
 use std::process::Command;
 
-use serde_json::Value;
+use engine::{Coverage, Example, RunRecord, Totals};
+use frontend::recheck::SavedFinding;
+use runner::Observed;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 use super::GOOD;
 
@@ -82,7 +87,9 @@ const CASE: &str = "format chosen generated flags checksum environment.variables
 // The keys that were added after commit 69ed550.
 
 const RECORD: &str = "format engine case.chosen nodes.name nodes.role nodes.index faults.effective \
-    faults.targets.nodes faults.targets.links findings.fault_ids";
+    faults.targets.nodes faults.targets.links findings.fault_ids calls";
+
+const ANOMALY: &str = "synopsis.headline synopsis.sentences ops omitted_ops";
 
 /// Returns those of the space-separated `keys` that `object` lacks. In an array, only the first element is
 /// searched.
@@ -118,6 +125,7 @@ pub(crate) fn assert_keys_of_a_finding(runs: &Value, search: &Value, reduce: &Va
     }
     assert_keys(search, SEARCH);
     assert_keys(search, SEARCH_DETAILS);
+    assert_keys(search, "request_totals");
     assert_keys(reduce, REDUCE);
     for reduction in [&search["findings"][0]["reduction"], &reduce["reduction"]] {
         assert_keys(reduction, REDUCTION);
@@ -157,6 +165,8 @@ fn json_keys_of_releases_stay() {
     assert_keys(&stale["files"][0]["diagnosis"], DIAGNOSIS);
     assert_keys(&stale["files"][0]["witness"], WITNESS);
     assert_keys(&stale["files"][0], "diagnosis.anomalies synopsis.headline synopsis.sentences");
+    assert_keys(&stale["files"][0]["findings"], DIAGNOSIS);
+    assert_keys(&stale["files"][0]["findings"], ANOMALY);
 
     let sim = printed("sim --nemesis kill --seeds 0..3 --time-limit 5");
     assert_keys(&sim, SIM);
@@ -170,6 +180,60 @@ fn json_keys_of_releases_stay() {
 fn json_keys_of_the_model_checker_stay() {
     let model = printed("model --profile figure-8 --bug commit-old-term");
     assert_keys(&model, MODEL);
+}
+
+/// Asserts that each key of `stored` keeps its value when the object is parsed as a `T` and written again.
+#[track_caller]
+fn assert_round_trip<T: Serialize + DeserializeOwned>(stored: &Value) {
+    let written = json!(serde_json::from_value::<T>(stored.clone()).unwrap());
+    for (key, value) in stored.as_object().unwrap() {
+        assert_eq!(&written[key], value, "{key}");
+    }
+}
+
+#[test]
+fn optional_json_keys_of_coverage_stay() {
+    let requests = json!([{ "from": "a", "to": "b", "name": "GET /", "seen": 2, "faults": { "kill": 1 } }]);
+    let coverage = json!({
+        "faults_by_role": { "kill": { "a": 1 } }, "workloads": { "set": 1 }, "maintenance": { "vacuum": 1 },
+        "link_cuts": { "partition:a->b": 1 }, "requests": requests,
+    });
+    assert_round_trip::<Coverage>(&coverage);
+    let coverage: Coverage = serde_json::from_value(coverage).unwrap();
+    assert_keys(&json!(coverage.requests().totals()), "tested_faults possible_faults distinct_requests");
+
+    assert_round_trip::<Observed>(&json!({ "requests": requests, "maintenance_errors": { "vacuum": "no" } }));
+    assert_round_trip::<SavedFinding>(&json!({
+        "format": 1, "engine": "run", "name": "lost", "naming": "0.1.6", "faults": ["kill"], "threads": 1,
+        "targets": { "kill": ["a"] }, "requests": requests, "retried_ops": ["pay"], "needs_failover": true,
+    }));
+
+    let mut totals = json!(Totals::default());
+    totals["fault_free_runs"] = 1.into();
+    assert_round_trip::<Totals>(&totals);
+}
+
+#[test]
+fn optional_json_keys_of_findings_stay() {
+    let story = json!({
+        "name": "order_id", "value": "7", "id_count": 1, "fault_ids": [0], "notes": [],
+        "events": [{ "at_ms": 5, "source": "fault", "text": "kill n1", "op": 3, "fault_id": 0 }],
+    });
+    let finding = json!({
+        "name": "crash", "kind": "crash", "sentence": "", "at_s": null, "nodes": [], "ops": [], "faults": [],
+        "fault_ids": [0], "story": story, "evidence": "a trace", "former_names": ["exit"],
+        "is_timeout": true, "precondition": "a flipped bit",
+        "synopsis": { "headline": "crash", "sentences": ["n1 crashed."] },
+    });
+    assert_round_trip::<RunRecord>(&json!({
+        "verdict": "invalid", "findings": [finding], "doubts": [], "format": 1, "seed": 1, "case": null,
+        "nodes": [{ "name": "n1", "role": "node", "index": 1, "label": "a" }], "faults": [],
+        "coverage": Coverage::default(), "commands": { "same_faults": null, "repeat": "harness run" },
+    }));
+    assert_round_trip::<Example>(&json!({
+        "seed": 1, "precondition": "a flipped bit", "sentence": "", "ops": 1, "faults": 1, "minimized": false,
+        "evidence": "", "repeat": "",
+    }));
 }
 
 #[test]

@@ -186,6 +186,11 @@ fn assert_crash_is_reported(flags: &str) {
     assert!(run.report["node_output"].to_string().contains("the planted crash"), "{run}");
     assert!(run.report["signature"].as_str().unwrap().starts_with("crash: KeyError in "), "{run}");
     assert_keys(&run.report, "other_findings");
+    let flags = "command workload bin arguments strict seed log-stderr log-net-send log-net-recv seeds \
+                 real-time no-mix replay no-shrink shrink node-count nodes nodes-file concurrency \
+                 time-limit rate latency latency-dist nemesis nemesis-interval settle topology availability \
+                 consistency-models key-count max-txn-length max-writes-per-key max-messages";
+    assert_keys(&run.report["case"], flags);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::fs;
 use tempfile::TempDir;
 
 use super::{Run, decided, has_namespaces, run, test_dir};
+use crate::commands::json_keys::assert_keys;
 
 /// A program that acts as either the API or the store. The API sends the store one request at a time, and
 /// both log each request's progress to the file `$EVENTS`.
@@ -79,6 +80,7 @@ fn response_is_lost_after_its_request_was_executed() {
     }
     let (run, events) = inject("lose-response");
     assert!(events.contains("confirmed charged failed charged confirmed"), "{events}");
+    assert_keys(&run.faults()[0]["request"], "id from to name sever sentence");
     let sentence = run.faults()[0]["request"]["sentence"].as_str().unwrap();
     assert!(sentence.starts_with("store responded to `POST /charges/?`, but api (n"), "{run}");
 }

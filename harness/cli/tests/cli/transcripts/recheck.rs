@@ -2,6 +2,7 @@
 
 use super::Transcript;
 use super::crash::with_program;
+use crate::commands::json_keys::assert_keys;
 use crate::runs::machine::has_fuse;
 
 #[cfg(feature = "bugs")]
@@ -20,7 +21,7 @@ fn simulated_finding_is_fixed_only_without_its_bug() {
     let keys = "format engine name naming faults rate.failed rate.runs threads setup.system setup.options \
                 setup.workload setup.nodes setup.concurrency setup.rate setup.time_limit setup.faults \
                 setup.schedule setup.bugs setup.seed";
-    crate::commands::json_keys::assert_keys(&serde_json::from_slice(&saved).unwrap(), keys);
+    assert_keys(&serde_json::from_slice(&saved).unwrap(), keys);
 }
 
 #[test]
@@ -31,6 +32,16 @@ fn crash_finding_is_fixed_by_a_sync_but_not_by_silence() {
     let mut transcript = with_program("echo color=green > draft; $2 draft; mv draft settings; $2 .; echo $3");
     transcript
         .prepare("crash --seed 1 --check 'sh check.sh {data} {output}' -- sh save.sh {data} true saved");
+    let stored = |file: &str| -> serde_json::Value {
+        let path = transcript.directory().join("histories/runs/latest").join(file);
+        serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
+    };
+    let work = "acknowledgements changes written_bytes stored_bytes files";
+    assert_keys(&stored("finding.json")["setup"]["work"], work);
+    let flags = "setup check crash-model sector max-states seed time-limit check-timeout no-shrink \
+                 reduce-for threads program";
+    assert_keys(&stored("results.json")["case"], flags);
+
     transcript.run("recheck latest");
     transcript.run("recheck latest -- sh save.sh {data} sync saved");
     transcript.write("reject.sh", "echo attempt > $1/log; sync $1/log $1");
