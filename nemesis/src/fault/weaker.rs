@@ -90,7 +90,8 @@ impl Grudge {
 impl LinkConditions {
     /// Returns milder variants: each condition alone, then one condition removed, then one condition halved.
     fn milder(&self) -> Vec<LinkConditions> {
-        let fine = LinkConditions::default();
+        // Keep the share of affected connections, because the default is all of them.
+        let fine = LinkConditions { connections: self.connections, ..LinkConditions::default() };
         let alone = [
             LinkConditions { delay: self.delay, ..fine },
             LinkConditions { jitter: self.jitter, ..fine },
@@ -237,5 +238,11 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn milder_conditions_affect_no_more_connections() {
+        let conditions = LinkConditions { loss: 8, connections: 30, ..LinkConditions::default() };
+        assert_eq!(conditions.milder(), [LinkConditions { loss: 4, ..conditions }]);
     }
 }
