@@ -188,7 +188,8 @@ pub(crate) fn portable_command(command: &str, plan: &Plan, mut flags: RunFlags) 
     flags.toxiproxy = None;
     flags.seed = None;
     let schedule = flags.common.schedule.take().map_or("", |_| " --schedule …");
-    format!("{command} {}{schedule}", flags.words().iter().map(|word| quote(word)).join(" "))
+    let upgrade = flags.upgrade_to.take().map_or("", |_| " --upgrade-to …");
+    format!("{command} {}{schedule}{upgrade}", flags.words().iter().map(|word| quote(word)).join(" "))
 }
 
 /// A checksum of the system file, the programs and the schedule.
@@ -199,7 +200,29 @@ pub(crate) fn checksum_of_files(plan: &Plan, overrides: &Overrides) -> u32 {
         .into_iter()
         .flatten()
         .chain(overrides.role_programs.values().map(PathBuf::as_path))
+        .chain(overrides.upgrade_to.as_deref())
         .map(|path| fs::read(path).unwrap_or_else(|_| path.as_os_str().as_encoded_bytes().into()));
     let contents = contents.chain([overrides.requested_faults(plan).fingerprint().into_bytes()]);
     contents.fold(0, |sum, content| crc32c::crc32c_append(sum, &content))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn upgrade_is_identified_by_its_contents() {
+        let directory = tempfile::tempdir().unwrap();
+        let plan = Plan::default();
+        let identify = |name: &str, contents: &str| {
+            let program = directory.path().join(name);
+            fs::write(&program, contents).unwrap();
+            let mut overrides = Overrides::default();
+            overrides.upgrade_to = Some(program.clone());
+            let flags = RunFlags { upgrade_to: Some(program), ..RunFlags::default() };
+            (portable_command("run", &plan, flags), checksum_of_files(&plan, &overrides))
+        };
+        assert_eq!(identify("here", "v2"), identify("there", "v2"));
+        assert_ne!(identify("here", "v2"), identify("here", "v3"));
+    }
 }
