@@ -21,6 +21,7 @@ mod calibration;
 mod candidate;
 mod cpu;
 mod further_faults;
+mod ignore;
 mod known;
 mod mix;
 mod novelty;

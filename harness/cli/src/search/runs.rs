@@ -9,17 +9,19 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use engine::{Example, Finding, Folder, Kind, Outcome, Verdict};
+use frontend::Board;
 use frontend::exit::Refusal;
 use frontend::series::{Engine, Series};
 use frontend::signals::is_interrupted;
 use itertools::Itertools as _;
 
 use super::admission::{Admission, Ticket};
+use super::ignore::IgnoreList;
 use super::known::KnownFindings;
 use super::mix::{Mix, SweepProgress};
 use super::novelty::{Novelty, line_kinds};
 use super::output::Reductions;
-use super::process::{Ended, Launcher, discount};
+use super::process::{Ended, Launcher};
 use super::progress::Announcer;
 use super::reduce::{self, Original};
 use super::tries::Target;
@@ -46,8 +48,7 @@ pub(super) struct Search<'a> {
     announcer: Announcer,
     deadline: Instant,
     fails_fast: bool,
-    /// The values of `--ignore`.
-    ignored: &'a [String],
+    ignored: IgnoreList,
     known: &'a KnownFindings,
     /// The value of `--keep`.
     keep: KeepArg,
@@ -77,7 +78,7 @@ impl<'a> Search<'a> {
             announcer: Announcer::default(),
             deadline: Instant::now() + series.time_left().unwrap_or(budget),
             fails_fast: args.run.flags.fail_fast && !series.is_part(),
-            ignored: &args.ignore,
+            ignored: IgnoreList::new(&args.ignore),
             known,
             keep: args.run.keep.unwrap_or(KeepArg::Never),
             unsupported: Unsupported::default(),
@@ -115,6 +116,12 @@ impl<'a> Search<'a> {
             let has_enough = self.fails_fast && has_finding;
             Ok(if has_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
+
+        if novelty.runs > 0 {
+            for warning in self.ignored.warnings() {
+                Board::new().line(&warning);
+            }
+        }
 
         // A search in which no run produced a result has no verdict, so report the first error.
         match errors.first() {
@@ -223,7 +230,7 @@ impl<'a> Search<'a> {
         match &mut ended {
             // Abort, because the failed run may have left a fault active on the external cluster.
             Ended::Failure(failure) if self.mix.has_running_nodes() => return Err(self.abort(failure)),
-            Ended::Outcome(outcome) => discount(outcome, "ignored", |finding| self.is_ignored(finding)),
+            Ended::Outcome(outcome) => self.ignored.apply(outcome),
             _ => {}
         }
         Ok(ended)
@@ -258,13 +265,9 @@ impl<'a> Search<'a> {
             _ if self.keep == KeepArg::Always => true,
             None => false,
             Some(finding) if finding.kind != Kind::Inconclusive => true,
-            Some(finding) if self.is_ignored(finding) => false,
+            Some(finding) if self.ignored.matches(finding) => false,
             Some(_) => self.inconclusive_runs.fetch_add(1, Ordering::Relaxed) < MAX_KEPT_INCONCLUSIVE_RUNS,
         }
-    }
-
-    fn is_ignored(&self, finding: &Finding) -> bool {
-        self.ignored.iter().any(|pattern| finding.matches(pattern))
     }
 
     /// Reduces one failed run for each finding, and adds the results to `reductions`. With `--part`, an
@@ -379,7 +382,7 @@ impl Engine for Search<'_> {
             Ended::Outcome(outcome) => {
                 kinds = outcome.folder.as_deref().map(line_kinds).unwrap_or_default();
                 outcome.notes.extend(self.unsupported.notes());
-                discount(outcome, "ignored", |finding| self.is_ignored(finding));
+                self.ignored.apply(outcome);
                 is_kept = self.is_worth_keeping(outcome);
                 if !is_kept {
                     outcome.folder = None;

@@ -1,0 +1,56 @@
+//! `search --ignore`: discounts findings by name, and tracks the patterns that never matched.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use engine::{Finding, Outcome, Verdict};
+use frontend::flags::quote;
+
+use super::process::discount;
+
+/// The values of `--ignore`, each with a flag that is set once it has matched a violation.
+pub(super) struct IgnoreList(Vec<(String, AtomicBool)>);
+
+impl IgnoreList {
+    pub(super) fn new(patterns: &[String]) -> IgnoreList {
+        IgnoreList(patterns.iter().map(|pattern| (pattern.clone(), AtomicBool::new(false))).collect())
+    }
+
+    pub(super) fn matches(&self, finding: &Finding) -> bool {
+        self.0.iter().any(|(pattern, _)| finding.matches(pattern))
+    }
+
+    /// Makes the matching violations of a run inconclusive.
+    pub(super) fn apply(&self, outcome: &mut Outcome) {
+        for finding in outcome.findings().filter(|finding| finding.verdict() == Verdict::Invalid) {
+            for (pattern, is_used) in &self.0 {
+                is_used.fetch_or(finding.matches(pattern), Ordering::Relaxed);
+            }
+        }
+        discount(outcome, "ignored", |finding| self.matches(finding));
+    }
+
+    /// Returns a warning for each unused pattern, which may be misspelled or out of date.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let unused = self.0.iter().filter(|(_, is_used)| !is_used.load(Ordering::Relaxed));
+        unused
+            .map(|(pattern, _)| format!("warning: --ignore {} matched no new finding", quote(pattern)))
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::Kind;
+
+    use super::*;
+
+    #[test]
+    fn only_unused_patterns_get_a_warning() {
+        let ignored = IgnoreList::new(&["lost", "write", "lsot"].map(str::to_owned));
+        let mut outcome = Outcome::default();
+        outcome.set_findings([Finding::new(Kind::History, "lost write", "")]);
+        ignored.apply(&mut outcome);
+        assert_eq!(outcome.finding.unwrap().kind, Kind::Inconclusive);
+        assert_eq!(ignored.warnings(), ["warning: --ignore lsot matched no new finding"]);
+    }
+}
