@@ -3,7 +3,7 @@
 //! Paths, checksums and secrets are left out, because they differ between checkouts and with every commit.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use frontend::exit::Refusal;
 use runner::system::FROM_ENVIRONMENT;
@@ -22,6 +22,8 @@ pub(crate) struct Identity {
     /// The name of the system file's directory, if known. It identifies the system if the file has no `name`
     /// key.
     directory: Option<String>,
+    /// The path of the system file. Its last component distinguishes unnamed systems in one directory.
+    file: PathBuf,
     /// The value of each setting, or `None` for a secret.
     settings: BTreeMap<String, Option<String>>,
     /// The names of the settings that the user chose. The remaining settings were sampled by
@@ -48,6 +50,7 @@ impl Identity {
                 system.split(':').next().map(Into::into)
             },
             directory: directory_name(system),
+            file: PathBuf::from(system),
             settings: settings.collect(),
             chosen: case.chosen.settings.iter().map(|setting| setting.name.clone()).collect(),
             requires_sampled: true,
@@ -68,6 +71,7 @@ impl Identity {
         let own_directory = directory.canonicalize().map_err(Refusal::wrong)?;
         let system = Path::new(case.chosen.common.system()).canonicalize();
         if !system.is_ok_and(|system| !system.starts_with(own_directory)) {
+            identity.file = PathBuf::from(files.origin.as_deref().unwrap_or_default());
             identity.directory =
                 files.origin.filter(|path| path.starts_with("./")).as_deref().and_then(directory_name);
         }
@@ -85,8 +89,15 @@ impl Identity {
             self.settings.keys().filter(|name| self.requires_sampled || self.chosen.contains(name));
         let is_named_by_directory = self.name.is_none() && self.directory.is_some();
         self.name == run.name
-            && (!is_named_by_directory || self.directory == run.directory)
+            && (!is_named_by_directory || (self.directory == run.directory && !self.is_sibling_of(run)))
             && required.chain(&run.chosen).all(has_same_value)
+    }
+
+    /// True if this case's system file exists next to a different file that `run` tests. If it doesn't exist,
+    /// it may just have been renamed.
+    fn is_sibling_of(&self, run: &Identity) -> bool {
+        let Some(name) = self.file.file_name() else { return false };
+        run.file.file_name() != Some(name) && run.file.with_file_name(name).exists()
     }
 }
 

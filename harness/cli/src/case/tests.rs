@@ -230,3 +230,17 @@ fn old_chain_stays_old_when_it_is_saved_again() {
     case.has_old_chain = false;
     assert!(!Case::from_json(&case.to_json()).unwrap().has_old_chain);
 }
+
+#[test]
+fn unnamed_files_in_one_directory_are_different_systems() {
+    let directory = tempfile::tempdir().unwrap();
+    let [queue, cache] = ["queue.toml", "cache.toml"].map(|name| {
+        let file = directory.path().join(name);
+        fs::write(&file, "").unwrap();
+        let mut case = Case::default();
+        case.chosen.common.system = Some(file.to_string_lossy().into_owned());
+        Identity::from_case(&case)
+    });
+    assert!(queue.matches(&queue));
+    assert!(!queue.matches(&cache));
+}
