@@ -211,7 +211,10 @@ impl RunVariations {
     fn missed_request(&self, case: &Case, outcome: &Outcome) -> Result<Option<String>, Refusal> {
         let (Some(text), Some(run)) = (&case.schedule, record_of(outcome)?) else { return Ok(None) };
         let roles = self.settings.layout.roles();
-        let missed = parse_schedule(text, None, roles)?.steps.into_iter().find(|step| {
+        let mut steps = parse_schedule(text, None, roles)?.steps;
+        // The case may target a replacement for a request that seemed to be gone, but was only rare.
+        steps.extend(self.survey().required_steps());
+        let missed = steps.into_iter().find(|step| {
             step.request_fault().is_some() && !run.faults.iter().any(|fault| injects(step, fault, roles))
         });
         let moment = missed.and_then(|step| step.moment);

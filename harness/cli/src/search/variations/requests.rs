@@ -95,6 +95,13 @@ impl Survey {
         self.successor(step).map_or_else(|| step.clone(), |row| moved(step, row))
     }
 
+    /// Returns the steps of the finding whose own requests have occurred in some run.
+    pub(super) fn required_steps(&self) -> Vec<AnyStep> {
+        let has_occurred =
+            |step: &&AnyStep| self.table.rows().iter().any(|row| waits_for(step, row, &self.roles));
+        self.steps.iter().filter(has_occurred).cloned().collect()
+    }
+
     fn successor(&self, step: &AnyStep) -> Option<&RequestCounts> {
         step.request_fault()?;
         let peer = step.moment.as_ref()?.peer.as_ref();
@@ -198,5 +205,14 @@ mod tests {
         assert!(survey.next_run().is_none());
         assert_eq!(survey.updated(&kill_at("COMMIT")), kill_at("COMMIT"));
         assert_eq!(survey.notes()[0], "The fault kill was tried at 1 of 2 distinct requests from api.");
+    }
+
+    #[test]
+    fn rare_request_is_required_once_it_has_occurred() {
+        let mut survey = Survey::new(&[kill_at("ROLLBACK")], roles());
+        survey.record(Vec::new(), &run_with("kill", &[("BEGIN", 1)]).details.requests);
+        assert!(survey.required_steps().is_empty());
+        survey.record(Vec::new(), &run_with("kill", &[("ROLLBACK", 0)]).details.requests);
+        assert_eq!(survey.required_steps(), [kill_at("ROLLBACK")]);
     }
 }
