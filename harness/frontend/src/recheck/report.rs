@@ -152,6 +152,8 @@ impl Recheck {
         if let Some(length) = self.long_fault {
             let seconds = length.as_secs_f64();
             synopsis.add_sentence(&format!("A run with a fault that lasted {seconds:.1} s passed too."));
+        } else if self.uncounted_long_runs > 0 {
+            synopsis.add_sentence("No run with longer faults counted, so a raised timeout may hide the bug.");
         }
         if self.uncounted > 0 {
             let runs = count(self.uncounted, "other run");

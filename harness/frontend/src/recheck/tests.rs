@@ -154,6 +154,7 @@ fn simulation_is_fixed_without_claiming_long_faults_that_had_no_effect() {
     let runs = WithLongFaults(Scripted("p"), Scripted("n"));
     let result = saved.recheck(&runs, scratch.path(), Duration::MAX).unwrap().object();
     assert_eq!((&result["status"], &result["long_fault_s"]), (&"fixed".into(), &Value::Null));
+    assert!(result["reason"].as_str().unwrap().contains("No run with longer faults counted"), "{result}");
 }
 
 #[test]
