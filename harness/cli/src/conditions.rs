@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 
-use engine::{Fact, RecordedFault, RunRecord, Targets};
+use engine::{RecordedFault, RunRecord, Targets};
 use frontend::recheck::{SavedEngine, SavedFinding};
 use itertools::Itertools as _;
 use nemesis::{Kind, Link, NodeId};
@@ -27,6 +27,9 @@ pub(crate) fn finding_of(name: &str, run: &RealRun) -> SavedFinding {
     saved.naming = run.naming();
     saved.requests = requests::faulted(run);
     saved.retried_ops = retried_ops(run).unwrap_or_default();
+    if !run.nodes.iter().map(|node| &node.role).all_equal() {
+        saved.damaged_roles = run.details.damaged_nodes.iter().map(|node| node_target(*node, run)).collect();
+    }
     for fault in run.faults.iter().filter(|fault| counts(fault, &saved, run)).collect_vec() {
         let relevant = without_unused_links(&fault.targets, run);
         if relevant == Targets::default() {
@@ -128,7 +131,15 @@ pub(crate) fn missing_fault(saved: &SavedFinding, run: &RealRun) -> Option<Strin
 /// faulty disk.
 pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool {
     let power = Kind::Power.name();
-    if run.coverage.count(Fact::SYNC_BEFORE_POWER_FAILURE) != Some(0) {
+    let Some(synced) = &run.details.synced_nodes else { return false };
+    // Each role that lost data in the failed run must still use the disk. Don't require a sync from all of
+    // them, because a role may only write files that it can afford to lose, such as logs.
+    let disk_users: BTreeSet<String> =
+        synced.union(&run.details.damaged_nodes).map(|node| node_target(*node, run)).collect();
+    if !saved.damaged_roles.is_subset(&disk_users) {
+        return true;
+    }
+    if !synced.is_empty() {
         return false;
     }
     // Report no bypass if a power failure took effect and the finding is not a data loss. Such a bug can be
@@ -243,14 +254,30 @@ pub(crate) mod tests {
 
     #[test]
     fn surviving_a_power_failure_needs_a_sync_or_a_replica() {
-        let bypasses = |name, roles, syncs| {
+        let bypasses = |name, roles, has_synced: bool| {
             let mut run = run(roles, &[("power", 1)]);
-            run.coverage.add(Fact::SYNC_BEFORE_POWER_FAILURE, syncs);
+            run.details.synced_nodes = Some(has_synced.then_some(NodeId(1)).into_iter().collect());
             bypasses_faulty_disk(&finding_of(name, &run), &run)
         };
-        assert!(bypasses("history: lost write", &["db", "api"], 0));
-        assert!(!bypasses("history: lost write", &["db", "api"], 5));
-        assert!(!bypasses("history: lost write", &["db", "db"], 0));
-        assert!(!bypasses("crash: KeyError", &["db", "api"], 0));
+        assert!(bypasses("history: lost write", &["db", "api"], false));
+        assert!(!bypasses("history: lost write", &["db", "api"], true));
+        assert!(!bypasses("history: lost write", &["db", "db"], false));
+        assert!(!bypasses("crash: KeyError", &["db", "api"], false));
+    }
+
+    #[test]
+    fn sync_by_another_role_does_not_hide_moved_data() {
+        let outage = |synced: &[u16], damaged: &[u16]| {
+            let mut run = run(&["db", "queue", "api"], &[("power", 1), ("power", 2), ("power", 3)]);
+            run.details.synced_nodes = Some(synced.iter().copied().map(NodeId).collect());
+            run.details.damaged_nodes = damaged.iter().copied().map(NodeId).collect();
+            run
+        };
+        let saved = finding_of("history: lost write", &outage(&[1], &[2]));
+        assert!(bypasses_faulty_disk(&saved, &outage(&[1], &[])));
+        assert!(!bypasses_faulty_disk(&saved, &outage(&[1, 2], &[])), "the API is stateless");
+
+        let saved = finding_of("history: lost write", &outage(&[1], &[2, 3]));
+        assert!(!bypasses_faulty_disk(&saved, &outage(&[1, 2], &[3])), "the API only writes a log");
     }
 }

@@ -42,10 +42,6 @@ impl Fact {
     pub const OVERLAP: Fact = fact("overlap", "overlapping fault", "overlapping faults");
     /// A node restarted with a different program.
     pub const UPGRADE: Fact = fact("upgrade", "upgrade", "upgrades");
-    /// A node synced its faulty disk between startup and its first power failure, which shows that it stores
-    /// data on that disk.
-    pub const SYNC_BEFORE_POWER_FAILURE: Fact =
-        fact("sync_before_power_failure", "sync before a power failure", "syncs before a power failure");
     /// A consumer received a message that had been delivered before.
     pub const REDELIVERY: Fact = fact("redelivery", "redelivery", "redeliveries");
     /// A user-defined invariant was evaluated.

@@ -35,6 +35,9 @@ pub struct SavedFinding {
     /// recorded.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub targets: BTreeMap<String, BTreeSet<String>>,
+    /// The roles that lost unsynced data in a power failure of the failed run.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub damaged_roles: BTreeSet<String>,
     /// The requests between roles at which the failed run injected a fault.
     #[serde(default, skip_serializing_if = "RequestTable::is_empty")]
     pub requests: RequestTable,
@@ -95,6 +98,7 @@ impl SavedFinding {
             naming: Naming::Current,
             faults: effective.map(|(kind, _)| kind.to_owned()).collect(),
             targets: BTreeMap::new(),
+            damaged_roles: BTreeSet::new(),
             requests: RequestTable::default(),
             retried_ops: BTreeSet::new(),
             needs_failover: coverage.has_failover(),

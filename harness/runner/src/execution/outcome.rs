@@ -49,6 +49,8 @@ pub(crate) struct Ending {
     pub(crate) outage: Option<String>,
     /// The nodes at which several reads or ops were tried and none succeeded.
     pub(crate) nodes_without_service: nemesis::Nodes,
+    /// The nodes that synced before their first power failure, or `None` if no node lost power.
+    pub(crate) synced_nodes: Option<nemesis::Nodes>,
     /// The nodes that crashed or failed to restart.
     pub(crate) node_failures: Vec<NodeFailure>,
     /// A node that doesn't start after a power failure. Unlike other failures of nodes, it always makes the

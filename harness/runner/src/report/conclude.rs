@@ -105,6 +105,8 @@ pub(crate) fn conclude(
         notes,
         coverage_notes,
         nodes_without_service: ending.nodes_without_service,
+        synced_nodes: ending.synced_nodes,
+        damaged_nodes: played.power_losses.iter().map(|loss| loss.node).collect(),
         figures: Figures { check_seconds: checked.took.as_secs_f64(), ..figures },
         startup_s: ending.startup.as_secs_f64(),
         recovery_s: ending.recovery.map(|time| time.as_secs_f64()),

@@ -51,6 +51,10 @@ pub struct Observed {
     pub notes: Vec<String>,
     pub coverage_notes: Vec<String>,
     pub nodes_without_service: Nodes,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub synced_nodes: Option<Nodes>,
+    #[serde(skip_serializing_if = "Nodes::is_empty")]
+    pub damaged_nodes: Nodes,
     pub figures: Figures,
     pub writes: Writes,
     pub startup_s: f64,

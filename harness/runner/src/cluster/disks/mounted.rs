@@ -174,10 +174,12 @@ impl MountedDisks {
         (!files.is_empty()).then(|| format!("files that lost bytes: {listed}{more}"))
     }
 
-    /// Returns the total number of syncs that nodes made before their first power failure, or `None` if no
-    /// node lost power.
-    pub(crate) fn syncs_before_power_failure(&self) -> Option<u64> {
-        self.nodes.values().filter_map(|own| own.syncs_before_power_failure).sum1()
+    /// Returns the nodes that synced between startup and their first power failure, or `None` if no node
+    /// lost power.
+    pub(crate) fn synced_nodes(&self) -> Option<Nodes> {
+        let has_lost_power = self.nodes.values().any(|own| own.power_failures > 0);
+        let synced = self.nodes.iter().filter(|(_, own)| own.syncs_before_power_failure > Some(0));
+        has_lost_power.then(|| synced.map(|(node, _)| *node).collect())
     }
 
     /// Returns a warning about nodes that lost power but never synced. They may keep their data outside the

@@ -344,6 +344,7 @@ impl Run {
     }
 
     fn record_coverage(&mut self, cluster: &Cluster, recorder: &Recorder) {
+        self.ending.synced_nodes = cluster.mounted.synced_nodes();
         self.ending.nodes_without_service =
             recorder.with_log(|log| coverage::service::nodes_without_service(log, self.login()));
         let Ending { played, leaders, leadership, coverage, doubts, .. } = &mut self.ending;
@@ -365,9 +366,6 @@ impl Run {
         }
         if let Some(checks) = self.invariants.checks() {
             coverage.add(Fact::INVARIANT_CHECK, checks);
-        }
-        if let Some(syncs) = cluster.mounted.syncs_before_power_failure() {
-            coverage.add(Fact::SYNC_BEFORE_POWER_FAILURE, syncs);
         }
         if self.settings.overrides.upgrade_to.is_some() {
             coverage.add(Fact::UPGRADE, cluster.upgraded_nodes());
