@@ -42,6 +42,9 @@ impl Fact {
     pub const OVERLAP: Fact = fact("overlap", "overlapping fault", "overlapping faults");
     /// A node restarted with a different program.
     pub const UPGRADE: Fact = fact("upgrade", "upgrade", "upgrades");
+    /// A run of a search had a power failure in the `posix` crash model.
+    pub const POSIX_RUN: Fact =
+        fact("posix_run", "run with --crash-model posix", "runs with --crash-model posix");
     /// A consumer received a message that had been delivered before.
     pub const REDELIVERY: Fact = fact("redelivery", "redelivery", "redeliveries");
     /// A user-defined invariant was evaluated.
@@ -336,6 +339,9 @@ impl Coverage {
             _ => vec![format!("the workloads {}", untried.join(", "))],
         };
         phrases.extend(self.spared_roles());
+        if self.count(Fact::POSIX_RUN) == Some(0) {
+            phrases.push(Fact::POSIX_RUN.plural.to_owned());
+        }
         let uncut = self.link_cuts.iter().filter(|(_, runs)| **runs == 0).map(|(name, _)| name).join(", ");
         if !uncut.is_empty() {
             phrases.push(uncut);

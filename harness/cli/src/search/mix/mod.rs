@@ -21,7 +21,8 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use engine::{Outcome, Rule, Verdict};
+use engine::{Fact, Outcome, Rule, Verdict};
+use faulty_disk::model::NameModel;
 use frontend::exit::Refusal;
 use frontend::flags::{count, quote};
 use frontend::series::Definition;
@@ -188,8 +189,8 @@ impl Mix {
         self.pace = Some(Pace { calibration, budget });
     }
 
-    /// Adds the workload and the one-way partition that a run tested to its coverage. All other choices get a
-    /// count of 0, so that the summary can list those that were never tested.
+    /// Adds the workload, crash model and one-way partition that a run tested to its coverage. All other
+    /// choices get a count of 0, so that the summary can list those that were never tested.
     pub(super) fn add_coverage(&self, case: &Case, outcome: &mut Outcome) {
         sweeps::count_faults(outcome);
         let is_conclusive =
@@ -197,6 +198,12 @@ impl Mix {
         for workload in self.all_workloads() {
             let is_tested = is_conclusive && workload == self.workload_of(case);
             outcome.coverage.add_workload(&workload, is_tested.into());
+        }
+        let has_power = self.aimed_faults.iter().any(|entry| entry.kind() == Some(Kind::Power));
+        if has_power && !self.is_fixed("crash-model") {
+            let is_posix = case.generated.crash_model.rules().names == NameModel::Posix;
+            let is_tested = is_conclusive && is_posix && outcome.coverage.effective(Kind::Power.name()) > 0;
+            outcome.coverage.add(Fact::POSIX_RUN, is_tested.into());
         }
         let has_cut = is_conclusive && outcome.coverage.effective(Kind::Partition.name()) > 0;
         for (cuts, _) in self.link_cuts() {

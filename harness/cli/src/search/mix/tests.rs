@@ -277,3 +277,18 @@ fn sweeps_give_way_when_they_stop_making_progress() {
     assert_eq!(skipped(&[0]), [0, 4, 8, 12]);
     assert!(!mix.is_sweep(&mix.case_without_sweep(4).unwrap()));
 }
+
+#[test]
+fn posix_model_is_untested_until_a_power_failure_uses_it() {
+    let mut mix = mix("-w set --nemesis kill");
+    mix.aimed_faults.push(FaultEntry::new("power", None));
+    let mut outcome = Outcome::default();
+    outcome.coverage.add_faults("power", 1);
+    let mut case = Case::default();
+    mix.add_coverage(&case, &mut outcome);
+    assert_eq!(outcome.coverage.not_tried().unwrap(), "runs with --crash-model posix");
+
+    case.generated.crash_model = case.generated.crash_model.with_posix(true);
+    mix.add_coverage(&case, &mut outcome);
+    assert_eq!(outcome.coverage.not_tried(), None);
+}
