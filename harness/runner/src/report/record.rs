@@ -32,11 +32,11 @@ pub struct Observed {
     pub invariants: Vec<application::Finding>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sent: Vec<Sent>,
-    pub failings: Failings,
+    pub(crate) failings: Failings,
     pub logs: LogReport,
     pub checker_gave_up: Option<bool>,
-    pub outage: Option<String>,
-    pub harness_failure: Option<String>,
+    pub(crate) outage: Option<String>,
+    pub(crate) harness_failure: Option<String>,
     /// The JSON form of `full_diagnosis`, for scripts. It omits too much to be parsed back into a
     /// `Diagnosis`.
     pub(super) diagnosis: Value,
