@@ -28,6 +28,8 @@ pub(crate) enum Reason {
     TooFewOps,
     /// The faults erased all copies of the data, so no result after that counts.
     LossAllowed,
+    /// The time limit ended a long election before it could count as stalled.
+    ElectionCutShort,
     NoFailover,
     MembershipStuck,
     NodeKeepsFailing,
@@ -60,6 +62,7 @@ impl Reason {
         matches!(
             self,
             Reason::NoFailover
+                | Reason::ElectionCutShort
                 | Reason::MembershipStuck
                 | Reason::NoRecovery
                 | Reason::OpNeverSucceeded
@@ -80,6 +83,7 @@ impl Reason {
             Reason::StepNeverFired => (Inconclusive, "a step never fired"),
             Reason::TooFewOps => (Inconclusive, "the run proves too little"),
             Reason::LossAllowed => (Inconclusive, "the faults erased all copies of the data"),
+            Reason::ElectionCutShort => (Inconclusive, "the run ended during an election"),
             Reason::NoFailover => (Undecided, "no failover happened"),
             Reason::MembershipStuck => (Undecided, "a membership change did not finish"),
             Reason::NodeKeepsFailing => (Undecided, "a supervised node keeps failing"),
@@ -115,6 +119,7 @@ impl Reason {
             Reason::LossAllowed => {
                 "add nodes, or choose faults that leave a copy of the data, such as partition"
             }
+            Reason::ElectionCutShort => "raise --time-limit to see whether the election finishes",
             Reason::NoFailover => {
                 "if the system needs longer to elect a leader, raise --failover-timeout, and --time-limit if you set it"
             }

@@ -434,6 +434,11 @@ impl Player {
         let leadership = *self.leader.borrow();
         Observation {
             time: self.recorder.time(),
+            time_used: self
+                .recorder
+                .schedule_time()
+                .since(Time::default())
+                .saturating_sub(self.recorder.overtime()),
             leader_changes: leadership.changes,
             // Read the open ops first, so that a write that completes in between is counted twice instead of
             // being missed.

@@ -70,6 +70,8 @@ pub(super) struct Observation {
     pub(super) leader_changes: u64,
     pub(super) successful_writes: u64,
     pub(super) open_ops: u64,
+    /// The elapsed time that counts toward the run's time limit.
+    pub(super) time_used: Duration,
 }
 
 /// Watches the elections that the faults of a run cause.
@@ -78,6 +80,7 @@ pub(crate) struct ElectionWatch {
     /// How long an election may take, or `None` if the cluster isn't required to elect a leader.
     timeout: Option<Duration>,
     voters: Nodes,
+    time_limit: Duration,
     /// True if all nodes have been seen serving, and no fault has begun since.
     pub(super) is_healthy: bool,
     active_faults: usize,
@@ -86,14 +89,20 @@ pub(crate) struct ElectionWatch {
     absent_leader: Option<(NodeId, Observation)>,
     /// When the first stalled election timed out, and a sentence about it.
     pub(crate) stalled: Option<(Time, String)>,
-    /// A note about the first long election whose fault ended before the timeout, for example at the time
-    /// limit.
+    /// A note about the first long election whose fault ended before the timeout and the time limit.
     pub(crate) unfinished: Option<String>,
+    /// A sentence about a long election that the time limit cut short. It makes the verdict *unknown*.
+    pub(crate) cut_short: Option<String>,
 }
 
 impl ElectionWatch {
-    pub(super) fn new(timeout: Option<Duration>, voters: Nodes) -> ElectionWatch {
-        ElectionWatch { timeout, voters, ..ElectionWatch::default() }
+    pub(super) fn new(timeout: Option<Duration>, voters: Nodes, limit: Time) -> ElectionWatch {
+        ElectionWatch {
+            timeout,
+            voters,
+            time_limit: limit.since(Time::default()),
+            ..ElectionWatch::default()
+        }
     }
 
     pub(super) fn after_injection(&mut self, fault: &AnyFault, leader: Option<NodeId>, now: Observation) {
@@ -149,10 +158,13 @@ impl ElectionWatch {
             );
             self.stalled.get_or_insert((before.time.after(timeout), sentence));
         } else if lasted >= SUSPICIOUS_WAIT {
-            self.unfinished.get_or_insert(format!(
-                "not tested: whether an election had stalled; {fact}, but an election may take {} s",
-                timeout.as_secs()
-            ));
+            let sentence = format!("{fact}, but an election may take {} s", timeout.as_secs());
+            if now.time_used >= self.time_limit && self.stalled.is_none() {
+                self.cut_short = Some(format!("the run ended during an election: {sentence}"));
+            } else {
+                self.unfinished
+                    .get_or_insert(format!("not tested: whether an election had stalled; {sentence}"));
+            }
         }
     }
 }
@@ -189,7 +201,7 @@ mod tests {
     }
 
     fn watch() -> ElectionWatch {
-        ElectionWatch::new(Some(TIMEOUT), cluster(3))
+        ElectionWatch::new(Some(TIMEOUT), cluster(3), Time::seconds(60))
     }
 
     #[test]
@@ -201,6 +213,20 @@ mod tests {
         assert_eq!(stall(watch(), 2, at(32)), None, "the fault hit a follower");
         assert_eq!(stall(watch(), 1, Observation { leader_changes: 1, ..at(32) }), None);
         assert_eq!(stall(watch(), 1, Observation { successful_writes: 6, ..at(32) }), None);
+    }
+
+    #[test]
+    fn long_election_at_the_time_limit_is_a_doubt() {
+        let is_doubt = |second, seconds_used| {
+            let time_used = Duration::from_secs(seconds_used);
+            let mut watch = ElectionWatch { is_healthy: true, ..watch() };
+            watch.after_injection(&on(1, Harm::Kill), LEADER, at(1));
+            watch.before_heal(&on(1, Harm::Kill), Observation { time_used, ..at(second) });
+            watch.cut_short.is_some()
+        };
+        assert!(is_doubt(21, 60));
+        assert!(!is_doubt(21, 59), "the schedule asked for a fault of this length");
+        assert!(!is_doubt(5, 60), "any run may end just after a fault begins");
     }
 
     #[test]

@@ -293,6 +293,7 @@ impl Facts<'_> {
             let failovers = &ending.played.failovers;
             let unfinished = usize::from(failovers.was_cut_short && ending.shortage.is_some());
             add(Reason::NoFailover, &mut failovers.missing.iter().dropping_back(unfinished).cloned());
+            add(Reason::ElectionCutShort, &mut ending.played.elections.cut_short.iter().cloned());
         }
         add(
             Reason::NoFailover,

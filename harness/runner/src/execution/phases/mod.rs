@@ -424,7 +424,7 @@ impl Run {
         let _stops_when_dropped = stop.clone().drop_guard();
         let stopped = stop.clone();
         let voters = self.settings.layout.roles.default_role().nodes().clone();
-        let elections = ElectionWatch::new(election_timeout(&self.settings, &*self.system), voters);
+        let elections = ElectionWatch::new(election_timeout(&self.settings, &*self.system), voters, limit);
         let played =
             Played::new(self.failovers(), elections, observer.other_roles.clone(), self.ends_at_crash());
         let play = move || player.play_with(played, &runtime, &stopped, &cancel);

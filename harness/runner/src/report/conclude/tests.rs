@@ -252,6 +252,7 @@ fn each_doubt_makes_a_run_unknown_and_says_whether_it_is_suspicious() {
     };
     let doubt = || "the doubt".to_owned();
     assert_eq!(kind_of(&|run| run.checked.unproven = Some(doubt())), Inconclusive);
+    assert_eq!(kind_of(&|run| run.ending.played.elections.cut_short = Some(doubt())), Inconclusive);
     assert_eq!(kind_of(&|run| run.ending.played.faults[0].took_effect = false), Inconclusive);
     assert_eq!(kind_of(&|run| run.ending.doubts.push(Reason::NoAgreement.because(doubt()))), Undecided);
     assert_eq!(kind_of(&|run| run.ending.played.failovers.missing.push(doubt())), Undecided);
