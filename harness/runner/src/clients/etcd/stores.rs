@@ -83,13 +83,13 @@ async fn hashes(addresses: &BTreeMap<NodeId, SocketAddr>, revision: i64) -> Vec<
     join_all(all).await.into_iter().flatten().collect()
 }
 
-/// Finds a node whose hash differs from the first node's, and returns both nodes and a message. Skips nodes
-/// that have compacted to a different revision, because their hashes aren't comparable.
+/// Finds two nodes whose hashes differ, and returns both nodes and a message. Hashes are comparable only
+/// between nodes that have compacted to the same revision.
 fn differing(revision: i64, answers: &[(NodeId, HashKvResponse)]) -> Option<(NodeId, NodeId, String)> {
-    let (first, one) = answers.first()?;
-    let same =
-        |other: &HashKvResponse| other.hash == one.hash || other.compact_revision != one.compact_revision;
-    let (node, other) = answers.iter().find(|(_, answer)| !same(answer))?;
+    let mut pairs = answers.iter().flat_map(|one| answers.iter().map(move |other| (one, other)));
+    let ((first, one), (node, other)) = pairs.find(|((_, one), (_, other))| {
+        one.compact_revision == other.compact_revision && one.hash != other.hash
+    })?;
     let (one, other) = (one.hash, other.hash);
     let sentence = format!(
         "at revision {revision}, {first} and {node} hold different stores: their hashes are {one:08x} and {other:08x}"
@@ -136,6 +136,8 @@ mod tests {
             "at revision 7, n1 and n3 hold different stores: their hashes are 00000001 and 00000002"
         );
         assert_eq!(of([answer(1, -1), answer(1, -1), answer(2, 5)]), None, "compacted further");
+        let said = of([answer(1, 5), answer(2, -1), answer(3, -1)]).unwrap();
+        assert!(said.contains("n2 and n3 hold different stores"), "{said}");
         assert_eq!(differing(7, &[]), None);
     }
 }
