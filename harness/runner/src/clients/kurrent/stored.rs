@@ -50,9 +50,13 @@ fn is_absent(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown)
 }
 
+async fn with_timeout<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    timeout(TIMEOUT, call).await.map_err(|_elapsed| Status::deadline_exceeded("no progress"))?
+}
+
 async fn fault(address: SocketAddr) -> Result<Option<String>, Status> {
     let channel = channel(address);
-    let listed = LIST.call(&channel, ListRequest::default()).await?;
+    let listed = with_timeout(LIST.call(&channel, ListRequest::default())).await?;
     // Report any failed projection. The workloads only write events that their projections can apply, so a
     // failure is a bug.
     if let Some((name, why)) = listed.projections.into_iter().find_map(|one| Some((one.name, one.failure?))) {
@@ -70,11 +74,10 @@ async fn fault(address: SocketAddr) -> Result<Option<String>, Status> {
 
 /// Asks a node to verify its files against its events. Returns the first problem.
 async fn verify(channel: Channel) -> Result<Option<String>, Status> {
-    let mut messages = ProjectionsClient::new(channel).verify(VerifyRequest {}).await?.into_inner();
+    let mut client = ProjectionsClient::new(channel);
+    let mut messages = with_timeout(client.verify(VerifyRequest {})).await?.into_inner();
     loop {
-        let message = timeout(TIMEOUT, messages.message()).await;
-        let message = message.map_err(|_elapsed| Status::deadline_exceeded("no progress"))??;
-        match message {
+        match with_timeout(messages.message()).await? {
             Some(message) if message.fault.is_some() => return Ok(message.fault),
             Some(_) => {}
             None => return Ok(None),
@@ -84,7 +87,7 @@ async fn verify(channel: Channel) -> Result<Option<String>, Status> {
 
 /// Describes the first projection that is behind, or whose emitted events aren't all stored yet.
 async fn unfinished(channel: &Channel) -> Result<Option<String>, Status> {
-    let listed = LIST.call(channel, ListRequest::default()).await?;
+    let listed = with_timeout(LIST.call(channel, ListRequest::default())).await?;
     let last = listed.last_position;
     Ok(listed.projections.into_iter().find_map(|one| {
         let what = format!("`{}`, version {},", one.name, one.version);
@@ -94,4 +97,26 @@ async fn unfinished(channel: &Channel) -> Result<Option<String>, Status> {
         let is_behind = one.position < last && !one.retired;
         is_behind.then(|| format!("{what} includes the events up to position {}, of {last}", one.position))
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use tonic::transport::Endpoint;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn calls_to_a_silent_node_time_out() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        // Set no connect timeout, because the paused clock could make it expire first.
+        let silent = Endpoint::from_shared(url).unwrap().connect_lazy();
+
+        let status = timeout(TIMEOUT * 2, unfinished(&silent)).await.unwrap().unwrap_err();
+        assert!(is_absent(&status), "{status}");
+        let status = timeout(TIMEOUT * 2, verify(silent)).await.unwrap().unwrap_err();
+        assert!(is_absent(&status), "{status}");
+    }
 }
