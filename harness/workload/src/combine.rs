@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use history::{Kind, Observation, Process};
+use history::{Kind, NodeId, Observation, Process};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -112,6 +112,13 @@ impl<G: Generator> Generator for Mix<G> {
         }
     }
 
+    fn conclude_at(&mut self, nodes: &[NodeId]) {
+        for part in &mut self.parts {
+            part.done = false;
+            part.inner.conclude_at(nodes);
+        }
+    }
+
     fn given_up(&self) -> usize {
         self.parts.iter().map(|part| part.inner.given_up()).sum()
     }
@@ -177,6 +184,14 @@ impl<G: Generator> Generator for Phases<G> {
         self.current = 0;
         self.ending = false;
         self.parts.iter_mut().for_each(G::conclude);
+    }
+
+    fn conclude_at(&mut self, nodes: &[NodeId]) {
+        self.current = 0;
+        self.ending = false;
+        for part in &mut self.parts {
+            part.conclude_at(nodes);
+        }
     }
 
     fn given_up(&self) -> usize {
@@ -275,6 +290,15 @@ impl<G: Generator> Generator for Reserve<G> {
             part.done = start == part.end;
             start = part.end;
             part.inner.conclude();
+        }
+    }
+
+    fn conclude_at(&mut self, nodes: &[NodeId]) {
+        let mut start = 0;
+        for part in &mut self.parts {
+            part.done = start == part.end;
+            start = part.end;
+            part.inner.conclude_at(nodes);
         }
     }
 

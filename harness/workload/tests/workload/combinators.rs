@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use history::{Key, Kind, Observation, Process};
+use history::{Key, Kind, NodeId, Observation, Process};
 use proptest::prelude::*;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -291,6 +291,28 @@ fn mix_follows_the_weights() {
     assert_eq!(invoked(none), [FINAL, FINAL + 1], "weight 0 still has its final reads");
     let ratio = 100 * main(three) / main(one);
     assert!((270..330).contains(&ratio), "{} to {}", main(three), main(one));
+}
+
+#[test]
+fn parts_learn_the_nodes_for_their_final_reads() {
+    struct UnreadNodes(usize);
+    impl Generator for UnreadNodes {
+        type Op = Op;
+        type Ret = ();
+        fn next(&mut self, _: Now<'_>) -> Next<Op> {
+            Next::Done
+        }
+        fn conclude(&mut self) {}
+        fn conclude_at(&mut self, nodes: &[NodeId]) {
+            self.0 = nodes.len();
+        }
+        fn given_up(&self) -> usize {
+            self.0
+        }
+    }
+    let mut nested = mix(1, [(1, phases([reserve(2, [(1, UnreadNodes(0))], UnreadNodes(0))]))]);
+    nested.conclude_at(&[NodeId(1), NodeId(2), NodeId(3)]);
+    assert_eq!(nested.given_up(), 6);
 }
 
 #[test]
