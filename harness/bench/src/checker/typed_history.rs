@@ -95,12 +95,14 @@ impl TypedHistory {
 
     /// Writes the history as JSON Lines.
     pub(super) fn write_lines(&self, out: impl Write) -> io::Result<()> {
+        let mut out = BufWriter::new(out);
         match self {
-            TypedHistory::Register(history) | TypedHistory::CasRegister(history) => lines(history, out),
-            TypedHistory::Mutex(history) => lines(history, out),
-            TypedHistory::Kv(history) => lines(history, out),
-            TypedHistory::Log(history) => lines(history, out),
-        }
+            TypedHistory::Register(history) | TypedHistory::CasRegister(history) => lines(history, &mut out),
+            TypedHistory::Mutex(history) => lines(history, &mut out),
+            TypedHistory::Kv(history) => lines(history, &mut out),
+            TypedHistory::Log(history) => lines(history, &mut out),
+        }?;
+        out.flush()
     }
 
     /// Writes the history in Porcupine's JSON format.
@@ -126,7 +128,7 @@ fn lines<O: Operation>(history: &History<O, O::Ret>, out: impl Write) -> io::Res
         events.extend(attempt.completed.map(|at| (at.index, number, false)));
     }
     events.sort_unstable();
-    let mut writer: Writer<_, O> = Writer::new(Unflushed(BufWriter::new(out)));
+    let mut writer: Writer<_, O> = Writer::new(Unflushed(out));
     for (_, number, begins) in events {
         let attempt = &history.attempts[number];
         let (process, node, key) = (attempt.process, attempt.node, attempt.key.clone());
@@ -148,9 +150,9 @@ fn unwritable(process: Process, error: WriteError) -> io::Error {
     }
 }
 
-/// A buffered writer that ignores `flush`, and only flushes when it is full or dropped. `history::Writer`
-/// flushes after every line to survive a kill, which the benchmark doesn't need.
-struct Unflushed<W: Write>(BufWriter<W>);
+/// A writer that ignores `flush`. `history::Writer` flushes after every line to survive a kill, which the
+/// benchmark doesn't need.
+struct Unflushed<W>(W);
 
 impl<W: Write> Write for Unflushed<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -159,5 +161,17 @@ impl<W: Write> Write for Unflushed<W> {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_in_the_last_write_is_reported() {
+        let history = DataType::Register.generate(&Plan { ops: 10, ..Plan::default() });
+        let mut too_small = [0_u8; 1];
+        assert!(history.write_lines(too_small.as_mut_slice()).is_err());
     }
 }
