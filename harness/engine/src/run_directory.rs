@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 /// A run directory.
 #[derive(Clone, Debug)]
@@ -153,6 +153,12 @@ impl Folder {
         let json = serde_json::to_string_pretty(content).map_err(io::Error::from);
         self.write(name, json.map_err(file_error(&self.file(name)))? + "\n")
     }
+}
+
+/// Serializes a path lossily, so that a non-UTF-8 path doesn't prevent a run from saving its results.
+#[expect(clippy::ref_option, reason = "serde requires this signature")]
+pub(crate) fn lossy_path<S: Serializer>(path: &Option<PathBuf>, serializer: S) -> Result<S::Ok, S::Error> {
+    path.as_deref().map(Path::to_string_lossy).serialize(serializer)
 }
 
 fn directory_error(path: &Path) -> impl FnOnce(io::Error) -> FolderError {

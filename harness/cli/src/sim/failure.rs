@@ -123,7 +123,7 @@ pub(super) fn investigate(
         "witness": witness(outcome),
         "ops": result.counts.all(),
         "faults": result.faults.len(),
-        "folder": folder.path(),
+        "folder": folder.path().to_string_lossy(),
         "repeat": repeat,
         "shrunk": shrunk.as_ref().map(|shrunk| object_of(shrunk, &folder, &replay)),
     });

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use frontend::flags::quote;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::fix::describe_fix;
 use super::trace::{self, Trace};
@@ -34,6 +34,7 @@ pub(super) struct Failure {
     remedy: Option<String>,
     /// The number of an earlier failure with the same cause. Only the check's message differs.
     pub(super) same_as: Option<usize>,
+    #[serde(serialize_with = "lossy_path")]
     pub(super) folder: PathBuf,
     pub(super) check_again: String,
     /// The failure's 1-based number, as in its directory name `failure-1`.
@@ -46,6 +47,11 @@ pub(super) struct Failure {
     pub(super) explanation: String,
     #[serde(skip)]
     pub(super) trace: Trace,
+}
+
+/// Serializes a path lossily, so that a non-UTF-8 path doesn't prevent a run from saving its results.
+fn lossy_path<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&path.to_string_lossy())
 }
 
 #[derive(Serialize, PartialEq, Eq)]

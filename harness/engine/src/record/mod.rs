@@ -59,6 +59,7 @@ pub struct RunRecord<Details = Map<String, Value>> {
     pub coverage: Coverage,
     /// The run directory, unless the run ended before it had one.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(serialize_with = "crate::run_directory::lossy_path")]
     pub folder: Option<PathBuf>,
     /// The commands that repeat the run.
     pub commands: Commands,

@@ -1,4 +1,6 @@
+use std::ffi::OsStr;
 use std::fs;
+use std::os::unix::ffi::OsStrExt as _;
 
 use nemesis::{Link, Time};
 use serde_json::json;
@@ -42,6 +44,12 @@ fn saved_record_is_read_back_unchanged() {
     let read = RunRecord::read(folder.path()).unwrap();
     assert_eq!(format!("{read:?}"), format!("{written:?}"));
     assert_eq!(read.nodes[2], RecordedNode { name: NodeId(3), role: "db".to_owned(), index: 2, label: None });
+}
+
+#[test]
+fn record_is_serialized_even_if_its_path_is_not_utf8() {
+    let record = RunRecord { folder: Some(OsStr::from_bytes(b"runs\xff").into()), ..failed_run() };
+    assert_eq!(json!(record)["folder"], "runs\u{fffd}");
 }
 
 #[test]

@@ -94,7 +94,8 @@ impl ListedRun {
                 .map(|(name, _)| name.to_owned()),
             findings: truncate(&findings, MAX_FINDING_LENGTH),
             faults: Some(effective.map(|(kind, times)| (kind.to_owned(), times)).collect()),
-            folder: outcome.folder.clone(),
+            // JSON can't hold a path that isn't UTF-8.
+            folder: outcome.folder.as_ref().map(|path| path.to_string_lossy().into_owned().into()),
         }
     }
 

@@ -29,7 +29,7 @@ use std::time::SystemTime;
 
 pub use engine::stamp;
 use nemesis::NodeId;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 pub(crate) use self::redaction::{create_private, redact_output};
 pub use self::setup::RunSetup;
@@ -46,9 +46,15 @@ pub(crate) const AFTER_POWER: &str = "after-power";
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KeptData {
     /// The parent of the nodes' directories.
+    #[serde(serialize_with = "lossy_path")]
     pub path: PathBuf,
     /// The total size in bytes.
     pub bytes: u64,
+}
+
+/// Serializes a path lossily, so that a non-UTF-8 path doesn't prevent a run from saving its results.
+fn lossy_path<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&path.to_string_lossy())
 }
 
 /// The directory of one run.
