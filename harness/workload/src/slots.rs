@@ -173,6 +173,15 @@ impl Slots {
         slot.backoff_until = 0;
     }
 
+    /// Makes the idle processes of all nodes except `node` back off until the given time, in nanoseconds.
+    pub fn delay_other_nodes(&mut self, node: NodeId, until: u64) {
+        for place in 0..self.all.len() {
+            if self.node_of(self.all[place].process) != node {
+                self.all[place].backoff_until = until;
+            }
+        }
+    }
+
     /// Returns the index of a process's slot. This also works for retired processes.
     pub fn place(&self, process: Process) -> usize {
         let place = process.0 % self.all.len() as u64;

@@ -237,6 +237,12 @@ impl<'a> Drive<'a> {
         self.ops.prefer(ops);
     }
 
+    /// Gives ops only to the clients of `node` for a while. No op may be in flight.
+    pub(crate) fn give_head_start(&mut self, node: NodeId, length: Duration) {
+        let until = self.recorder.time().after(length);
+        self.ops.slots().delay_other_nodes(history::NodeId(node.0), until.0);
+    }
+
     /// Switches the workload to its final reads. Call this after all faults are healed.
     pub fn conclude(&mut self) {
         self.ops.conclude();
@@ -437,6 +443,17 @@ mod tests {
         assert!(
             processes[4..].iter().all(|&next| invoked(next).invoked > invoked(next - 4).completed.unwrap())
         );
+    }
+
+    #[tokio::test]
+    async fn only_one_node_gets_ops_during_its_head_start() {
+        let recorder = recorder();
+        let (mut ops, seen) = ops(&recorder, Op::Read, 6, 4);
+        let mut drive = Drive::of(&mut ops, scripted, &recorder, nodes());
+        drive.give_head_start(NodeId(2), Duration::from_hours(1));
+        let end = drive.run(Instant::now() + Duration::from_mins(1), &CancellationToken::new()).await;
+        assert_eq!(end.unwrap(), End::Done);
+        assert!(seen.lock().unwrap().iter().all(|line| line.node == Some(history::NodeId(2))));
     }
 
     #[tokio::test]

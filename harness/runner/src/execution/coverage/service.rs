@@ -11,13 +11,15 @@
 use std::time::Duration;
 
 use engine::words::count;
-use nemesis::{Nodes, Time};
+use nemesis::{NodeId, Nodes, Time};
 
 use super::op_log::{Answer, OpLog, Outcomes};
 use super::service_record::{Group, Service, ServiceRecord};
 
 /// The number of consecutive failures needed to conclude that a kind of op or a node has stopped working.
 const ENOUGH_FAILURES: u64 = 3;
+/// The number of consecutive rejected writes after which a node is suspect, even if no fault preceded them.
+const SUSPICIOUS_REJECTIONS: u64 = 20;
 
 /// The facts about a run that determine which ops must work at its end.
 pub(crate) struct Requirement<'a> {
@@ -43,6 +45,9 @@ pub(crate) struct Gap {
     pub(crate) cause: Cause,
     /// The name of the op, if the gap is about one kind of op.
     pub(crate) op: Option<String>,
+    /// The node that rejects all writes although others accept some. It may be broken, or its clients may
+    /// just lose every race for a key.
+    pub(crate) starved_node: Option<NodeId>,
     /// True if this gap makes the verdict `unknown`. Otherwise the gap is only listed as not tested.
     pub(crate) is_decisive: bool,
     /// The ops in question, such as "write at n2".
@@ -60,7 +65,7 @@ pub(crate) enum Cause {
     /// There were errors, but too few to blame the system.
     FewErrors,
     Errors,
-    /// The ops succeeded until a fault, and have only been rejected since.
+    /// The ops have only been rejected since a fault, or are only rejected at one node.
     Rejections,
 }
 
@@ -78,6 +83,10 @@ impl Gap {
                     "no {subject} succeeded after {since}, in {attempts} ({wait}); the last error: {last_error}"
                 )
             }
+            Cause::Rejections if self.starved_node.is_some() => format!(
+                "every {subject} was rejected in the last {attempts}, although another node accepted writes \
+                 ({wait}); the last response: {last_error}"
+            ),
             Cause::Rejections => format!(
                 "no {subject} succeeded after {since}: it worked until a fault, and was then rejected in {attempts}; \
                  the last response: {last_error}; if the test data has only run out, provide more"
@@ -140,7 +149,10 @@ impl Requirement<'_> {
 
         // Report the group only if its ops have started failing, or haven't worked since the last fault was
         // healed.
-        let needs_success = !service.is_exhausted && service.last_success.is_some_and(is_before_heal);
+        let starved_node = self.starved_node(group, service, record);
+        let is_suspect = starved_node.is_some() && service.rejections >= SUSPICIOUS_REJECTIONS;
+        let worked_until_fault = !service.is_exhausted && service.last_success.is_some_and(is_before_heal);
+        let needs_success = worked_until_fault || is_suspect;
         let is_unproven = needs_success || is_before_heal(last_served);
         let is_login = op.is_some() && op == self.login;
         let has_stopped = service.errors > 0 && last_served < self.closing;
@@ -160,17 +172,9 @@ impl Requirement<'_> {
         let attempts = service.errors + rejections;
         let can_be_invoked = self.can_choose_ops && !record.groups.values().any(|other| other.is_exhausted);
         let was_requested = is_unproven && op.is_some() && !is_login && can_be_invoked;
-        // Tolerate a node whose writes are all rejected under contention. Its clients may just lose every
-        // race for a key, and no built-in workload requires fairness.
-        let is_built_in = !self.is_application && !self.has_plain_refusals;
-        let may_be_outraced = cause == Cause::Rejections
-            && matches!(group, Group::Node { is_write: true, .. })
-            && is_built_in
-            && record.has_contention;
-        let has_failed_often = attempts >= ENOUGH_FAILURES && !may_be_outraced;
-        let is_decisive = group == Group::Writes || has_failed_often || was_requested;
+        let is_decisive = group == Group::Writes || attempts >= ENOUGH_FAILURES || was_requested;
 
-        let since = if is_unproven {
+        let since = if worked_until_fault || is_before_heal(last_served) {
             "the last fault".to_owned()
         } else {
             format!("second {:.1}", last_served.since(Time::default()).as_secs_f64())
@@ -182,7 +186,19 @@ impl Requirement<'_> {
             Group::Node { node, is_write: false } => format!("read at {node}"),
         };
         let last_error = self.last_error(service, cause, log);
-        Some(Gap { cause, op: op.map(str::to_owned), is_decisive, subject, since, attempts, last_error })
+        let op = op.map(str::to_owned);
+        Some(Gap { cause, op, starved_node, is_decisive, subject, since, attempts, last_error })
+    }
+
+    /// Returns the group's node if it keeps rejecting writes, and another node has accepted one more
+    /// recently. This only applies to built-in clients, whose test data can't run out.
+    fn starved_node(&self, group: Group, service: &Service, record: &ServiceRecord) -> Option<NodeId> {
+        let Group::Node { node, is_write: true } = group else { return None };
+        let is_built_in = !self.is_application && !self.has_plain_refusals;
+        let is_behind = service.last_success < record.groups.get(&Group::Writes)?.last_success;
+        // One success after the main phase clears the node, even if it loses more races afterwards.
+        let is_cleared = service.last_success >= Some(self.closing);
+        (is_built_in && is_behind && !is_cleared && service.rejections >= ENOUGH_FAILURES).then_some(node)
     }
 
     fn last_error(&self, service: &Service, cause: Cause, log: &OpLog) -> String {

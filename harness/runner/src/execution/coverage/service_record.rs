@@ -34,9 +34,6 @@ pub(super) struct ServiceRecord {
     pub(super) groups: BTreeMap<Group, Service>,
     /// True once an op has overlapped with a fault, or a fault has been healed.
     has_had_fault: bool,
-    /// True if a node has rejected a write and then accepted one since the latest heal, as when clients
-    /// compete for a key.
-    pub(super) has_contention: bool,
 }
 
 /// The recent outcomes of one [`Group`]. An op counts as *served* if it succeeded or was rejected because of
@@ -68,8 +65,6 @@ impl ServiceRecord {
     pub(super) fn observe(&mut self, op: &LoggedOp, is_served: bool) {
         self.has_had_fault |= op.phase != Phase::Calm;
         let of_node = Group::Node { node: op.node, is_write: op.is_write };
-        let follows_rejection = self.groups.get(&of_node).is_some_and(|service| service.rejections > 0);
-        self.has_contention |= op.is_write && op.answer == Answer::Success && follows_rejection;
         for group in op.is_write.then_some(Group::Writes).into_iter().chain([Group::Name(op.name), of_node]) {
             let service = self.groups.entry(group).or_default();
             service.was_served_before_faults |= is_served && !self.has_had_fault;
@@ -79,7 +74,6 @@ impl ServiceRecord {
 
     pub(super) fn note_heal(&mut self) {
         self.has_had_fault = true;
-        self.has_contention = false;
         for service in self.groups.values_mut() {
             service.errors = 0;
             service.rejections = 0;

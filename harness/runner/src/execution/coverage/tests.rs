@@ -248,20 +248,28 @@ fn node_must_serve_again_only_if_all_nodes_did() {
 }
 
 #[test]
-fn node_may_lose_every_race_only_in_a_contended_built_in_workload() {
-    let is_doubt = |at_n1: &[Answer], is_application| {
-        let mut run = Recording::default();
-        run.writes(1, &[Success]).op(2, &write(), Success);
-        run.inject().heal().writes(1, at_n1);
-        for _ in 0..5 {
-            run.op(2, &write(), Refusal);
-        }
-        let gaps = run.gaps(2, false, is_application);
-        gaps.iter().find(|gap| gap.subject == "write at n2").unwrap().is_decisive
-    };
-    assert!(!is_doubt(&[Refusal, Success], false));
-    assert!(is_doubt(&[Refusal, Success], true));
-    assert!(is_doubt(&[Success], false));
+fn node_that_rejects_all_writes_after_a_fault_is_a_doubt_despite_contention() {
+    let mut run = Recording::default();
+    run.writes(1, &[Success]).op(2, &write(), Success);
+    run.inject().heal().writes(1, &[Refusal, Success]);
+    for _ in 0..5 {
+        run.op(2, &write(), Refusal);
+    }
+    assert!(run.doubt(2, false).unwrap().starts_with("every write at n2 was rejected in the last 5"));
+    assert_eq!(run.gaps(2, false, false)[0].starved_node, Some(NodeId(2)));
+
+    run.op(2, &write(), Success);
+    assert_eq!(run.doubt(2, false), None);
+}
+
+#[test]
+fn node_that_always_rejected_writes_is_a_doubt_without_faults() {
+    let mut run = Recording::default();
+    for _ in 0..20 {
+        run.writes(1, &[Success]).op(2, &write(), Refusal);
+    }
+    assert!(run.doubt(2, false).unwrap().starts_with("every write at n2 was rejected in the last 20"));
+    assert!(run.gaps(2, false, true).is_empty(), "an application's test data may have run out");
 }
 
 #[test]

@@ -25,6 +25,8 @@ use crate::execution::recorder::{Recorder, Tally};
 /// The minimum time for which clients keep running after the heal. It is also the interval at which their
 /// results are checked.
 pub(super) const AFTER_HEAL: Duration = Duration::from_millis(500);
+/// The time for which only one node's clients get ops, if that node keeps rejecting writes.
+const HEAD_START: Duration = Duration::from_secs(1);
 /// In a run without faults, clients retry failing ops after the main phase for this many op timeouts.
 const TIMEOUTS_WITHOUT_FAULTS: u32 = 3;
 /// The time that clients get to reconnect and try every kind of op, as a multiple of the op timeout.
@@ -205,8 +207,14 @@ impl Run {
 
             wanted.extend(untried);
             drive.prefer(&wanted);
+            let mut round = AFTER_HEAL;
+            // Without competition from other nodes, a slow node accepts a write, but a broken one doesn't.
+            if let Some(node) = gaps.iter().find_map(|gap| gap.starved_node) {
+                drive.give_head_start(node, HEAD_START);
+                round += HEAD_START;
+            }
             drive.go_on();
-            can_continue = drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await? != End::Done;
+            can_continue = drive.run(Instant::now() + round, &self.cancel).await? != End::Done;
         };
         self.report_gaps(&gaps, began.elapsed().min(limit), requirement.healed.is_some());
         Ok(())
