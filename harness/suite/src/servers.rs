@@ -26,10 +26,7 @@ const NOT_SIMULATED: [(&str, &str); 9] = [
     ("ignore-since", "it needs a record that arrives after two changes of the primary"),
     ("skip-takeover", "it needs a primary that is replaced and returns before it reads a map"),
     ("reuse-copy", "it needs a new member that becomes the primary right after a failed proposal"),
-    (
-        "require-after-proposal",
-        "it needs a write between the end of a copy and the proposal of the new member",
-    ),
+    ("require-after-proposal", "it needs a link that fails right after a copy, and then a failover"),
     ("report-again", "it needs a second failover with losses before the first primary has counted its own"),
     ("split-transaction", "it needs transactions, which only real runs of cache-transactions have"),
     ("repeat-script", "it needs scripts, which only real runs of cache-transactions have"),

@@ -1,10 +1,12 @@
 //! Checks that each planted bug makes a stored seed fail, and that the seed passes without the bug.
 //!
-//! The runs use the same plans as `harness suite`, which searches for all bugs in nightly CI. Watch and lease
-//! bugs are tested in [`watches`](crate::simulator::watches).
+//! Most runs use the same plans as `harness suite`, which searches for all bugs in nightly CI. Watch and
+//! lease bugs are tested in [`watches`](crate::simulator::watches).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use nemesis::Schedule;
 use raft::Bugs;
 use sim::bug_search::{self, Visibility, plan_of};
 use sim::{Plan, System};
@@ -15,9 +17,10 @@ use crate::simulator::stored_seeds::replay;
 const NOT_FOUND_IN_RAFT: [&str; 4] =
     ["trust-clocks", "reuse-read-round", "change-before-own-commit", "skip-quorum-check"];
 
-/// The cache bugs that have no stored seed, and are tested elsewhere:
+/// The cache bugs that have no stored seed for the suite's plans, and are tested elsewhere:
 ///
-/// - The first five are covered by the model checker's tests.
+/// - The first four are covered by the model checker's tests.
+/// - `require-after-proposal` is covered by a run with the schedule [`FAILOVER_AFTER_COPY`].
 /// - `split-transaction` is covered by a recorded history.
 /// - `repeat-script` is covered by a run with real processes.
 /// - `report-again` is covered by a test of the cluster map.
@@ -67,4 +70,53 @@ fn bugs_of_the_cache_are_detected() {
     let names = cache::Bug::ALL.into_iter().map(cache::Bug::name);
     let names = names.filter(|name| !NOT_FOUND_IN_CACHE.contains(name));
     assert_detected(System::Cache, &bug_search::cache_plans(), names);
+}
+
+/// Replaces a primary just after it has added a member that it can no longer reach. Random schedules almost
+/// never do this, because a new member normally receives the last writes long before a failover.
+const FAILOVER_AFTER_COPY: &str = r#"
+# n3 is removed from its shards, and needs new copies.
+[[step]]
+at = "0s"
+until = "1500ms"
+fault = "pause"
+nodes = ["n3"]
+
+# Slow acknowledgments leave time for writes between the last piece of a copy and the proposal.
+[[step]]
+at = "1500ms"
+until = "2220ms"
+fault = "packets"
+links = ["n3->n1"]
+conditions = { delay = "200ms" }
+
+# n3 has the last piece and becomes a member, but misses those writes.
+[[step]]
+at = "1920ms"
+until = "3500ms"
+fault = "partition"
+links = ["n1->n3"]
+
+# The primary is replaced before it can remove n3 again.
+[[step]]
+at = "2220ms"
+until = "3500ms"
+fault = "pause"
+nodes = ["n1"]
+"#;
+
+#[test]
+fn write_that_a_new_cache_member_missed_is_detected() {
+    let schedule = Schedule::parse(FAILOVER_AFTER_COPY, &nemesis::cluster(3)).unwrap();
+    let plan = Plan {
+        system: Some(System::Cache),
+        nodes: 3,
+        concurrency: 20,
+        rate: 200.0,
+        time_limit: Duration::from_secs(4),
+        kinds: schedule.kinds(),
+        schedule: Some(schedule),
+        ..Plan::default()
+    };
+    assert_detected(System::Cache, &[plan], std::iter::once("require-after-proposal"));
 }
