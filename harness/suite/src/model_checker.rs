@@ -10,7 +10,7 @@ use frontend::Board;
 use frontend::flags::{count, program};
 use frontend::signals::stop_on_signal;
 use frontend::threads;
-use model::{CI, End, Limits, Row, Verdict, check};
+use model::{CI, End, Limit, Limits, Row, Unknown, Verdict, check};
 use raft::{Bug, Bugs};
 use serde_json::{Value, json};
 
@@ -21,7 +21,7 @@ use super::{Findings, case_of_bug, case_of_control, verdict_of};
 /// The model checker's results for each bug, and for the control test with no bug enabled.
 pub(super) struct Outcome {
     rows: Vec<Row>,
-    /// The control test's result, as (profiles that weren't valid, number of profiles checked).
+    /// The control test's result, as (profiles that weren't valid, number of finished profiles).
     control: (Vec<&'static str>, usize),
     took: Duration,
     all: bool,
@@ -39,16 +39,23 @@ pub(super) fn bugs_raft(bugs: &[Bug], controlled: bool) -> Outcome {
         rows.push(model::detect(*bug, CI, limits));
     }
     let began = Instant::now();
-    let bad = |profile: &&model::Profile| {
+    let profiles = if controlled { CI } else { &[] };
+    let mut failed = Vec::new();
+    let mut finished = 0;
+    for profile in profiles {
         board.state(|| format!("control: {}", profile.name));
-        !matches!(check(**profile, Bugs::none(), limits, &|_| {}).verdict, Verdict::Valid)
-    };
-    let searched = if controlled { CI } else { &[] };
-    let control = (searched.iter().filter(bad).map(|profile| profile.name).collect(), searched.len());
+        match check(*profile, Bugs::none(), limits, &|_| {}).verdict {
+            Verdict::Valid => {}
+            // An interrupted profile has neither passed nor failed.
+            Verdict::Unknown(Unknown::Stopped(Limit::Interrupted)) => break,
+            Verdict::Invalid { .. } | Verdict::Unknown(_) => failed.push(profile.name),
+        }
+        finished += 1;
+    }
     board.end();
     let stopped = stop.load(std::sync::atomic::Ordering::Relaxed);
     let all = rows.len() == model::within().len();
-    Outcome { rows, control, took: began.elapsed(), all, stopped }
+    Outcome { rows, control: (failed, finished), took: began.elapsed(), all, stopped }
 }
 
 /// The bugs that the model checker cannot find, and why.
@@ -80,9 +87,7 @@ impl Outcome {
     }
 
     fn verdict(&self) -> engine::Verdict {
-        // An interrupt makes the control test's remaining profiles look failed, so don't count them as a
-        // false alarm.
-        verdict_of(!self.stopped && !self.control.0.is_empty(), self.stopped || !self.missed().is_empty())
+        verdict_of(!self.control.0.is_empty(), self.stopped || !self.missed().is_empty())
     }
 
     pub(super) fn findings(&self) -> Findings {
@@ -141,8 +146,6 @@ impl Outcome {
             verdict,
             found: self.found_count(),
             searched: self.rows.len(),
-            // Count only the profiles that passed. After an interrupt, the unfinished profiles are listed in
-            // `failed`.
             control: (*profiles > failed.len()).then(|| count((profiles - failed.len()) as u64, "profile")),
             command: false_alarm.as_ref().map(|_| format!("{} model --profile {}", program(), failed[0])),
             false_alarm,
@@ -193,4 +196,22 @@ fn object(row: &Row) -> Value {
         "states": row.states,
         "seconds": super::report::rounded(row.took),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn interrupt_does_not_hide_a_failed_control() {
+        let interrupted = |failed| Outcome {
+            rows: Vec::new(),
+            control: (failed, 1),
+            took: Duration::ZERO,
+            all: false,
+            stopped: true,
+        };
+        assert_eq!(interrupted(vec!["election"]).verdict(), engine::Verdict::Invalid);
+        assert_eq!(interrupted(Vec::new()).verdict(), engine::Verdict::Unknown);
+    }
 }
