@@ -51,6 +51,19 @@ pub(super) struct Search {
     pub(super) control: (u32, u64),
 }
 
+impl Search {
+    /// Returns the control test's length in virtual time, given the longest successful search.
+    fn control_length(&self, longest: Option<Duration>) -> Duration {
+        let (times, _) = self.control;
+        match longest {
+            Some(longest) => longest.saturating_mul(times),
+            // `--control-only` searches for no bugs, and always uses the budget.
+            None if times == 0 && !self.bugs.is_empty() => Duration::ZERO,
+            None => self.budget,
+        }
+    }
+}
+
 /// The result of the search for a bug.
 pub(super) struct Row {
     pub(super) bug: Mutant,
@@ -79,7 +92,7 @@ pub(super) struct Outcome {
 
 /// Searches for the bugs in parallel, and then runs the control test with no bug enabled.
 pub(super) fn run(search: Search, args: &SuiteArgs) -> Outcome {
-    let Search { visibility, budget, bugs, plans, control: (times, first), .. } = &search;
+    let Search { visibility, budget, bugs, plans, control: (_, first), .. } = &search;
     let board = Board::new();
     let stop = stop_on_signal();
     let over = Mutex::new(0);
@@ -99,7 +112,7 @@ pub(super) fn run(search: Search, args: &SuiteArgs) -> Outcome {
     }
     let longest =
         rows.iter().filter(|row| row.result.found.is_some()).map(|row| row.result.virtual_time()).max();
-    let length = longest.map_or(*budget, |longest| longest.saturating_mul(*times));
+    let length = search.control_length(longest);
     let started = Instant::now();
     let progress = &mut |swept: &SweepResult| {
         let so_far = swept.virtual_time().as_secs_f64();
@@ -161,5 +174,30 @@ impl Outcome {
         let false_alarm = false_alarm.map(|found| format!("seed {}: {}", found.seed, found.sentence));
         cases.push(case_of_control(false_alarm.as_deref(), self.control.took));
         cases
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn search(times: u32, first_seed: u64) -> Search {
+        let bug = Mutant { name: "bug", number: None, description: "", expected: "", bugs: Bugs::none() };
+        Search {
+            suite: "bugs-cache",
+            visibility: Visibility::WhiteBox,
+            plans: Vec::new(),
+            bugs: vec![bug],
+            undetectable: Vec::new(),
+            all: false,
+            budget: Duration::from_secs(7),
+            control: (times, first_seed),
+        }
+    }
+
+    #[test]
+    fn control_of_zero_applies_when_no_bug_is_found() {
+        assert_eq!(search(0, 0).control_length(None), Duration::ZERO);
+        assert_eq!(search(5, 0).control_length(None), Duration::from_secs(7));
     }
 }
