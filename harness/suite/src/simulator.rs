@@ -149,9 +149,10 @@ impl Outcome {
             unknown_reasons.push(format!("not found: {}", missed.join(", ")));
         }
         if self.control.swept.stopped || self.rows.iter().any(|row| row.result.stopped) {
+            let (_, first_seed) = self.search.control;
             unknown_reasons.push(format!(
                 "stopped early: the control finished {}",
-                seeds_run(0, self.control.swept.table.runs)
+                seeds_run(first_seed, self.control.swept.table.runs)
             ));
         }
         unknown_reasons
@@ -199,5 +200,14 @@ mod tests {
     fn control_of_zero_applies_when_no_bug_is_found() {
         assert_eq!(search(0, 0).control_length(None), Duration::ZERO);
         assert_eq!(search(5, 0).control_length(None), Duration::from_secs(7));
+    }
+
+    #[test]
+    fn interrupted_control_names_the_seeds_that_it_ran() {
+        let mut control = Control { swept: SweepResult::default(), false_alarm: None, took: Duration::ZERO };
+        control.swept.stopped = true;
+        control.swept.table.runs = 3;
+        let outcome = Outcome { search: search(5, 100), rows: Vec::new(), control, out: String::new() };
+        assert_eq!(outcome.unknown_reasons(), ["stopped early: the control finished seeds 100..103"]);
     }
 }
