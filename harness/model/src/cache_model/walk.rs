@@ -147,6 +147,13 @@ fn shorten(bugs: Bugs, finding: Finding) -> Finding {
 struct Random(u64);
 
 impl Random {
+    fn for_walk(seed: u64, number: u64) -> Random {
+        // The lowest bit is always set, because xorshift needs a nonzero state. Scramble even seeds, which
+        // would otherwise repeat the walks of the next odd seed.
+        let scramble = if seed.is_multiple_of(2) { 0x9e37_79b9_7f4a_7c15 } else { 0 };
+        Random((seed ^ scramble ^ number.wrapping_mul(0xd134_2543_de82_ef95)) | 1)
+    }
+
     fn below(&mut self, limit: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -177,7 +184,7 @@ fn kind(step: &Step) -> usize {
 }
 
 fn one(bugs: Bugs, seed: u64, number: u64) -> (u64, Option<Finding>) {
-    let mut random = Random((seed ^ number.wrapping_mul(0xd134_2543_de82_ef95)) | 1);
+    let mut random = Random::for_walk(seed, number);
     random.below(2);
     let budget = Budget {
         passes: 3 + random.up_to(10),
@@ -235,4 +242,16 @@ fn one(bugs: Bugs, seed: u64, number: u64) -> (u64, Option<Finding>) {
     let steps = path.len() as u64;
     let found = failure(&model, state).map(|failure| Finding { profile, path, failure });
     (steps, found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Random;
+
+    #[test]
+    fn adjacent_seeds_give_different_walks() {
+        for seed in 0..4 {
+            assert_ne!(Random::for_walk(seed, 0).0, Random::for_walk(seed + 1, 0).0);
+        }
+    }
 }
