@@ -145,11 +145,16 @@ impl<T: Hash + Eq> Pool<T> {
         let handle = Handle::of(&value, tag);
         match self.0.get(&handle) {
             Some(kept) => assert!(*kept == value, "two values have the same handle"),
-            None => {
-                self.0.put(handle, Arc::new(value));
-            }
+            None => self.insert(handle, value),
         }
         handle
+    }
+
+    /// Stores a value that a lookup didn't find. Another thread may have taken its handle since then.
+    fn insert(&self, handle: Handle, value: T) {
+        let value = Arc::new(value);
+        let kept = self.0.put(handle, Arc::clone(&value));
+        assert!(kept == value, "two values have the same handle");
     }
 
     /// Returns the interned value that `handle` identifies.
@@ -224,6 +229,14 @@ mod tests {
         pool.intern(Same(1), 0);
         let other = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| pool.intern(Same(2), 0)));
         assert!(other.is_err());
+    }
+
+    #[test]
+    #[should_panic(expected = "two values have the same handle")]
+    fn collision_after_the_lookup_panics() {
+        let pool = Pool::new();
+        let handle = pool.intern("one", 0);
+        pool.insert(handle, "other");
     }
 
     #[test]
