@@ -76,12 +76,13 @@ fn outcome_of(model: &str, ops: &str) -> String {
 }
 
 /// Abbreviations used in `CASES`, each with the JSON that replaces it.
-const NAMES: [(&str, &str); 8] = [
+const NAMES: [(&str, &str); 9] = [
     ("PAY", r#"{"from":0,"to":1,"amount":5}"#),
     ("CHANGE", r#"{"put":"a","value":7}"#),
     ("SEVEN", r#"{"expected":"any","events":[7]}"#),
     ("EIGHT", r#"{"expected":"any","events":[8]}"#),
     ("FIRST", r#"{"revision":0,"position":1}"#),
+    ("AT_ZERO", r#"{"revision":0,"position":0}"#),
     ("MOVE", r#"{"event":7,"from":"a","to":"b","amount":5}"#),
     ("AT_ONE", r#"{"position":1}"#),
     ("NO_LOSS", r#"{"writes":0,"unknown":0,"window":100}"#),
@@ -155,6 +156,7 @@ watch      | change CHANGE -> info; change CHANGE -> null = {"revision":2} | ref
 watch      | change CHANGE -> fail; compact 1; watch 2 -> 2 = {"from":2,"events":[],"progress":2} | unknown | no write
 watch      | change CHANGE -> null = {"revision":2}; watch 2 -> 2 = {"from":2,"events":[]} | unknown | no read returned
 events     | @s append SEVEN -> info; @s append SEVEN -> SEVEN = FIRST; @s read -> [[1,0,7]] | valid |
+events     | @s read {"after":null} -> [] = {"upto":null,"caught-up":true}; @s append SEVEN -> null = AT_ZERO; @s read -> [[0,0,7]] | valid |
 events     | append SEVEN -> null = FIRST; read -> []            | refused | needs its stream as its key
 events     | @s append SEVEN -> EIGHT = FIRST                    | refused | value of `append`
 events     | @s append SEVEN -> null = {"revision":0,"position":1,"last":3} | refused | result of `append`

@@ -207,7 +207,9 @@ fn states(
             let mut states = between(spans, facts, span, op, *last)?;
             // Once an append's events are stored, a retry must return their position instead of being
             // rejected.
-            let done = facts.visible_from(events[0]).map(|known| Known { value: known.value - 1, ..known });
+            let done = facts
+                .visible_from(events[0])
+                .map(|known| Known { value: known.value.saturating_sub(1), ..known });
             states.to = match (states.to, done) {
                 (Some(one), Some(other)) => Some(if other.value < one.value { other } else { one }),
                 (one, other) => one.or(other),
@@ -266,7 +268,7 @@ fn states(
                     (true, true) => {
                         let next =
                             facts.at(Name::of(stream), first).and_then(|event| facts.visible_from(event));
-                        let to = next.map(|known| Known { value: known.value - 1, ..known });
+                        let to = next.map(|known| Known { value: known.value.saturating_sub(1), ..known });
                         States { to, ..any }
                     }
                 }
