@@ -10,7 +10,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use history::{History, Key, Moment};
+use history::{Attempt, History, Key, Moment};
 use nemesis::{Fault, Kind};
 
 use super::register::{Op, Ret};
@@ -66,11 +66,18 @@ impl Checker<Op, Ret> for CachedReads {
 
     fn audit(&self) -> Option<Audit<Op, Ret>> {
         Some(|history| {
-            unique_values::repeated(history, "a value", |attempt| match attempt.op {
-                Op::Write(value) => Some((attempt.key.as_ref(), value)),
-                Op::Read | Op::Cas { .. } => None,
+            unique_values::repeated(history, "a value", |attempt| {
+                written_value(attempt).map(|value| (attempt.key.as_ref(), value))
             })
         })
+    }
+}
+
+/// Returns the value that an op tried to write. A compare-and-set counts unless it reported a mismatch.
+fn written_value(attempt: &Attempt<Op, Ret>) -> Option<u64> {
+    match (attempt.op, attempt.ret()) {
+        (Op::Read, _) | (Op::Cas { .. }, Some(Ret::Swapped(false))) => None,
+        (Op::Write(value) | Op::Cas { to: value, .. }, _) => Some(value),
     }
 }
 
@@ -133,7 +140,7 @@ fn outdated(spans: &[Span<'_, Op>], ops: &[usize], clock: &Clock, most: u64) -> 
     let mut ended: Vec<Ended> = Vec::new();
     for number in ops {
         let span = &spans[*number];
-        let Op::Write(value) = span.attempt.op else { continue };
+        let Some(value) = written_value(span.attempt) else { continue };
         if unique_values::replaces(span.attempt, writes.get(&value).map(|earlier| spans[*earlier].attempt)) {
             writes.insert(value, *number);
         }
@@ -255,6 +262,17 @@ mod tests {
         assert_eq!(verdict(&[write(0, 1), read(50, None)], None), "valid");
         assert!(verdict(&[write(0, 1), read(500, None)], None).starts_with("process 0 read nothing"));
         assert_eq!(verdict(&[write(0, 1), read(500, Some(1))], None), "valid");
+    }
+
+    #[test]
+    fn successful_cas_counts_as_a_write() {
+        let after_cas = |swapped, value| {
+            let cas = (10, Op::Cas { from: 1, to: 2 }, Ret::Swapped(swapped));
+            verdict(&[write(0, 1), cas, read(500, Some(value))], None)
+        };
+        assert_eq!(after_cas(true, 2), "valid");
+        assert!(after_cas(true, 1).contains("had replaced"));
+        assert!(after_cas(false, 2).ends_with("no client wrote that"));
     }
 
     #[test]
