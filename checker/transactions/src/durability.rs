@@ -15,7 +15,8 @@ use crate::graph::Node;
 pub fn lost_commit(history: &History<Txn, TxnRead>, from: u64) -> Option<Witness> {
     let acknowledged =
         (0..).zip(&history.attempts).filter_map(|(node, attempt)| Some((node, attempt, attempt.ret()?)));
-    let mut lists: HashMap<&Key, (Node, &Seen)> = HashMap::new();
+    // Transactions with different top-level keys use independent databases.
+    let mut lists: HashMap<(Option<&Key>, &Key), (Node, &Seen)> = HashMap::new();
     for (reader, attempt, read) in
         acknowledged.clone().filter(|(_, attempt, _)| attempt.invoked.index >= from)
     {
@@ -24,14 +25,14 @@ pub fn lost_commit(history: &History<Txn, TxnRead>, from: u64) -> Option<Witness
             .0
             .iter()
             .filter_map(|step| if let MicroOp::Read(key) = step { Some(key) } else { None });
-        lists.extend(keys.zip(&read.0).map(|(key, seen)| (key, (reader, seen))));
+        lists.extend(keys.zip(&read.0).map(|(key, seen)| ((attempt.key.as_ref(), key), (reader, seen))));
     }
     let earlier =
         acknowledged.filter(|(_, attempt, _)| attempt.completed.is_some_and(|end| end.index < from));
     let mut lost = earlier.filter_map(|(writer, attempt, _)| {
         attempt.op.0.iter().find_map(|step| {
             let MicroOp::Append(key, element) = step else { return None };
-            let (reader, seen) = lists.get(key)?;
+            let (reader, seen) = lists.get(&(attempt.key.as_ref(), key))?;
             (!matches!(seen, Seen::List(all) if all.contains(element))).then_some((
                 [writer, *reader],
                 key,
@@ -69,5 +70,15 @@ mod tests {
             [lost("ok", "[1]", 2), lost("info", "null", 2), lost("ok", "null", 4)],
             [None, None, None]
         );
+    }
+
+    #[test]
+    fn final_read_of_another_database_is_ignored() {
+        let text = r#"{"process":0,"type":"invoke","f":"txn","key":"a","value":[["append","x",1]]}
+            {"process":0,"type":"ok","f":"txn","key":"a","value":[["append","x",1]]}
+            {"process":1,"type":"invoke","f":"txn","key":"b","value":[["r","x",null]]}
+            {"process":1,"type":"ok","f":"txn","key":"b","value":[["r","x",null]]}"#;
+        let history = Reader::<_, Txn>::new(text.as_bytes()).read_all().unwrap();
+        assert!(lost_commit(&history, 2).is_none());
     }
 }
