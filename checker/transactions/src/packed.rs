@@ -125,6 +125,9 @@ impl Packed {
             Kind::Info(why) => Outcome::Info(why),
         };
         let place = self.open.remove(&process).expect("readers reject a completion with no invocation");
+        // Fall back to the completion's node, because Jepsen clients record the node there.
+        let entry = &mut self.entries[place];
+        entry.node = entry.node.or(node);
         self.end(place, &outcome, at);
     }
 

@@ -11,8 +11,10 @@ use crate::{Check, Isolation, Packed};
 fn lines(history: &History<Txn, TxnRead>) -> Vec<Line<Txn, TxnRead>> {
     let mut all = Vec::new();
     for (process, one) in (0..).map(history::Process).zip(&history.attempts) {
-        let (node, end) = (Some(history::NodeId(2)), one.completed.unwrap());
+        let end = one.completed.unwrap();
         for (at, kind) in [(one.invoked, Kind::Invoke(one.op.clone())), (end, one.outcome.clone().into())] {
+            // Only some lines name a node, so the invocation, the completion, both or neither may have it.
+            let node = at.index.is_multiple_of(2).then_some(history::NodeId(2));
             all.push(Observation {
                 index: at.index,
                 time: 7 * at.time,
