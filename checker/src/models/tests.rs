@@ -3,8 +3,10 @@
 use history::{Line, MutexOp, Operation, Pairing, Reader};
 use serde_json::{Value, json};
 
+use crate::engine::setup::Setup;
 use crate::interface::{Budget, Caveat, Checker};
 use crate::proof::unproven;
+use crate::testing::Mutant;
 use crate::verdict::Verdict;
 use crate::{
     async_set, bank, cached, counter, events, kv, lock, log, mutex, projection, register, set, unique_ids,
@@ -203,4 +205,19 @@ fn misplaced_response_is_not_blamed_on_the_system() {
     assert!(!bank::Op::Read.is_impossible(&answer(json!([1]), json!(false))));
     assert!(!unique_ids::Generate.is_impossible(&answer(Value::Null, json!(7))));
     assert!(!log::Op::Append(7).is_impossible(&answer(json!(8), json!(0))));
+}
+
+#[test]
+fn online_kv_check_uses_its_setup() {
+    let text = r#"{"process":0,"type":"invoke","f":"put","key":"b","value":"x"}
+        {"process":1,"type":"invoke","f":"put","key":"a","value":"y"}"#;
+    let checked_lines = |setup| {
+        let mut parsed = Reader::<_, kv::Op>::new(text.as_bytes()).map(Result::unwrap);
+        let mut checked = Vec::new();
+        let _ = kv::kv().with(setup).watch(&mut parsed, &Budget::default(), &mut |line| checked.push(line));
+        checked
+    };
+    // Open ops are checked at the end, in the order of their keys. The planted bug checks them immediately.
+    assert_eq!(checked_lines(Setup::default()), [1, 0]);
+    assert_eq!(checked_lines(Setup { mutant: Mutant::ChecksTooSoon, ..Setup::default() }), [0, 1]);
 }

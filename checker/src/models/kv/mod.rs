@@ -287,11 +287,11 @@ impl Checker<Op, Ret> for KvChecker {
         budget: &Budget,
         verdict_of: &mut dyn FnMut(u64),
     ) -> Verdict {
-        Linearizable::new(self.name(), Kv::plain()).watch(lines, budget, verdict_of)
+        Linearizable::new(self.name(), Kv::plain()).with(self.setup).watch(lines, budget, verdict_of)
     }
 
     fn check_by_time(&self, history: &History<Op, Ret>, budget: &Budget) -> Option<Verdict> {
-        Linearizable::new(self.name(), Kv::plain()).check_by_time(history, budget)
+        Linearizable::new(self.name(), Kv::plain()).with(self.setup).check_by_time(history, budget)
     }
 
     fn check(&self, history: &History<Op, Ret>, budget: &Budget) -> Verdict {
