@@ -239,6 +239,11 @@ impl Cluster {
         self.mounted.failure().or_else(|| self.place.obstacle())
     }
 
+    /// Describes a node that may hang only because its environment lacks a feature.
+    pub(crate) fn suspected_hang(&self) -> Option<String> {
+        self.place.suspected_hang()
+    }
+
     /// Returns report notes about real-world failures that this environment can't test, such as a container
     /// changing its address.
     pub(crate) fn limits(&self) -> Vec<String> {

@@ -65,6 +65,8 @@ pub(crate) struct Ending {
     /// A failure of the harness's file system or of the nodes' environment, after which the nodes' behavior
     /// isn't a finding.
     pub(crate) own_failure: Option<String>,
+    /// Describes a node that may hang only because its environment lacks a feature.
+    pub(crate) suspected_hang: Option<String>,
     /// The error, if any part of the harness failed, including a file system.
     pub(crate) harness_failure: Option<String>,
     /// The explanation if the main phase ended early to keep enough memory or disk space for the check.

@@ -101,7 +101,7 @@ impl Facts<'_> {
 
         // If the harness's own disk or tracer failed, the nodes are not to blame. Discard all findings and
         // return unknown.
-        if let Some(why) = &ending.own_failure {
+        if let Some(why) = self.discount_own_failures(&mut findings) {
             let doubts = vec![Reason::HarnessFailed.because(why).into()];
             let reason = Some(why.clone());
             let (findings, unused_doubts) = Default::default();
@@ -161,6 +161,20 @@ impl Facts<'_> {
             checker_gave_up,
             diagnosis,
         }
+    }
+
+    /// Removes the violations that a suspected hang may explain. Returns the failure of the harness that
+    /// makes the run unknown, if there is one.
+    fn discount_own_failures(&self, findings: &mut Vec<CheckFinding>) -> Option<&String> {
+        let Ending { own_failure, suspected_hang, .. } = self.ending;
+        if own_failure.is_some() || suspected_hang.is_none() {
+            return own_failure.as_ref();
+        }
+        // A hung node can cause errors on other nodes, or leave work undone that an application's invariant
+        // expects. It can't justify a consistency violation, such as a stale read.
+        let checks = &self.checked.checks;
+        findings.retain(|(_, check)| check.is_some_and(|index| checks[index].name != application::NAME));
+        if findings.is_empty() { suspected_hang.as_ref() } else { None }
     }
 
     /// Returns the sentence that explains an invalid verdict: the description of the checker's counterexample
@@ -299,6 +313,7 @@ impl Facts<'_> {
             Reason::NoFailover,
             &mut self.stalled_election().into_iter().map(|(_, sentence)| sentence.clone()),
         );
+        add(Reason::HarnessFailed, &mut ending.suspected_hang.iter().cloned());
         add(Reason::OpNeverSucceeded, &mut never_acknowledged(self.tally).into_iter());
         add(Reason::OutputUnsearched, &mut unsearched_for_findings(self.logs, &settings.layout).into_iter());
         if settings.plan.strict {

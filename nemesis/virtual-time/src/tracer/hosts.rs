@@ -104,6 +104,8 @@ pub(super) struct Hosts {
     pub(super) optional_features: BTreeSet<(Ipv4Addr, &'static str)>,
     /// For each host, the last unsupported feature that a process requested right before it failed.
     pub(super) fatal_features: BTreeMap<Ipv4Addr, MissingFeature>,
+    /// The first host that was stopped while it seemed to hang, and the feature that it had requested.
+    pub(super) stopped_hang: Option<(Ipv4Addr, MissingFeature)>,
     /// The last time at which each host wrote to a TCP socket.
     pub(super) last_sent: BTreeMap<Ipv4Addr, Time>,
     /// The real time at which the cluster was started.
@@ -126,6 +128,7 @@ impl Hosts {
             statistics: Statistics::default(),
             optional_features: BTreeSet::new(),
             fatal_features: BTreeMap::new(),
+            stopped_hang: None,
             last_sent: BTreeMap::new(),
             started: SystemTime::now(),
         };

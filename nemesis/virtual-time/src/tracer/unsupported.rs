@@ -22,7 +22,6 @@ const SURVIVAL: Time = 500_000_000;
 
 /// A host that sends nothing for this long may be hanging.
 const HANG: Time = 5_000_000_000;
-const HANG_SYMPTOM: &str = "stopped responding";
 
 /// An unsupported feature that a process requested, and the time of its first request.
 #[derive(Clone, Copy)]
@@ -63,9 +62,9 @@ impl Tracer {
         let of_running =
             self.members.iter().filter_map(|member| Some((member.host, *member.missing_features.last()?)));
         let of_failed = hosts.fatal_features.iter().map(|(host, feature)| (*host, *feature));
-        let (host, feature) =
-            of_running.chain(of_failed).find(|(host, feature)| self.is_hanging(*host, *feature))?;
-        Some(format!("{} {}", hosts.cluster.names[&host], explain(HANG_SYMPTOM, feature.what)))
+        let current = of_running.chain(of_failed).find(|(host, feature)| self.is_hanging(*host, *feature));
+        let (host, feature) = hosts.stopped_hang.or(current)?;
+        Some(format!("{} {}", hosts.cluster.names[&host], explain("stopped responding", feature.what)))
     }
 
     /// True if a server stopped sending right after it requested this unsupported feature, and hasn't sent
@@ -92,7 +91,7 @@ impl Tracer {
         let host = self.member(process).host;
         for feature in std::mem::take(&mut self.member_mut(process).missing_features).into_iter().rev() {
             if was_stopped && self.is_hanging(host, feature) {
-                self.record_obstacle(process, &explain(HANG_SYMPTOM, feature.what));
+                self.hosts().stopped_hang.get_or_insert((host, feature));
             } else if now - feature.since >= SURVIVAL {
                 self.hosts().optional_features.insert((host, feature.what));
             } else if has_failed && !self.hosts().optional_features.contains(&(host, feature.what)) {

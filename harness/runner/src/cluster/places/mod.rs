@@ -213,6 +213,11 @@ pub(crate) trait Place: Send + Sync {
         None
     }
 
+    /// Describes a node that may hang only because its environment lacks a feature.
+    fn suspected_hang(&self) -> Option<String> {
+        None
+    }
+
     /// Shuts down the environment after all nodes have stopped. Returns notes for the report.
     fn close(&mut self) -> Vec<String>;
 }

@@ -223,8 +223,11 @@ impl Place for Traced {
     }
 
     fn obstacle(&self) -> Option<String> {
-        let inspection = Request::Inspect.send::<Inspection>().ok()?;
-        inspection.obstacle.or(inspection.suspected_hang)
+        Request::Inspect.send::<Inspection>().ok()?.obstacle
+    }
+
+    fn suspected_hang(&self) -> Option<String> {
+        Request::Inspect.send::<Inspection>().ok()?.suspected_hang
     }
 
     fn close(&mut self) -> Vec<String> {

@@ -326,8 +326,10 @@ impl Run {
         self.ending.explanations.splice(..0, cluster.mounted.losses.iter().map(ToString::to_string));
         self.ending.played.power_losses = std::mem::take(&mut cluster.mounted.losses);
         self.ending.own_failure = cluster.own_failure();
+        self.ending.suspected_hang = cluster.suspected_hang();
+        let failure = self.ending.own_failure.as_ref().or(self.ending.suspected_hang.as_ref()).cloned();
         let overflow = cluster.mounted.overflows().next();
-        self.ending.harness_failure = self.ending.own_failure.clone().or(overflow).or(cluster.breakdown());
+        self.ending.harness_failure = failure.or(overflow).or(cluster.breakdown());
 
         // Stop the nodes, and clean up any custom faults, containers and external test data.
         let left = self.stop(&mut cluster).await.err();

@@ -473,6 +473,19 @@ fn nothing_is_a_finding_after_our_disk_has_failed() {
 }
 
 #[test]
+fn suspected_hang_hides_only_what_it_may_explain() {
+    let hang = |run: &mut Scenario| {
+        run.ending.suspected_hang = Some("n2 stopped responding".to_owned());
+        run.ending.failings.disagreement = Some("they differ".to_owned());
+    };
+    assert_verdict("unknown", "n2 stopped responding", hang);
+    assert_verdict("invalid", "a read was stale", |run| {
+        hang(run);
+        contradict(run);
+    });
+}
+
+#[test]
 fn frequent_op_must_succeed_once() {
     let doubt = |ok, fail, info| {
         let by_f = [("write".to_owned(), Counts { ok, fail, info })].into();
