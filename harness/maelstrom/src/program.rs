@@ -11,6 +11,10 @@ use nix::unistd::{AccessFlags, access};
 /// Script interpreters, by file extension.
 const INTERPRETERS: [(&str, &str); 3] = [("py", "python3"), ("rb", "ruby"), ("js", "node")];
 
+/// The extensions of files that an interpreter takes as an argument, as in `python3 main.py`.
+const SCRIPT_EXTENSIONS: &[&str] =
+    &["cjs", "clj", "exs", "jar", "java", "js", "lua", "mjs", "php", "pl", "py", "rb", "sh", "ts"];
+
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
     /// The path is absolute, because nodes run in a different working directory.
@@ -41,8 +45,23 @@ impl Program {
             )));
         }
         check_first_line(&path).map_err(|why| wrong(&why))?;
-        Ok(Program { path, arguments })
+        Ok(Program { path, arguments: arguments.into_iter().map(resolve_script).collect() })
     }
+}
+
+/// Makes an argument absolute if it names an existing script. Other paths stay relative, because they may
+/// name data files, which runs must not share.
+fn resolve_script(argument: String) -> String {
+    let path = Path::new(&argument);
+    let is_script = path.extension().is_some_and(|own| SCRIPT_EXTENSIONS.iter().any(|known| own == *known));
+    if is_script
+        && path.is_file()
+        && let Ok(absolute) = std::path::absolute(path)
+        && let Some(absolute) = absolute.to_str()
+    {
+        return absolute.to_owned();
+    }
+    argument
 }
 
 fn on_search_path(name: &Path) -> Option<PathBuf> {
@@ -76,5 +95,19 @@ fn check_first_line(path: &Path) -> Result<(), String> {
             Err(format!("its first line names {interpreter}, which does not exist"))
         }
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_existing_scripts_become_absolute() {
+        let arguments = ["tests/node.py", "missing.py", "Cargo.toml", "src"].map(str::to_owned);
+        let program = Program::find(Path::new("sh"), arguments.to_vec()).unwrap();
+
+        let script = std::env::current_dir().unwrap().join("tests/node.py");
+        assert_eq!(program.arguments, [script.to_str().unwrap(), "missing.py", "Cargo.toml", "src"]);
     }
 }
