@@ -22,6 +22,9 @@ const BUDGET: u64 = 15_000_000;
 const SEEDS_BY_ROUND: [u64; 4] = [1, 2, 4, 8];
 /// The number of seeds to try after removing the start of a run, which changes everything that follows.
 const SEEDS_FOR_HEAD: u64 = 6;
+/// The maximum distance between the seeds of a candidate's tries. It is prime, because the distance is
+/// derived from times, which are often round numbers.
+const MAX_SEED_STRIDE: u64 = 997;
 /// The multiplier for the number of attempts in real time, where runs aren't deterministic.
 const TRIES_IN_REAL_TIME: u64 = 3;
 /// Violations of these liveness rules aren't reduced, because removing ops would violate them trivially.
@@ -178,7 +181,10 @@ impl Reducible for Goal<'_> {
     }
 
     fn vary(&self, case: &mut Case, try_number: u64) {
-        case.settings.seed = case.settings.seed.wrapping_add(try_number);
+        // Retry each candidate with different seeds. A seed that passes one candidate tends to pass similar
+        // ones too, for example because it elects a leader that the faults miss.
+        let stride = 1 + case.moments().into_iter().fold(0, u64::wrapping_add) % MAX_SEED_STRIDE;
+        case.settings.seed = case.settings.seed.wrapping_add(try_number * stride);
     }
 
     fn threads(&self) -> usize {

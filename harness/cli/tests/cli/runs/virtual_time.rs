@@ -377,9 +377,9 @@ fn raft_core_is_valid_and_its_bugs_are_found_from_outside() {
     let dir = test_dir(&[]);
     let flags = "--concurrency 4n --rate 30 --time-limit 20 --nemesis all";
     raft(&dir, &format!("{flags} --seeds 0..500"), "").assert_verdict("valid");
-    for (bug, max_ops) in [("ack-before-quorum", 15), ("skip-read-quorum", 15), ("vote-for-any-log", 20)] {
+    for bug in ["ack-before-quorum", "skip-read-quorum", "vote-for-any-log"] {
         let found = raft(&dir, &format!("{flags} --seeds 0..200"), &format!("--bug {bug}"));
         found.assert_verdict("invalid");
-        assert!(size(&found, "ops") <= max_ops && size(&found, "faults") <= 5, "{found}");
+        assert!(size(&found, "ops") <= 15 && size(&found, "faults") <= 5, "{found}");
     }
 }
