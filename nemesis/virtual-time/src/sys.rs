@@ -175,6 +175,15 @@ fn new_descriptor(call: c_long, first: i32, second: i32) -> Result<OwnedFd, Errn
     Ok(unsafe { OwnedFd::from_raw_fd(descriptor) })
 }
 
+/// True if two descriptors refer to the same open file. False if the kernel doesn't allow the comparison.
+pub(crate) fn is_same_file(first: &OwnedFd, second: &OwnedFd) -> bool {
+    const KCMP_FILE: c_long = 0;
+    let process = c_long::from(Pid::this().as_raw());
+    let [first, second] = [first, second].map(|file| c_long::from(file.as_raw_fd()));
+    // SAFETY: this kind of comparison takes no pointer.
+    unsafe { libc::syscall(libc::SYS_kcmp, process, process, KCMP_FILE, first, second) == 0 }
+}
+
 /// Makes a `timerfd` expire immediately, or disarms it. Either way, earlier expirations are cleared.
 pub(crate) fn set_timer_file(file: &OwnedFd, expire: bool) -> Result<(), Errno> {
     let after = |tv_nsec| libc::timespec { tv_sec: 0, tv_nsec };

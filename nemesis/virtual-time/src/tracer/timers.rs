@@ -209,11 +209,17 @@ impl Tracer {
             fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).unwrap_or_default();
         let clock = details.lines().find_map(|line| line.strip_prefix("clockid:")?.trim().parse().ok());
 
-        // Replace any earlier entry, because the descriptor may have been closed and reused for another
-        // timer.
+        // Keep the timer's entry, which holds its old setting, unless the descriptor has been closed and
+        // reused for another timer.
         let name = Name::Descriptor(int(descriptor));
         if let Some(position) = self.find_timer(call, name) {
-            self.timers.remove(position);
+            let timer = self.timers.remove(position);
+            if matches!(&timer.effect, Effect::Readable(old) if sys::is_same_file(old, &file)) {
+                // Move it to the end, so that timers with equal deadlines fire in the order they were set.
+                let last = self.timers.len();
+                self.timers.push(timer);
+                return self.arm(call, last, int(flags), [setting, previous], NANOSECOND);
+            }
         }
         let position =
             self.add_timer(call, name, Effect::Readable(file), clock.unwrap_or(libc::CLOCK_MONOTONIC));

@@ -99,6 +99,20 @@ def silent_timer_counts_down():
 
 
 @probe
+def timer_file_returns_its_old_setting():
+    results, old = [], buffer(32)
+    # The second timer reuses the descriptor of the first, but must not inherit its setting.
+    for _ in range(2):
+        timer = libc.timerfd_create(time.CLOCK_MONOTONIC, 0)
+        for _ in range(2):
+            call("timerfd_settime", timer, 0, words(700, 0, 1000, 0), old)
+            interval, _, left, _ = struct.unpack("4q", old)
+            results.append((interval, left > 500))
+        os.close(timer)
+    return results
+
+
+@probe
 def timer_file_becomes_readable():
     timer, setting = libc.timerfd_create(time.CLOCK_MONOTONIC, 0), buffer(32)
     call("timerfd_settime", timer, 0, words(0, 0, 100, 0), 0)
