@@ -31,6 +31,24 @@ use crate::settings::layout::Layout;
 const FAILURE_HINT: &str = "this alone doesn't make a run invalid; add --fail-on-crash if it should";
 /// The name of the finding for a stalled election.
 const NO_LEADER: &str = "no leader was elected";
+/// The checkers whose rules hold even if a node hangs forever. The others expect progress, for example that
+/// replicas converge, messages are redelivered or leases expire.
+const SAFETY_CHECKERS: &[&str] = &[
+    "bank",
+    "cas-register",
+    "counter",
+    "events",
+    "lock",
+    "projection",
+    "register",
+    "sessions",
+    "set",
+    "transactions",
+    "unique-ids",
+    "watch",
+    // This check only uses reads from after the nodes were seen to agree.
+    Check::DURABILITY,
+];
 
 /// The settings and observations from which a run's verdict is decided.
 pub(super) struct Facts<'a> {
@@ -170,10 +188,11 @@ impl Facts<'_> {
         if own_failure.is_some() || suspected_hang.is_none() {
             return own_failure.as_ref();
         }
-        // A hung node can cause errors on other nodes, or leave work undone that an application's invariant
-        // expects. It can't justify a consistency violation, such as a stale read.
+        // A hung node can cause errors on other nodes, or leave work undone that a checker expects. It can't
+        // justify a safety violation, such as a stale read.
         let checks = &self.checked.checks;
-        findings.retain(|(_, check)| check.is_some_and(|index| checks[index].name != application::NAME));
+        let is_safety_check = |index: usize| SAFETY_CHECKERS.contains(&checks[index].name);
+        findings.retain(|(_, check)| check.is_some_and(is_safety_check));
         if findings.is_empty() { suspected_hang.as_ref() } else { None }
     }
 

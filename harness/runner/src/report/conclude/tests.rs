@@ -483,6 +483,13 @@ fn suspected_hang_hides_only_what_it_may_explain() {
         hang(run);
         contradict(run);
     });
+    for name in ["eventual-set", "queue", "lease", "cached-reads"] {
+        assert_verdict("unknown", "n2 stopped responding", |run| {
+            hang(run);
+            contradict(run);
+            run.checked.checks[0].name = name;
+        });
+    }
 }
 
 #[test]
