@@ -127,6 +127,14 @@ pub(crate) fn missing_fault(saved: &SavedFinding, run: &RealRun) -> Option<Strin
     })
 }
 
+/// Returns a role that lost data in the failed run, but neither synced nor lost anything in `run`.
+pub(crate) fn role_without_disk_use(saved: &SavedFinding, run: &RealRun) -> Option<String> {
+    let synced = run.details.synced_nodes.as_ref()?;
+    let disk_users: BTreeSet<String> =
+        synced.union(&run.details.damaged_nodes).map(|node| node_target(*node, run)).collect();
+    saved.damaged_roles.difference(&disk_users).next().cloned()
+}
+
 /// True if a run survived its power failures without syncing or replicating, so its data must be outside the
 /// faulty disk.
 pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool {
@@ -134,9 +142,7 @@ pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool 
     let Some(synced) = &run.details.synced_nodes else { return false };
     // Each role that lost data in the failed run must still use the disk. Don't require a sync from all of
     // them, because a role may only write files that it can afford to lose, such as logs.
-    let disk_users: BTreeSet<String> =
-        synced.union(&run.details.damaged_nodes).map(|node| node_target(*node, run)).collect();
-    if !saved.damaged_roles.is_subset(&disk_users) {
+    if role_without_disk_use(saved, run).is_some() {
         return true;
     }
     if !synced.is_empty() {
@@ -275,6 +281,7 @@ pub(crate) mod tests {
         };
         let saved = finding_of("history: lost write", &outage(&[1], &[2]));
         assert!(bypasses_faulty_disk(&saved, &outage(&[1], &[])));
+        assert_eq!(role_without_disk_use(&saved, &outage(&[1], &[])).unwrap(), "queue");
         assert!(!bypasses_faulty_disk(&saved, &outage(&[1, 2], &[])), "the API is stateless");
 
         let saved = finding_of("history: lost write", &outage(&[1], &[2, 3]));

@@ -294,10 +294,11 @@ fn check_conditions(finding: &SavedFinding, outcome: &mut Outcome) -> Result<(),
         return Ok(());
     }
     let why = if conditions::bypasses_faulty_disk(finding, &run) {
-        Some(
-            "nothing in {data} was synced before the power failure, which can't affect data elsewhere"
-                .to_owned(),
-        )
+        let role = conditions::role_without_disk_use(finding, &run);
+        let by = role.map(|role| format!(" by `{}`", history::printable(&role))).unwrap_or_default();
+        Some(format!(
+            "nothing in {{data}} was synced{by} before the power failure, which can't affect data elsewhere"
+        ))
     } else {
         conditions::missing_fault(finding, &run)
     };
