@@ -58,7 +58,7 @@ use crate::cluster::interface::invariant::Invariant;
 use crate::cluster::interface::system::System;
 use crate::cluster::node_slots::NodeSlots;
 use crate::cluster::own_faults::OwnFault;
-use crate::cluster::places::{NodeProcess, Place};
+use crate::cluster::places::{NodeProcess, Obstacle, Place};
 use crate::cluster::probe::Probes;
 use crate::cluster::programs::Programs;
 use crate::cluster::upgrade::Upgrade;
@@ -233,15 +233,9 @@ impl Cluster {
         self.place.breakdown()
     }
 
-    /// Describes a failure of the harness or the environment, after which the nodes' behavior doesn't count
-    /// as a finding.
-    pub(crate) fn own_failure(&self) -> Option<String> {
-        self.mounted.failure().or_else(|| self.place.obstacle())
-    }
-
-    /// Describes a node that may hang only because its environment lacks a feature.
-    pub(crate) fn suspected_hang(&self) -> Option<String> {
-        self.place.suspected_hang()
+    /// Returns a problem with the harness or the environment that may explain the nodes' behavior.
+    pub(crate) fn obstacle(&self) -> Option<Obstacle> {
+        self.mounted.failure().map(Obstacle::Failure).or_else(|| self.place.obstacle())
     }
 
     /// Returns report notes about real-world failures that this environment can't test, such as a container

@@ -67,6 +67,14 @@ impl PlaceEntry {
     }
 }
 
+/// A problem with the environment that may explain the nodes' behavior.
+pub(crate) enum Obstacle {
+    /// The environment failed, so nothing that the nodes did counts as a finding.
+    Failure(String),
+    /// A node may hang only because its environment lacks a feature.
+    SuspectedHang(String),
+}
+
 /// An environment in which nodes run. It starts and connects the nodes, and injects network faults. The
 /// methods that inject faults are blocking.
 pub(crate) trait Place: Send + Sync {
@@ -209,12 +217,7 @@ pub(crate) trait Place: Send + Sync {
     /// Describes a problem with the environment, such as an unsupported feature that a node needs, or a
     /// container that couldn't be run. The harness then doesn't report the node's failure as a bug, because
     /// the environment may have caused it.
-    fn obstacle(&self) -> Option<String> {
-        None
-    }
-
-    /// Describes a node that may hang only because its environment lacks a feature.
-    fn suspected_hang(&self) -> Option<String> {
+    fn obstacle(&self) -> Option<Obstacle> {
         None
     }
 

@@ -22,7 +22,7 @@ use private_net::{FILES_HELPER, address, on_host, variable_for_program, variable
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{Capabilities, Opening, Place, PlaceEntry};
+use super::{Capabilities, Obstacle, Opening, Place, PlaceEntry};
 use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::cluster::disks::traced::DiskRequest;
 use crate::error::Error;
@@ -222,12 +222,11 @@ impl Place for Traced {
         None
     }
 
-    fn obstacle(&self) -> Option<String> {
-        Request::Inspect.send::<Inspection>().ok()?.obstacle
-    }
-
-    fn suspected_hang(&self) -> Option<String> {
-        Request::Inspect.send::<Inspection>().ok()?.suspected_hang
+    fn obstacle(&self) -> Option<Obstacle> {
+        // Send only one request. Another would delay the nodes' shutdown, which can change a run's checksum.
+        let inspection = Request::Inspect.send::<Inspection>().ok()?;
+        let hang = inspection.suspected_hang.map(Obstacle::SuspectedHang);
+        inspection.obstacle.map(Obstacle::Failure).or(hang)
     }
 
     fn close(&mut self) -> Vec<String> {

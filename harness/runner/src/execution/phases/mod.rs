@@ -45,7 +45,7 @@ use crate::cluster::interface::protocol::Protocol;
 use crate::cluster::interface::system::System;
 use crate::cluster::leaders::successions;
 use crate::cluster::outside::left_by_other_runs;
-use crate::cluster::places::Capabilities;
+use crate::cluster::places::{Capabilities, Obstacle};
 use crate::cluster::probe::Leadership;
 use crate::error::Error;
 use crate::execution::coverage;
@@ -325,8 +325,11 @@ impl Run {
         self.ending.played.repairs = std::mem::take(&mut cluster.mounted.repairs);
         self.ending.explanations.splice(..0, cluster.mounted.losses.iter().map(ToString::to_string));
         self.ending.played.power_losses = std::mem::take(&mut cluster.mounted.losses);
-        self.ending.own_failure = cluster.own_failure();
-        self.ending.suspected_hang = cluster.suspected_hang();
+        match cluster.obstacle() {
+            Some(Obstacle::Failure(why)) => self.ending.own_failure = Some(why),
+            Some(Obstacle::SuspectedHang(why)) => self.ending.suspected_hang = Some(why),
+            None => {}
+        }
         let failure = self.ending.own_failure.as_ref().or(self.ending.suspected_hang.as_ref()).cloned();
         let overflow = cluster.mounted.overflows().next();
         self.ending.harness_failure = failure.or(overflow).or(cluster.breakdown());

@@ -43,7 +43,7 @@ use self::hosts::{Host, Hosts};
 use self::process::ContainerProcess;
 use self::stack::Stack;
 use super::private::Private;
-use super::{NodeProcess, Opening, Place, PlaceEntry};
+use super::{NodeProcess, Obstacle, Opening, Place, PlaceEntry};
 use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::cluster::interface::protocol::Probe;
 use crate::containers::{Condition, Deployment};
@@ -302,8 +302,8 @@ impl Place for ComposePlace {
 
     /// Reports a failure to run a container, such as an engine error, so that it isn't mistaken for a node
     /// crash.
-    fn obstacle(&self) -> Option<String> {
-        self.containers.values().find_map(|container| container.failure())
+    fn obstacle(&self) -> Option<Obstacle> {
+        self.containers.values().find_map(|container| container.failure()).map(Obstacle::Failure)
     }
 
     fn close(&mut self) -> Vec<String> {
