@@ -324,9 +324,9 @@ fn reads(spans: &[Span<'_, Op>], order: &Order<'_>) -> Result<Vec<Whole>, Clash>
     let mut reads = Vec::new();
     for (number, span) in spans.iter().enumerate() {
         let Some(Ret::Transfers(all)) = span.ret() else { continue };
-        let last = all.last().map_or(0, |(position, _)| *position);
+        let last = all.last().map(|(position, _)| *position);
         let shown: FxHashSet<u64> = all.iter().map(|(position, _)| *position).collect();
-        let must_show = |position: u64, by: usize| position <= last || index(&spans[by]) < span.from();
+        let must_show = |position: u64, by: usize| Some(position) <= last || index(&spans[by]) < span.from();
         let missing =
             order.iter().find(|(position, _, by)| !shown.contains(position) && must_show(*position, *by));
         if let Some((position, transfer, by)) = missing {
@@ -338,7 +338,7 @@ fn reads(spans: &[Span<'_, Op>], order: &Order<'_>) -> Result<Vec<Whole>, Clash>
             );
             return Err(Clash { sentence, ops: vec![*by, number] });
         }
-        reads.push(Whole { by: number, last, from: span.from() });
+        reads.push(Whole { by: number, last: last.unwrap_or(0), from: span.from() });
     }
     Ok(reads)
 }
@@ -364,6 +364,14 @@ fn shown(spans: &[Span<'_, Op>]) -> Vec<(u64, u64, usize)> {
     shown
 }
 
+/// Returns the line of the first response that reflects the transfer at position 0, if there is one.
+fn position_zero_seen_at(spans: &[Span<'_, Op>], order: &Order<'_>) -> Option<u64> {
+    let (.., by) = order.first().filter(|(position, ..)| *position == 0)?;
+    let nonzero =
+        spans.iter().filter(|span| matches!(span.ret(), Some(Ret::Balance { balance, .. }) if *balance != 0));
+    nonzero.chain([&spans[*by]]).map(index).min()
+}
+
 /// Checks each balance against the transfers up to its position.
 fn balances(spans: &[Span<'_, Op>], order: &Order<'_>, reads: &[Whole]) -> Result<(), Clash> {
     let made_by = made_by(spans);
@@ -376,6 +384,7 @@ fn balances(spans: &[Span<'_, Op>], order: &Order<'_>, reads: &[Whole]) -> Resul
         .collect();
     asked.shared_sort_by(Ord::cmp);
     let shown = shown(spans);
+    let zero_seen_at = position_zero_seen_at(spans, order);
     let mut transfers = order.iter().peekable();
     let mut sums: FxHashMap<&Key, i64> = FxHashMap::default();
     // The last-invoked transfer among those up to the current position, as
@@ -408,6 +417,10 @@ fn balances(spans: &[Span<'_, Op>], order: &Order<'_>, reads: &[Whole]) -> Resul
                 index(&spans[by])
             );
             return Err(Clash { sentence, ops: vec![by, number] });
+        }
+        // An empty projection reports position 0 too, so this response may precede the transfer there.
+        if position == 0 && balance == 0 && zero_seen_at.is_some_and(|seen_at| span.from() < seen_at) {
+            continue;
         }
         if let Some((from, by, event)) = latest.filter(|(from, ..)| *from > line) {
             let sentence = format!(
@@ -567,6 +580,20 @@ mod tests {
             }),
             future
         );
+    }
+
+    #[test]
+    fn empty_projection_precedes_position_zero() {
+        let mut recorder = Recorder::new();
+        recorder.all(&[]).balance("b", 0, 0).transfer(1, Some(0)).balance("b", 10, 0).all(&[(0, 1)]);
+        assert_eq!(recorder.sentence(), "");
+
+        // The same responses are stale once a client has seen the transfer.
+        assert_ne!(Recorder::new().transfer(1, Some(0)).all(&[]).sentence(), "");
+        assert_ne!(Recorder::new().transfer(1, Some(0)).balance("b", 0, 0).all(&[(0, 1)]).sentence(), "");
+        let mut recorder = Recorder::new();
+        recorder.transfer(1, None).balance("b", 10, 0).balance("b", 0, 0).all(&[(0, 1)]);
+        assert_ne!(recorder.sentence(), "");
     }
 
     #[test]

@@ -12,7 +12,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::facts::{Facts, Known, Name, index, is_of_all};
+use super::facts::{Facts, Head, Known, Name, index, is_of_all};
 use super::order::all_events;
 use super::states::{State, Stream, states};
 use super::{Clash, Expected, Op, Ret, Seen};
@@ -22,7 +22,7 @@ use crate::span::Span;
 #[derive(Default)]
 pub(super) struct Deletions<'a> {
     /// The span index and last position of the longest read of `$all`.
-    whole: Option<(usize, u64)>,
+    whole: Option<(usize, Head)>,
     /// The states of each stream, according to the `whole` read.
     streams: FxHashMap<&'a str, Stream>,
     /// For each stream, the invocation line of the first op that may have changed it after the `whole` read.
@@ -39,7 +39,7 @@ impl<'a> Deletions<'a> {
             (Op::Read { last: None }, Some(Ret::Events(events)))
                 if span.attempt.key.as_ref().is_some_and(is_of_all) =>
             {
-                Some((events.last().map_or(0, |seen| seen.position), by, &events[..]))
+                Some((events.last().map(|seen| seen.position), by, &events[..]))
             }
             _ => None,
         });
@@ -55,7 +55,7 @@ impl<'a> Deletions<'a> {
             };
             let is_refused =
                 span.attempt.failed() || matches!(span.ret(), Some(Ret::Refused { .. } | Ret::Gone));
-            if !is_refused && facts.position.get(event).is_none_or(|known| known.value > last) {
+            if !is_refused && facts.position.get(event).is_none_or(|known| Some(known.value) > last) {
                 later.entry(Name::of(key).stream).or_insert(span.from());
             }
         }
@@ -72,8 +72,8 @@ impl<'a> Deletions<'a> {
         spans: &[Span<'_, Op>],
         facts: &Facts<'_>,
         op: usize,
-        began: Known<u64>,
-    ) -> Result<Option<u64>, Clash> {
+        began: Known<Head>,
+    ) -> Result<Option<Head>, Clash> {
         let span = &spans[op];
         let (Some(key), Some(ret)) = (&span.attempt.key, span.ret()) else { return Ok(None) };
         let name = Name::of(key);
@@ -88,13 +88,13 @@ impl<'a> Deletions<'a> {
         if let Ret::Changed { position } = ret {
             let own = span.attempt.op.events().first();
             if own.and_then(|own| facts.position.get(own)).is_some_and(|own| own.value == *position) {
-                return Ok(Some(from.max(*position)));
+                return Ok(Some(from.max(Some(*position))));
             }
             // The delete wrote no event at this position, so the stream must already have been deleted. The
             // response then gives the store's last position, so check only the state at that position.
-            from = from.max(last.min(*position));
+            from = from.max(last.min(Some(*position)));
             most = 1;
-            is_possible = began.value <= *position
+            is_possible = began.value <= Some(*position)
                 && own.is_none_or(|own| !facts.position.contains_key(own) || facts.attempts(*own) > 1);
         }
         let empty = Stream::default();
@@ -115,7 +115,8 @@ impl<'a> Deletions<'a> {
         } else {
             let state = stream.states_from(from).next().unwrap_or_default();
             format!(
-                "a response about {key} (index {at}) fits no state of it from position {from} on; there, {}",
+                "a response about {key} (index {at}) fits no state of it from position {} on; there, {}",
+                from.unwrap_or(0),
                 described(&state)
             )
         };
@@ -164,7 +165,7 @@ fn explains_exactly(facts: &Facts<'_>, state: &State, op: &Op, ret: &Ret) -> boo
         (Op::Append { expected, events }, Ret::Refused { last }) => {
             // Appends are idempotent: if the events are already stored right after the expected revision, the
             // store must return their position instead of rejecting the append.
-            let is_there = facts.position.get(&events[0]).is_some_and(|at| at.value <= state.position);
+            let is_there = facts.position.get(&events[0]).is_some_and(|at| Some(at.value) <= state.position);
             let place = facts.revision.get(&events[0]).filter(|_| is_there);
             let is_found = match expected {
                 Expected::NoStream => place.is_some_and(|place| place.value == state.since),
@@ -441,6 +442,23 @@ mod tests {
             ],
         ] {
             assert_eq!(sentence(after_deletion(ops.clone())), "", "{ops:?}");
+        }
+    }
+
+    #[test]
+    fn empty_store_precedes_position_zero() {
+        let first = ("k", (append(1, Expected::Any), appended(0, 0)));
+        let deletion = ("k", (delete(2), Ret::Changed { position: 1 }));
+        let all = [seen(0, 0, 1, "k"), seen(1, 0, 2, "$$k")];
+        let follow_all = |events: &[Seen]| (ALL, follow(events, 0, true).1);
+        let rest = [follow_all(&all[..1]), deletion, (ALL, read(&all))];
+        for empty in [(ALL, read(&[])), ("k", read(&[])), read_last(1, &[]), follow_all(&[])] {
+            let mut ops = vec![empty.clone(), first.clone()];
+            ops.extend_from_slice(&rest);
+            assert_eq!(sentence(ops), "", "{empty:?}");
+
+            let stale = sentence(vec![first.clone(), empty]);
+            assert!(stale.contains("lacks event 1 at position 0"), "{stale}");
         }
     }
 

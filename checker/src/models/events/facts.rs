@@ -18,6 +18,16 @@ pub(super) struct Known<T> {
     pub(super) by: usize,
 }
 
+/// A state of the store, identified by its last position. `None` is the state before position 0.
+pub(super) type Head = Option<u64>;
+
+impl Known<u64> {
+    /// Returns the last state that doesn't include this position.
+    pub(super) fn state_before(self) -> Known<Head> {
+        Known { value: self.value.checked_sub(1), by: self.by }
+    }
+}
+
 /// The name of a stream or of its metadata stream.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Name<'a> {
@@ -54,7 +64,7 @@ pub(super) struct Facts<'a> {
     /// after this position.
     ///
     /// `unseen` is the first rejected op that reported a last revision whose event appears in no response.
-    pub(super) shown: u64,
+    pub(super) shown: Option<u64>,
     pub(super) unseen: Option<usize>,
 }
 
@@ -141,7 +151,7 @@ impl<'a> Facts<'a> {
                 }
                 (op, Some(Ret::Events(events) | Ret::Followed { events, .. })) => {
                     if is_of_all(key) && matches!(op, Op::Read { last: None }) {
-                        facts.shown = events.iter().map(|event| event.position).fold(facts.shown, u64::max);
+                        facts.shown = facts.shown.max(events.iter().map(|event| event.position).max());
                     }
                     for Seen { position, revision, event, stream } in events.iter() {
                         let stream = Name::of(stream.as_ref().unwrap_or(key));
@@ -245,6 +255,11 @@ impl<'a> Facts<'a> {
             return Err(Clash { sentence, ops: vec![fact.by, by] });
         }
         Ok(())
+    }
+
+    /// The state of the empty store. Positions start at 1, unless a response has an event at position 0.
+    pub(super) fn empty(&self) -> Head {
+        if self.positions.contains_key(&0) { None } else { Some(0) }
     }
 
     /// The event with this revision, if it is known.

@@ -13,15 +13,15 @@
 use rustc_hash::FxHashMap;
 
 use super::deletions::Deletions;
-use super::facts::{Facts, Known, Name, index, is_of_all};
+use super::facts::{Facts, Head, Known, Name, index, is_of_all};
 use super::{ALL, Clash, Op, Ret, Seen};
 use crate::span::Span;
 
 /// The inclusive range of store positions at which a response is possible, and the ops that establish its
 /// bounds.
 pub(super) struct States {
-    from: Known<u64>,
-    to: Option<Known<u64>>,
+    from: Known<Head>,
+    to: Option<Known<Head>>,
 }
 
 /// The first contradiction found, if there is any.
@@ -46,7 +46,7 @@ fn explain(spans: &[Span<'_, Op>]) -> Result<(), Clash> {
     lines.sort_unstable();
     // `seen` is the highest store position that any completed op has observed. `began[op]` is the value of
     // `seen` when `op` was invoked, so `op` must not observe an older state.
-    let mut seen = Known { value: 0, by: usize::MAX };
+    let mut seen = Known { value: facts.empty(), by: usize::MAX };
     let mut began = vec![seen; spans.len()];
     for (line, op) in lines {
         if line == spans[op].from() {
@@ -153,22 +153,17 @@ fn appended_in_time(
     spans: &[Span<'_, Op>],
     facts: &Facts<'_>,
     append: usize,
-    seen: Known<u64>,
+    seen: Known<Head>,
 ) -> Result<(), Clash> {
     let asked = &facts.appends[append];
     // Use the first event whose position is known.
     let Some(first) = asked.events.iter().find_map(|event| facts.position.get(event)) else { return Ok(()) };
-    // The events must come after the position `seen`. An out-of-range `seen.by` means that no op has observed
-    // a position yet, so even position 0 is allowed.
-    if first.value > seen.value || seen.by >= spans.len() {
-        return Ok(());
-    }
+    let Some(position) = seen.value.filter(|position| *position >= first.value) else { return Ok(()) };
     let sentence = format!(
-        "event {} is at position {} (index {}), but its append began after a client had seen position {} (index {})",
+        "event {} is at position {} (index {}), but its append began after a client had seen position {position} (index {})",
         asked.events[0],
         first.value,
         index(&spans[first.by]),
-        seen.value,
         index(&spans[seen.by])
     );
     Err(Clash { sentence, ops: vec![asked.attempts[0], first.by, seen.by] })
@@ -182,11 +177,11 @@ fn states(
     op: usize,
 ) -> Result<States, Clash> {
     let span = &spans[op];
-    let any = States { from: Known { value: 0, by: op }, to: None };
+    let any = States { from: Known { value: facts.empty(), by: op }, to: None };
     let (Some(stream), Some(ret)) = (&span.attempt.key, span.ret()) else { return Ok(any) };
     match (&span.attempt.op, ret) {
         (_, Ret::Appended { position, .. }) => {
-            Ok(States { from: Known { value: *position, by: op }, to: None })
+            Ok(States { from: Known { value: Some(*position), by: op }, to: None })
         }
         (_, Ret::Gone) => {
             let sentence =
@@ -207,9 +202,7 @@ fn states(
             let mut states = between(spans, facts, span, op, *last)?;
             // Once an append's events are stored, a retry must return their position instead of being
             // rejected.
-            let done = facts
-                .visible_from(events[0])
-                .map(|known| Known { value: known.value.saturating_sub(1), ..known });
+            let done = facts.visible_from(events[0]).map(Known::state_before);
             states.to = match (states.to, done) {
                 (Some(one), Some(other)) => Some(if other.value < one.value { other } else { one }),
                 (one, other) => one.or(other),
@@ -268,7 +261,7 @@ fn states(
                     (true, true) => {
                         let next =
                             facts.at(Name::of(stream), first).and_then(|event| facts.visible_from(event));
-                        let to = next.map(|known| Known { value: known.value.saturating_sub(1), ..known });
+                        let to = next.map(Known::state_before);
                         States { to, ..any }
                     }
                 }
@@ -292,9 +285,11 @@ fn subscription(
     (after, upto, prefix): (Option<u64>, Option<u64>, &str),
 ) -> Result<States, Clash> {
     let at = index(&spans[op]);
-    let (after, upto) = (after.unwrap_or(0), upto.unwrap_or(0));
-    let first = positions.partition_point(|(position, _)| *position <= after);
-    let behind = positions.partition_point(|(position, _)| *position <= upto).max(first);
+    let after = after.or(facts.empty());
+    // An empty store may report its progress as position 0.
+    let upto = upto.filter(|upto| *upto > 0 || !events.is_empty());
+    let first = positions.partition_point(|(position, _)| Some(*position) <= after);
+    let behind = positions.partition_point(|(position, _)| Some(*position) <= upto).max(first);
     // A subscription may filter out metadata streams, which also record deletions. So expect their events
     // only if the response contains at least one.
     let mut streams = events.iter().filter_map(|event| event.stream.as_ref());
@@ -330,8 +325,8 @@ fn subscription(
         return Err(Clash { sentence, ops: vec![op] });
     }
     let next = positions[behind..].iter().find(is_wanted);
-    let next = next.map(|(position, known)| Known { value: position - 1, by: known.by });
-    let from = if upto > after { upto } else { 0 };
+    let next = next.map(|(position, known)| Known { value: position.checked_sub(1), by: known.by });
+    let from = if upto > after { upto } else { facts.empty() };
     Ok(States { from: Known { value: from, by: op }, to: next })
 }
 
@@ -344,7 +339,7 @@ fn between(
     last: Option<u64>,
 ) -> Result<States, Clash> {
     let Some(stream) = &span.attempt.key else {
-        return Ok(States { from: Known { value: 0, by: op }, to: None });
+        return Ok(States { from: Known { value: facts.empty(), by: op }, to: None });
     };
     let name = Name::of(stream);
     let own = last.and_then(|last| facts.at(name, last));
@@ -358,13 +353,17 @@ fn between(
     }
     let next = facts.at(name, last.map_or(0, |last| last + 1));
     let from = match own {
-        Some(event) => facts.visible_from(event).unwrap_or(Known { value: 0, by: op }),
-        None if last.is_some() => Known { value: facts.shown + 1, by: op },
-        None => Known { value: 0, by: op },
+        Some(event) => match facts.visible_from(event) {
+            Some(Known { value, by }) => Known { value: Some(value), by },
+            None => Known { value: facts.empty(), by: op },
+        },
+        None if last.is_some() => {
+            let position = facts.shown.or(facts.empty()).map_or(0, |shown| shown + 1);
+            Known { value: Some(position), by: op }
+        }
+        None => Known { value: facts.empty(), by: op },
     };
-    let to = next
-        .and_then(|event| facts.visible_from(event))
-        .map(|known| Known { value: known.value.saturating_sub(1), ..known });
+    let to = next.and_then(|event| facts.visible_from(event)).map(Known::state_before);
     if let Some(to) = to.filter(|to| to.value < from.value) {
         let sentence = format!(
             "the events of {stream} have another order than their positions (index {} and {})",
@@ -392,10 +391,10 @@ pub(super) fn all_events(
         );
         return Err(Clash { sentence, ops: vec![op] });
     }
-    let last = events.last().map_or(0, |event| event.position);
+    let last = events.last().map(|event| event.position).or(facts.empty());
     // All events of the read are among the known positions. So if more positions are known, the read left
     // something out.
-    let known = positions.partition_point(|(position, _)| *position <= last);
+    let known = positions.partition_point(|(position, _)| Some(*position) <= last);
     if known != events.len() {
         let mut shown = events.iter().map(|event| event.position);
         let missing = positions[..known].iter().find(|(position, _)| shown.next() != Some(*position));
@@ -440,7 +439,8 @@ pub(super) fn all_events(
             return Err(Clash { sentence, ops: vec![op] });
         }
     }
-    let next = positions.get(known).map(|(position, known)| Known { value: position - 1, by: known.by });
+    let next =
+        positions.get(known).map(|(position, known)| Known { value: position.checked_sub(1), by: known.by });
     let next = next.or(facts.unseen.map(|by| Known { value: last, by }));
     Ok(States { from: Known { value: last, by: op }, to: next })
 }
@@ -454,8 +454,8 @@ fn last_events(
     (events, most): (&[Seen], u64),
 ) -> Result<States, Clash> {
     let at = index(&spans[op]);
-    let last = events.first().map_or(0, |event| event.position);
-    let known = positions.partition_point(|(position, _)| *position <= last);
+    let last = events.first().map(|event| event.position).or(facts.empty());
+    let known = positions.partition_point(|(position, _)| Some(*position) <= last);
     let newest = positions[..known].iter().rev().take(usize::try_from(most).unwrap_or(usize::MAX));
     if !newest.map(|(position, _)| *position).eq(events.iter().map(|event| event.position)) {
         let sentence = format!(
@@ -464,7 +464,8 @@ fn last_events(
         return Err(Clash { sentence, ops: vec![op] });
     }
     check_append_boundary(facts, events.first(), op, at)?;
-    let next = positions.get(known).map(|(position, known)| Known { value: position - 1, by: known.by });
+    let next =
+        positions.get(known).map(|(position, known)| Known { value: position.checked_sub(1), by: known.by });
     Ok(States { from: Known { value: last, by: op }, to: next })
 }
 
@@ -480,21 +481,27 @@ fn check_append_boundary(facts: &Facts<'_>, last: Option<&Seen>, op: usize, at: 
 }
 
 /// Reports a stale response: the op observed a state that was superseded before the op began.
-fn outdated(spans: &[Span<'_, Op>], facts: &Facts<'_>, op: usize, past: Known<u64>, to: Known<u64>) -> Clash {
+fn outdated(
+    spans: &[Span<'_, Op>],
+    facts: &Facts<'_>,
+    op: usize,
+    past: Known<Head>,
+    to: Known<Head>,
+) -> Clash {
     let (span, stream) = (&spans[op], spans[op].attempt.key.as_ref());
     let stream = stream.map_or_else(String::new, |stream| format!(" of {stream}"));
     let what = match span.ret() {
         Some(Ret::Refused { .. }) => "a refusal",
         _ => "a read",
     };
-    let missing = to.value + 1;
+    let missing = to.value.map_or(0, |last| last + 1);
     let event = facts.all_positions().into_iter().find(|(position, _)| *position >= missing);
     let event = event.map_or(0, |(_, known)| known.value);
     let sentence = format!(
         "{what}{stream} (index {}) lacks event {event} at position {missing}, but began after a client had seen position \
          {} (index {})",
         index(span),
-        past.value,
+        past.value.unwrap_or(0),
         index(&spans[past.by])
     );
     Clash { sentence, ops: vec![to.by, past.by, op] }

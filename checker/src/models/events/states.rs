@@ -5,14 +5,14 @@
 
 use rustc_hash::FxHashMap;
 
-use super::facts::{Facts, Name, index};
+use super::facts::{Facts, Head, Name, index};
 use super::{Clash, Expected, Metadata, Op, Seen};
 use crate::span::Span;
 
 /// The state of a stream, starting at `position`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct State {
-    pub(super) position: u64,
+    pub(super) position: Head,
     /// The revision of the last event, even if that is hidden.
     pub(super) last: Option<u64>,
     /// The first revision after the last deletion.
@@ -77,7 +77,7 @@ impl State {
 
 impl Stream {
     /// Iterates over the stream's states, starting with its state at the global `position`.
-    pub(super) fn states_from(&self, position: u64) -> impl Iterator<Item = State> {
+    pub(super) fn states_from(&self, position: Head) -> impl Iterator<Item = State> {
         let later = self.0.partition_point(|state| state.position <= position);
         let first = later.checked_sub(1).map(|last| self.0[last]).unwrap_or_default();
         [State { position, ..first }].into_iter().chain(self.0[later..].iter().copied())
@@ -113,7 +113,7 @@ pub(super) fn states<'a>(
             return Err(Clash { sentence, ops: vec![asked.attempts[0], by] });
         }
         if place + 1 == asked.events.len() {
-            stream.0.push(State { position: *position, ..state });
+            stream.0.push(State { position: Some(*position), ..state });
         }
     }
     Ok(streams)
