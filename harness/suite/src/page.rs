@@ -11,9 +11,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use frontend::exit::Refusal;
 use frontend::flags::count;
+use frontend::signals::stop_on_signal;
 use raft::Bug;
 use serde_json::Value;
 
@@ -38,6 +40,8 @@ const UNSAVED_FIELDS: [&str; 4] = ["verdict", "doubts", "median_seconds", "media
 /// A Markdown file that contains the results table. The saved results are in a directory next to it.
 pub(super) struct Page {
     path: PathBuf,
+    /// Set on Ctrl-C. Nothing is written after that, because partial results would replace complete ones.
+    stop: &'static AtomicBool,
 }
 
 /// A table cell: the result of one search method for one bug.
@@ -51,7 +55,7 @@ enum Cell {
 impl Page {
     /// Opens a Markdown file, which must contain the `BEGIN` and `END` markers and be inside the repository.
     pub(super) fn at(path: &Path) -> Result<Page, Refusal> {
-        let page = Page { path: path.to_owned() };
+        let page = Page { path: path.to_owned(), stop: stop_on_signal() };
         page.parts()?;
         page.scripts()?;
         Ok(page)
@@ -77,11 +81,12 @@ impl Page {
     /// results. The saved control test (no bug enabled) is replaced only if the new test passes
     /// `is_long_enough`.
     pub(super) fn keep(&self, method: &str, found: &Value, has_control: bool) -> Result<(), Refusal> {
+        if self.stop.load(Ordering::Relaxed) {
+            return Ok(());
+        }
         let path = self.beside(method);
         let before = self.read(method)?.unwrap_or_default();
         let (old, new) = (rows(&before), rows(found));
-        // Skip interrupted searches, so that they don't overwrite earlier results.
-        let new: BTreeMap<_, _> = new.into_iter().filter(|(_, row)| row["stopped"] != true).collect();
         let row = |bug: Bug| new.get(bug.name()).or_else(|| old.get(bug.name())).map(|row| (*row).clone());
         let all: Vec<Value> = Bug::ALL.into_iter().filter_map(row).collect();
         let mut whole = found.clone();
@@ -147,6 +152,9 @@ impl Page {
 
     /// Updates the table in the page.
     pub(super) fn write(&self) -> Result<(), Refusal> {
+        if self.stop.load(Ordering::Relaxed) {
+            return Ok(());
+        }
         let (before, behind) = self.parts()?;
         let text = format!("{before}{BEGIN}{}{END}{behind}", self.table()?);
         fs::write(&self.path, text).map_err(|error| self.wrong(error))
@@ -196,13 +204,13 @@ impl Page {
     }
 }
 
-/// True if the control test wasn't interrupted, and covered at least as much virtual time as the longest
-/// successful search in `whole`. The length check is skipped for methods without virtual time.
+/// True if the control test covered at least as much virtual time as the longest successful search in
+/// `whole`. The length check is skipped for methods without virtual time.
 fn is_long_enough(control: &Value, whole: &Value) -> bool {
     let lasted = |row: &Value| row["virtual_seconds"].as_f64();
     let found = rows(whole).into_values().filter(|row| !row["found"].is_null());
     let longest = found.filter_map(lasted).fold(0.0, f64::max);
-    control["stopped"] != true && lasted(control).is_none_or(|lasted| lasted >= longest)
+    lasted(control).is_none_or(|lasted| lasted >= longest)
 }
 
 fn rows(method: &Value) -> BTreeMap<&str, &Value> {
@@ -242,5 +250,24 @@ impl Cell {
             Cell::Undetectable => "–".to_owned(),
             Cell::Unknown => String::new(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn interrupted_run_writes_nothing() {
+        static STOP: AtomicBool = AtomicBool::new(true);
+        let directory = tempfile::tempdir().unwrap();
+        let page = Page { path: directory.path().join("bugs.md"), stop: &STOP };
+
+        assert!(page.keep("model", &json!({ "bugs": [] }), true).is_ok());
+        assert!(page.write().is_ok());
+
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
     }
 }
