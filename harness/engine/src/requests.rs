@@ -26,9 +26,9 @@ pub struct RequestTotals {
     /// The number of (request, kind of fault) pairs that were injected at least once.
     pub tested_faults: u64,
     /// The number of pairs of request and fault that the run aimed to inject.
-    pub possible_faults: u64,
+    pub(crate) possible_faults: u64,
     /// The number of distinct requests that faults were aimed at.
-    pub distinct_requests: u64,
+    pub(crate) distinct_requests: u64,
 }
 
 impl RequestTable {

@@ -58,7 +58,7 @@ pub fn effect_of(fault: &Fault, injected: &Evidence, healed: &Evidence, met: Met
 impl AnyFault {
     /// Like [`effect_of`], but also supports built-in faults that have no [`Fault`] variant. Returns `None`
     /// for a user-defined fault.
-    pub fn effect(&self, injected: &Evidence, healed: &Evidence, met: Met) -> Option<Effect> {
+    pub(crate) fn effect(&self, injected: &Evidence, healed: &Evidence, met: Met) -> Option<Effect> {
         let spec = self.spec()?;
         if met.ops == 0 && spec.outage != Outage::Restarted {
             return Some(Effect::NotObserved("no client was active while it lasted".to_owned()));

@@ -92,7 +92,7 @@ impl AnyFault {
     }
 
     /// Returns the static properties of the fault's kind, or `None` for a user-defined fault.
-    pub fn spec(&self) -> Option<&'static KindSpec> {
+    pub(crate) fn spec(&self) -> Option<&'static KindSpec> {
         match &self.0 {
             Resolved::BuiltIn(fault) => Some(fault.kind().spec()),
             Resolved::Named { name: Name::Table(spec, _) | Name::Hit(spec, _), .. } => Some(*spec),

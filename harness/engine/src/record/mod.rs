@@ -93,7 +93,7 @@ pub struct RecordedNode {
     /// The name of the node's role.
     pub role: String,
     /// The node's position in its role, starting at 1.
-    pub index: usize,
+    pub(crate) index: usize,
     /// The user's custom name for a Maelstrom node. If set, the history and the findings use it instead of
     /// `name`.
     #[serde(skip_serializing_if = "Option::is_none")]

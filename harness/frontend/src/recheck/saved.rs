@@ -46,7 +46,7 @@ pub struct SavedFinding {
     pub retried_ops: BTreeSet<String>,
     /// True if every failed run had a failover.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub needs_failover: bool,
+    pub(crate) needs_failover: bool,
     /// How often reruns of the failing case reproduced the bug, if that was measured.
     pub rate: Option<FailureRate>,
     /// The thread count of the command that saved the finding. It is kept because a server with a fixed port

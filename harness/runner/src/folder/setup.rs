@@ -14,10 +14,10 @@ use serde::Deserialize;
 #[serde(default)]
 #[non_exhaustive]
 pub struct RunSetup {
-    pub seed: Option<u64>,
+    pub(crate) seed: Option<u64>,
     pub workload: Option<String>,
     pub workload_flags: Vec<String>,
-    pub nemesis: Option<String>,
+    pub(crate) nemesis: Option<String>,
     pub concurrency: u64,
     /// The isolation level that the run checked.
     pub expect: Option<String>,
@@ -28,8 +28,8 @@ pub struct RunSetup {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
+#[non_exhaustive]
 pub struct Node {
-    pub role: Option<String>,
     pub program: PathBuf,
     /// The node's `argv[0]`, if it differs from `program`. For example, the `harness` binary runs as
     /// `raft-node`.
@@ -40,6 +40,7 @@ pub struct Node {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
+#[non_exhaustive]
 pub struct Container {
     pub service: String,
     pub image: String,
@@ -48,6 +49,7 @@ pub struct Container {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
+#[non_exhaustive]
 pub struct Binary {
     pub path: PathBuf,
 }
