@@ -85,6 +85,10 @@ impl<G: Generator> Generator for Stagger<G> {
         self.inner.given_up()
     }
 
+    fn urgent(&self) -> Option<u64> {
+        self.inner.urgent()
+    }
+
     fn stands_still(&self, process: Process) -> bool {
         self.inner.stands_still(process)
     }

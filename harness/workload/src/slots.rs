@@ -92,6 +92,8 @@ pub struct Slots {
     /// True once the current phase is closed, so that no more ops are invoked.
     closed: bool,
     is_persistent: bool,
+    /// The only node whose processes get ops, and the time at which that ends.
+    head_start: Option<(NodeId, u64)>,
 }
 
 impl Slots {
@@ -173,13 +175,10 @@ impl Slots {
         slot.backoff_until = 0;
     }
 
-    /// Makes the idle processes of all nodes except `node` back off until the given time, in nanoseconds.
-    pub fn delay_other_nodes(&mut self, node: NodeId, until: u64) {
-        for place in 0..self.all.len() {
-            if self.node_of(self.all[place].process) != node {
-                self.all[place].backoff_until = until;
-            }
-        }
+    /// Gives ops only to the processes of `node` until the given time, in nanoseconds.
+    /// [Urgent](Generator::urgent) ops are exempt, so that no client holds a lock past its expiry.
+    pub fn give_head_start(&mut self, node: NodeId, until: u64) {
+        self.head_start = Some((node, until));
     }
 
     /// Returns the index of a process's slot. This also works for retired processes.
@@ -242,7 +241,8 @@ impl<G: Generator> ClientSlots<G> {
             reads: false,
         };
         let all = (0..concurrency as u64).map(slot).collect();
-        ClientSlots { generator, slots: Slots { nodes, all, closed: false, is_persistent: false } }
+        let slots = Slots { nodes, all, closed: false, is_persistent: false, head_start: None };
+        ClientSlots { generator, slots }
     }
 
     /// Makes clients stay with a node whose ops time out, because a partitioned node is the most likely to
@@ -260,7 +260,11 @@ impl<G: Generator> ClientSlots<G> {
     /// Returns the driver's next action. `now` is in nanoseconds since the start of the run.
     pub fn next(&mut self, now: u64) -> Turn<G::Op> {
         if !self.closed {
-            let free = self.free(now);
+            let mut free = self.free(now);
+            let head_start = self.current_head_start(now);
+            if let Some((node, _)) = head_start {
+                free.retain(|process| self.node_of(*process) == node);
+            }
             match self.generator.next(Now { time: now, free: &free }) {
                 Next::Invoke { process, key, op } => {
                     assert!(free.contains(&process), "a generator gives ops only to free processes");
@@ -269,11 +273,21 @@ impl<G: Generator> ClientSlots<G> {
                     slot.began = now;
                     return Turn::Ask { process, node: self.node_of(process), key, op };
                 }
-                Next::Wait { until } => return Turn::Wait { until: self.wake(now, until) },
+                Next::Wait { until } => {
+                    let until = until.into_iter().chain(head_start.map(|(_, end)| end)).min();
+                    return Turn::Wait { until: self.wake(now, until) };
+                }
                 Next::Done => self.close(),
             }
         }
         if self.idle() { Turn::Done } else { Turn::Wait { until: None } }
+    }
+
+    /// Returns the node that has a head start now, and the time until which the other nodes must wait.
+    fn current_head_start(&self, now: u64) -> Option<(NodeId, u64)> {
+        let (node, until) = self.head_start?;
+        let until = self.generator.urgent().map_or(until, |due| due.min(until));
+        (now < until).then_some((node, until))
     }
 
     /// Processes the invocation or completion of an op that `next` returned.

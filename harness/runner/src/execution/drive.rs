@@ -237,10 +237,10 @@ impl<'a> Drive<'a> {
         self.ops.prefer(ops);
     }
 
-    /// Gives ops only to the clients of `node` for a while. No op may be in flight.
+    /// Gives ops only to the clients of `node` for a while.
     pub(crate) fn give_head_start(&mut self, node: NodeId, length: Duration) {
         let until = self.recorder.time().after(length);
-        self.ops.slots().delay_other_nodes(history::NodeId(node.0), until.0);
+        self.ops.slots().give_head_start(history::NodeId(node.0), until.0);
     }
 
     /// Switches the workload to its final reads. Call this after all faults are healed.

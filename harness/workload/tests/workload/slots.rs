@@ -254,3 +254,37 @@ fn persistent_clients_keep_reading_at_a_node_that_times_out() {
         assert!(ops.iter().any(|(_, is_read)| !is_read), "{ops:?}");
     }
 }
+
+#[test]
+fn head_start_of_another_node_does_not_delay_the_release_of_a_lock() {
+    use checker::lock::{Op, Ret};
+
+    let locks = workload::stagger(1000.0, 1, workload::Locks::default().generator(1));
+    let mut clients = ClientSlots::new(1, vec![NodeId(1), NodeId(2)], locks);
+    let mut now = 0;
+    // Executes the next op, and returns it with its time.
+    let mut execute = |clients: &mut ClientSlots<_>| loop {
+        match clients.next(now) {
+            Turn::Wait { until } => now = until.unwrap(),
+            Turn::Ask { process, node, key, op } => {
+                for kind in [Kind::Invoke(op), Kind::Ok(Ret::Done)] {
+                    let key = key.clone();
+                    clients.observe(&Observation {
+                        index: 0,
+                        time: now,
+                        process,
+                        node: Some(node),
+                        key,
+                        kind,
+                    });
+                }
+                break (op, now / MILLISECOND);
+            }
+            Turn::Done => panic!("the workload never ends"),
+        }
+    };
+    assert!(matches!(execute(&mut clients), (Op::Acquire(_), _)));
+    clients.give_head_start(NodeId(2), 5000 * MILLISECOND);
+    assert!(matches!(execute(&mut clients), (Op::Release(_), ..300)));
+    assert!(matches!(execute(&mut clients), (Op::Acquire(_), 5000)));
+}

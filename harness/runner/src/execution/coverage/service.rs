@@ -19,7 +19,8 @@ use super::service_record::{Group, Service, ServiceRecord};
 /// The number of consecutive failures needed to conclude that a kind of op or a node has stopped working.
 const ENOUGH_FAILURES: u64 = 3;
 /// The number of consecutive rejected writes after which a node is suspect, even if no fault preceded them.
-const SUSPICIOUS_REJECTIONS: u64 = 20;
+/// Shorter streaks are normal for clients that wait for a lock.
+const SUSPICIOUS_REJECTIONS: u64 = 100;
 
 /// The facts about a run that determine which ops must work at its end.
 pub(crate) struct Requirement<'a> {

@@ -265,10 +265,10 @@ fn node_that_rejects_all_writes_after_a_fault_is_a_doubt_despite_contention() {
 #[test]
 fn node_that_always_rejected_writes_is_a_doubt_without_faults() {
     let mut run = Recording::default();
-    for _ in 0..20 {
+    for _ in 0..100 {
         run.writes(1, &[Success]).op(2, &write(), Refusal);
     }
-    assert!(run.doubt(2, false).unwrap().starts_with("every write at n2 was rejected in the last 20"));
+    assert!(run.doubt(2, false).unwrap().starts_with("every write at n2 was rejected in the last 100"));
     assert!(run.gaps(2, false, true).is_empty(), "an application's test data may have run out");
 }
 

@@ -154,7 +154,7 @@ impl Run {
             is_application: !layout.ops.is_empty(),
             login: login.as_deref(),
         };
-        let limit = self.service_limit();
+        let mut limit = self.service_limit();
         let short_limit = (layout.timeouts.for_op() * TIMEOUTS_TO_RECONNECT).min(limit);
         let mut began = Instant::now();
 
@@ -212,6 +212,8 @@ impl Run {
             if let Some(node) = gaps.iter().find_map(|gap| gap.starved_node) {
                 drive.give_head_start(node, HEAD_START);
                 round += HEAD_START;
+                // Its clients may have to wait for a lease, so allow the longer timeout even without faults.
+                limit = limit.max(layout.timeouts.for_recovery());
             }
             drive.go_on();
             can_continue = drive.run(Instant::now() + round, &self.cancel).await? != End::Done;
@@ -230,7 +232,9 @@ impl Run {
             }
             return;
         };
-        let sentence = gap.sentence(waited, if has_had_faults { "--start-timeout" } else { "--op-timeout" });
+        let has_long_timeout = has_had_faults || gap.starved_node.is_some();
+        let sentence =
+            gap.sentence(waited, if has_long_timeout { "--start-timeout" } else { "--op-timeout" });
         let reason = match gap.cause {
             Cause::NotInvoked | Cause::FewErrors => Reason::TooFewOps,
             Cause::Rejections => Reason::OnlyRejections,
