@@ -1,8 +1,9 @@
 //! The states that a power failure can leave.
 //!
-//! A power failure makes one independent choice for each unsynced sector, for each file's length, and for the
-//! directory entries. A choice lists the versions since the last sync, and a *pick* of `n` keeps the first
-//! `n` of them. Picking 0 everywhere loses all unsynced changes, and a higher pick never loses more.
+//! A power failure decides separately how much survives of each unsynced sector, of each file's length, and
+//! of the directory entries. Each of these decisions is a *choice*, and its outcome is a *pick*: the number
+//! of changes since the last sync that survive. For example, a sector that was overwritten twice has the
+//! picks 0 (the synced contents), 1 (the first write) and 2 (the second write).
 //!
 //! A journal puts changes to names, permissions and truncations in a single order. The journal's pick
 //! therefore constrains the picks for file lengths, and for sectors that need a new block.
