@@ -56,6 +56,36 @@ fn wrong_order_is_rejected_with_a_reason() {
     assert_eq!(verify_linearization(&Register, &history(), &nothing), Err(NotALinearization::Keys));
 }
 
+/// Only the last read decides the order of the first writes. The search's trace keeps two branches until
+/// then, so it grows too large, and a second pass has to find the linearization.
+#[test]
+fn order_is_found_if_the_last_op_decides_it() {
+    for last_write in [1, 2] {
+        let mut writer = Writer::<_, Op>::new(std::io::sink());
+        let mut pairing = Pairing::default();
+        let mut run_concurrently = |ops: &[(Op, Ret)]| {
+            for (process, (op, _)) in (0..).zip(ops) {
+                pairing.push(Line::Client(writer.invoke(0, Process(process), None, None, *op).unwrap()));
+            }
+            for (process, (_, ret)) in (0..).zip(ops) {
+                pairing.push(Line::Client(writer.complete(0, Process(process), Outcome::Ok(*ret)).unwrap()));
+            }
+        };
+        // A repeated value rules out the linear-time methods.
+        run_concurrently(&[1, 2, 2].map(|value| (Op::Write(value), Ret::Written)));
+        for _ in 0..40_000 {
+            run_concurrently(&[(Op::Cas { from: 3, to: 4 }, Ret::Swapped(false))]);
+        }
+        run_concurrently(&[(Op::Read, Ret::Value(Some(last_write)))]);
+        let history = pairing.finish();
+
+        let verdict = checker::register::cas_register().check(&history, &Budget::default());
+        let Verdict::Valid { linearization: Some(linearization) } = verdict else { panic!("{verdict:?}") };
+        assert_eq!(linearization.keys[0].by.engine, "frontier");
+        assert_eq!(verify_linearization(&Register, &history, &linearization), Ok(()));
+    }
+}
+
 /// The ops of a nondeterministic model. `Spin` sets a wheel to a number from 1 to 3, and `Look` reads it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Wheel {
