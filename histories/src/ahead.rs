@@ -4,14 +4,14 @@
 //! it to the history.
 
 use std::collections::VecDeque;
-use std::io::{BufRead as _, Read};
+use std::io::Read;
 use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::{mem, thread};
 
+use crate::flat_json::LineParser;
 use crate::flat_steps::StepParser;
 use crate::json::JsonLine;
-use crate::keys::KeyCache;
 use crate::reader::Flaw;
 use crate::records::decode_json;
 
@@ -20,7 +20,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// The result of parsing a line. `Ok(None)` means that the line is blank. An error includes its column, if
 /// known.
-pub(crate) type Parsed = Result<Option<JsonLine>, (Option<u64>, Flaw)>;
+pub(crate) type Parsed = Result<Option<JsonLine>, Box<(Option<u64>, Flaw)>>;
 
 /// A buffer of lines that have been read but not yet consumed.
 #[derive(Debug, Default)]
@@ -44,6 +44,8 @@ pub(crate) struct Ahead {
 struct Chunk {
     text: Vec<u8>,
     lines: VecDeque<Parsed>,
+    /// Each chunk has its own parser, so that threads don't contend for the reference count of a cached key.
+    parser: LineParser,
 }
 
 impl Ahead {
@@ -67,6 +69,11 @@ impl Ahead {
             self.spare.push(mem::replace(&mut self.current, parsed));
             self.idle.push(worker);
         }
+    }
+
+    /// The parser of the current chunk. The caller also uses it for the lines that it reads directly.
+    pub(crate) fn parser(&mut self) -> &mut LineParser {
+        &mut self.current.parser
     }
 
     /// Reads the next chunk of complete lines.
@@ -110,19 +117,15 @@ impl Worker {
 
 impl Chunk {
     fn parse(&mut self, mut parser: Option<&mut StepParser>) {
-        // Use a new key cache for each chunk, so that threads don't contend for the reference count of a
-        // shared key.
-        let mut keys = KeyCache::new();
-        let mut text = self.text.as_slice();
-        while !text.is_empty() {
-            // `skip_until` is faster than a byte-by-byte scan.
-            let start = text;
-            let line = &start[..text.skip_until(b'\n').expect("bytes in memory can be read")];
+        let mut start = 0;
+        for end in memchr::memchr_iter(b'\n', &self.text) {
+            let line = &self.text[start..end];
+            start = end + 1;
             let is_blank = line.trim_ascii().is_empty();
             self.lines.push_back(if is_blank {
                 Ok(None)
             } else {
-                decode_json(line, &mut keys, parser.as_deref_mut()).map(Some)
+                decode_json(line, &mut self.parser, parser.as_deref_mut()).map(Some).map_err(Box::new)
             });
         }
     }

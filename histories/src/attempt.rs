@@ -1,6 +1,6 @@
 //! Pairs invocations with their completions to build the history that checkers consume.
 
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
 
 use crate::names::{Key, Moment, NodeId, Process};
 use crate::observation::{Kind, Line, NemesisOp, Observation, Outcome};
@@ -105,12 +105,12 @@ impl<Op, Ret> Default for History<Op, Ret> {
 pub struct Pairing<Op, Ret> {
     history: History<Op, Ret>,
     /// The position in `attempts` of each process's open op.
-    open: BTreeMap<Process, usize>,
+    open: FxHashMap<Process, usize>,
 }
 
 impl<Op, Ret> Default for Pairing<Op, Ret> {
     fn default() -> Pairing<Op, Ret> {
-        Pairing { history: History::default(), open: BTreeMap::new() }
+        Pairing { history: History::default(), open: FxHashMap::default() }
     }
 }
 

@@ -3,7 +3,6 @@
 //! Most maps in Elle's histories use the same few fields, which this module parses directly. Everything else,
 //! including invalid input, falls back to the general parser, which reports any errors.
 
-use crate::flat_json::once;
 use crate::flat_steps::{Cursor, StepParser};
 use crate::json::Type;
 use crate::names::Process;
@@ -47,4 +46,13 @@ pub(crate) fn read(text: &str, parser: &mut StepParser) -> Option<TxnMap> {
     }
     let kind = kind?;
     Some(TxnMap { index, time, process: process?, kind, steps: parser.take(kind), error })
+}
+
+/// Sets a field. Returns `None` if it was already set.
+fn once<T>(field: &mut Option<T>, value: T) -> Option<()> {
+    if field.is_some() {
+        return None;
+    }
+    *field = Some(value);
+    Some(())
 }

@@ -8,77 +8,138 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
-use crate::details::{self, Extras};
+use crate::details;
 use crate::flat_steps::StepParser;
 use crate::json::{Actor, JsonLine, RawLine, Type};
 use crate::keys::KeyCache;
 use crate::names::{NodeId, Process};
 use crate::times::Written;
 
-/// Parses a line, or returns `None` to fall back to `serde_json`. Transaction steps require a `parser`.
-pub(crate) fn read(
-    line: &[u8],
-    keys: &mut KeyCache,
-    mut parser: Option<&mut StepParser>,
-) -> Option<JsonLine> {
-    let mut cursor = Cursor { line: str::from_utf8(line).ok()?, at: 0 };
-    let (mut index, mut time, mut process, mut kind, mut f) = (None, None, None, None, None);
-    let (mut key, mut value, mut result, mut error, mut node) = (None, None, None, None, None);
-    let mut has_steps = false;
-    let mut details = Vec::new();
-    cursor.take(b'{')?;
-    loop {
-        let name = cursor.text()?;
-        cursor.take(b':')?;
-        match name {
-            "index" => once(&mut index, cursor.number()?)?,
-            "time" => once(&mut time, cursor.time()?)?,
-            "process" => once(&mut process, Actor::Client(Process(cursor.number()?)))?,
-            "type" => once(&mut kind, Type::named(cursor.text()?)?)?,
-            "f" => once(&mut f, cursor.text()?)?,
-            "key" => once(&mut key, keys.named(cursor.text()?))?,
-            "value" if parser.is_some() && cursor.peek()? == b'[' => {
-                let after_steps = parser.as_mut()?.parse::<false>(cursor.rest())?;
-                cursor.at = line.len() - after_steps.len();
-                once(&mut value, Value::Null)?;
-                has_steps = true;
+/// A parser that reuses the allocations of earlier lines.
+#[derive(Debug, Default)]
+pub(crate) struct LineParser {
+    keys: KeyCache,
+    /// Each call of `read` removes a line, even if it falls back, so this list doesn't grow with the input.
+    #[expect(clippy::vec_box, reason = "the boxes are what is reused")]
+    spare: Vec<Box<RawLine>>,
+}
+
+impl LineParser {
+    /// Parses a line, or returns `None` to fall back to `serde_json`. Transaction steps require `steps`.
+    pub(crate) fn read(&mut self, line: &[u8], steps: Option<&mut StepParser>) -> Option<JsonLine> {
+        let blank = || RawLine::new(Actor::Nemesis, Type::Info);
+        let mut raw = self.spare.pop().unwrap_or_else(|| Box::new(blank()));
+        *raw = blank();
+        let fields = self.read_into(&mut raw, str::from_utf8(line).ok()?, steps)?;
+        Some(JsonLine { index: fields.has(Field::Index).then_some(raw.index), rest: raw })
+    }
+
+    /// Takes back a line that is no longer needed.
+    pub(crate) fn recycle(&mut self, line: Box<RawLine>) {
+        self.spare.push(line);
+    }
+
+    /// Fills in a blank line, and returns the fields that `line` has.
+    fn read_into(
+        &mut self,
+        raw: &mut RawLine,
+        line: &str,
+        mut steps: Option<&mut StepParser>,
+    ) -> Option<FieldSet> {
+        let mut cursor = Cursor { line, at: 0 };
+        let mut fields = FieldSet::default();
+        let mut has_steps = false;
+        cursor.take(b'{')?;
+        loop {
+            let field = cursor.field()?;
+            cursor.take(b':')?;
+            fields.insert(field)?;
+            match field {
+                Field::Index => raw.index = cursor.number()?,
+                Field::Time => raw.written = Some(cursor.time()?),
+                Field::Process => raw.process = Actor::Client(Process(cursor.number()?)),
+                Field::Type => raw.kind = Type::named(cursor.text()?)?,
+                Field::F => raw.f = name_of_op(cursor.text()?),
+                Field::Key => raw.key = Some(self.keys.named(cursor.text()?)),
+                Field::Value if steps.is_some() && cursor.peek()? == b'[' => {
+                    let after_steps = steps.as_mut()?.parse::<false>(cursor.rest())?;
+                    cursor.at = line.len() - after_steps.len();
+                    has_steps = true;
+                }
+                Field::Value => raw.value = cursor.value()?,
+                Field::Result => raw.result = Some(cursor.value()?),
+                Field::Error => raw.error = Some(cursor.text()?.to_owned()),
+                Field::Node => raw.node = NodeId::named(cursor.text()?),
+                Field::Detail(name) => raw.extras.details.push((name, cursor.value()?)),
             }
-            "value" => once(&mut value, cursor.value()?)?,
-            "result" => once(&mut result, cursor.value()?)?,
-            "error" => once(&mut error, cursor.text()?.to_owned())?,
-            "node" => once(&mut node, NodeId::named(cursor.text()?))?,
-            _ => details.push((details::named(name)?, cursor.value()?)),
+            if cursor.take(b',').is_none() {
+                break;
+            }
         }
-        if cursor.take(b',').is_none() {
-            break;
+        cursor.take(b'}')?;
+
+        if has_steps {
+            if fields.has(Field::F) && raw.f != "txn" {
+                return None;
+            }
+            raw.f = Cow::Borrowed("txn");
+            raw.steps = Some(steps?.take(raw.kind));
+        }
+        let has_op = has_steps || fields.has(Field::F);
+        let is_complete = has_op && fields.has(Field::Process) && fields.has(Field::Type);
+        (is_complete && cursor.at == line.len()).then_some(fields)
+    }
+}
+
+/// A field that the fast path can read.
+#[derive(Clone, Copy)]
+enum Field {
+    Index,
+    Time,
+    Process,
+    Type,
+    F,
+    Key,
+    Value,
+    Result,
+    Error,
+    Node,
+    Detail(&'static str),
+}
+
+/// The fields of a line, as a bitset. Details aren't tracked.
+#[derive(Clone, Copy, Default)]
+struct FieldSet(u16);
+
+impl FieldSet {
+    fn has(self, field: Field) -> bool {
+        self.0 & FieldSet::bit(field) != 0
+    }
+
+    /// Adds a field. Returns `None` if it is a duplicate.
+    fn insert(&mut self, field: Field) -> Option<()> {
+        if self.has(field) {
+            return None;
+        }
+        self.0 |= FieldSet::bit(field);
+        Some(())
+    }
+
+    fn bit(field: Field) -> u16 {
+        match field {
+            Field::Index => 1,
+            Field::Time => 1 << 1,
+            Field::Process => 1 << 2,
+            Field::Type => 1 << 3,
+            Field::F => 1 << 4,
+            Field::Key => 1 << 5,
+            Field::Value => 1 << 6,
+            Field::Result => 1 << 7,
+            Field::Error => 1 << 8,
+            Field::Node => 1 << 9,
+            Field::Detail(_) => 0,
         }
     }
-    cursor.take(b'}')?;
-    if cursor.at < line.len() {
-        return None;
-    }
-    let (kind, f) = (kind?, f.or(has_steps.then_some("txn"))?);
-    if has_steps && f != "txn" {
-        return None;
-    }
-    let rest = RawLine {
-        index: 0,
-        time: 0,
-        process: process?,
-        kind,
-        f: name_of_op(f),
-        key,
-        value: value.unwrap_or(Value::Null),
-        result,
-        error,
-        node: node.flatten(),
-        written: time,
-        unknown: Vec::new(),
-        extras: Extras { details, ..Extras::default() },
-        steps: parser.filter(|_| has_steps).map(|parser| parser.take(kind)),
-        is_ambiguous: false,
-    };
-    Some(JsonLine { index, rest })
 }
 
 /// Returns an owned op name, using a static string for common names. A `String` would be allocated on a
@@ -86,15 +147,6 @@ pub(crate) fn read(
 fn name_of_op(name: &str) -> Cow<'static, str> {
     const USUAL: [&str; 8] = ["txn", "read", "write", "cas", "add", "enqueue", "dequeue", "ack"];
     USUAL.into_iter().find(|usual| *usual == name).map_or_else(|| name.to_owned().into(), Cow::Borrowed)
-}
-
-/// Sets a field. Returns `None` if it was already set.
-pub(crate) fn once<T>(field: &mut Option<T>, value: T) -> Option<()> {
-    if field.is_some() {
-        return None;
-    }
-    *field = Some(value);
-    Some(())
 }
 
 /// A position in a line. It scans bytes, because decoding characters would take most of the parser's time.
@@ -127,6 +179,25 @@ impl<'a> Cursor<'a> {
         }
         self.at += 1;
         Some(())
+    }
+
+    /// Parses a field name. Comparing with the known names is faster than searching for the closing quote.
+    #[inline]
+    fn field(&mut self) -> Option<Field> {
+        self.peek()?;
+        Some(match self.line.as_bytes().get(self.at + 1)? {
+            b'i' if self.skip(b"\"index\"") => Field::Index,
+            b't' if self.skip(b"\"time\"") => Field::Time,
+            b't' if self.skip(b"\"type\"") => Field::Type,
+            b'p' if self.skip(b"\"process\"") => Field::Process,
+            b'f' if self.skip(b"\"f\"") => Field::F,
+            b'k' if self.skip(b"\"key\"") => Field::Key,
+            b'v' if self.skip(b"\"value\"") => Field::Value,
+            b'r' if self.skip(b"\"result\"") => Field::Result,
+            b'e' if self.skip(b"\"error\"") => Field::Error,
+            b'n' if self.skip(b"\"node\"") => Field::Node,
+            _ => Field::Detail(details::named(self.text()?)?),
+        })
     }
 
     /// Parses a string that has no escapes or control characters.
@@ -190,18 +261,21 @@ impl<'a> Cursor<'a> {
     fn scalar(&mut self) -> Option<Value> {
         match self.peek()? {
             b'"' => self.text().map(Value::from),
-            b'n' => self.keyword("null").map(|()| Value::Null),
-            b't' => self.keyword("true").map(|()| Value::Bool(true)),
-            b'f' => self.keyword("false").map(|()| Value::Bool(false)),
+            b'n' if self.skip(b"null") => Some(Value::Null),
+            b't' if self.skip(b"true") => Some(Value::Bool(true)),
+            b'f' if self.skip(b"false") => Some(Value::Bool(false)),
             _ => self.number().map(Value::from),
         }
     }
 
+    /// Consumes the ASCII string `word` if it comes next, and returns whether it did.
     #[inline]
-    fn keyword(&mut self, word: &str) -> Option<()> {
-        self.rest().strip_prefix(word)?;
-        self.at += word.len();
-        Some(())
+    fn skip<const N: usize>(&mut self, word: &[u8; N]) -> bool {
+        let is_next = self.line.as_bytes()[self.at..].first_chunk() == Some(word);
+        if is_next {
+            self.at += N;
+        }
+        is_next
     }
 }
 
@@ -211,11 +285,15 @@ mod tests {
 
     /// Returns whether the fast path accepts the line. If it does, asserts that `serde_json` agrees.
     fn agrees(line: &str) -> bool {
-        let Some(JsonLine { index, rest }) = read(line.as_bytes(), &mut KeyCache::new(), None) else {
-            return false;
-        };
+        // Start with a used line that has every field, to check that none of them carries over.
+        let mut parser = LineParser::default();
+        let used = r#"{"index":7,"time":8,"process":9,"type":"fail","f":"old","key":"old","value":1,"result":2,
+            "error":"old","node":"n5","offset":3,"final?":true,"other":4}"#;
+        parser.recycle(serde_json::from_str::<JsonLine>(used).unwrap().with_index(0));
+
+        let Some(fast) = parser.read(line.as_bytes(), None) else { return false };
         let other: JsonLine = serde_json::from_str(line).unwrap_or_else(|error| panic!("{line}: {error}"));
-        assert_eq!((index, format!("{rest:?}")), (other.index, format!("{:?}", other.rest)), "{line}");
+        assert_eq!(format!("{:?}", fast.with_index(77)), format!("{:?}", other.with_index(77)), "{line}");
         true
     }
 
@@ -229,6 +307,18 @@ mod tests {
             r#"{"time": 1700000000.123456, "process":2,"type":"ok","f":"read"}"#,
         ] {
             assert!(agrees(line), "{line}");
+        }
+    }
+
+    #[test]
+    fn missing_and_duplicate_fields_fall_back_to_serde() {
+        for line in [
+            r#"{"type":"ok","f":"read"}"#,
+            r#"{"process":2,"f":"read"}"#,
+            r#"{"process":2,"type":"ok"}"#,
+            r#"{"process":2,"type":"ok","f":"read","value":null,"value":1}"#,
+        ] {
+            assert!(!agrees(line), "{line}");
         }
     }
 

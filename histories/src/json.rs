@@ -54,6 +54,30 @@ pub(crate) struct RawLine {
     pub(crate) is_ambiguous: bool,
 }
 
+impl RawLine {
+    /// Returns a line without any of the optional fields.
+    #[inline]
+    pub(crate) fn new(process: Actor, kind: Type) -> RawLine {
+        RawLine {
+            index: 0,
+            time: 0,
+            process,
+            kind,
+            f: Cow::Borrowed(""),
+            key: None,
+            value: Value::Null,
+            result: None,
+            error: None,
+            node: None,
+            written: None,
+            unknown: Vec::new(),
+            extras: Extras::default(),
+            steps: None,
+            is_ambiguous: false,
+        }
+    }
+}
+
 /// The `type` field of a history line, with Jepsen's four values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -109,12 +133,13 @@ impl Serialize for Actor {
 #[derive(Debug)]
 pub(crate) struct JsonLine {
     pub(crate) index: Option<u64>,
-    pub(crate) rest: RawLine,
+    /// The other fields. They are boxed, because a line is large and is moved many times.
+    pub(crate) rest: Box<RawLine>,
 }
 
 impl JsonLine {
     /// Returns the line with its index set, using `next` if the file gave none.
-    pub(crate) fn with_index(mut self, next: u64) -> RawLine {
+    pub(crate) fn with_index(mut self, next: u64) -> Box<RawLine> {
         self.rest.index = self.index.unwrap_or(next);
         self.rest
     }
@@ -223,7 +248,7 @@ impl<'de> Visitor<'de> for LineVisitor {
             steps: None,
             is_ambiguous: false,
         };
-        Ok(JsonLine { index, rest })
+        Ok(JsonLine { index, rest: Box::new(rest) })
     }
 }
 

@@ -18,7 +18,7 @@ pub(crate) struct Keys {
 
 impl Keys {
     pub(crate) fn new() -> Keys {
-        Keys { all: Arc::default(), recent: KeyCache::new() }
+        Keys { all: Arc::default(), recent: KeyCache::default() }
     }
 
     /// Returns the key with this name, and interns it if it is new.
@@ -40,11 +40,13 @@ impl Keys {
 #[derive(Clone, Debug)]
 pub(crate) struct KeyCache(Vec<Option<Key>>);
 
-impl KeyCache {
-    pub(crate) fn new() -> KeyCache {
+impl Default for KeyCache {
+    fn default() -> KeyCache {
         KeyCache(vec![None; CACHE_SIZE])
     }
+}
 
+impl KeyCache {
     /// Returns a key with this name. Allocates only if the name isn't in the cache.
     pub(crate) fn named(&mut self, name: &str) -> Key {
         self.get_or_create(name, || Key::new(name))

@@ -352,11 +352,10 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
     }
 
     fn read_line(&mut self) -> Result<Option<Line<O, O::Ret>>, Flaw> {
-        // Borrow the line because it is expensive to move.
-        match &mut self.records.next(self.rules.next())? {
-            Some(raw) => self.interpret(raw).map(Some),
-            None => Ok(None),
-        }
+        let Some(mut raw) = self.records.next(self.rules.next())? else { return Ok(None) };
+        let line = self.interpret(&mut raw).map(Some);
+        self.records.recycle(raw);
+        line
     }
 
     fn interpret(&mut self, raw: &mut RawLine) -> Result<Line<O, O::Ret>, Flaw> {

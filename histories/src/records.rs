@@ -9,6 +9,8 @@ use serde::de::IgnoredAny;
 
 use crate::ahead::Ahead;
 use crate::attempt::Torn;
+use crate::flat_edn;
+use crate::flat_json::LineParser;
 use crate::flat_steps::StepParser;
 use crate::formats::detect::Format;
 use crate::formats::edn::Edn;
@@ -20,10 +22,8 @@ use crate::formats::porcupine_kv;
 use crate::formats::reading::Reading;
 use crate::input::Input;
 use crate::json::{self, Actor, JsonLine, RawLine};
-use crate::keys::KeyCache;
 use crate::lines::{MAX_LINE_BYTES, read_line};
 use crate::reader::Flaw;
-use crate::{flat_edn, flat_json};
 
 /// Yields the fields of each line of a history.
 #[derive(Debug)]
@@ -31,7 +31,6 @@ pub(crate) struct Records<R> {
     from: Source<R>,
     format: Format,
     reading: Option<Reading>,
-    keys: KeyCache,
     /// The fast-path step parser, if the ops are transactions.
     pub(crate) parser: Option<StepParser>,
     /// The number of the last line read, from 1.
@@ -71,7 +70,6 @@ impl<R: BufRead> Records<R> {
             from,
             format,
             reading: None,
-            keys: KeyCache::new(),
             parser: None,
             line: 0,
             column: None,
@@ -125,7 +123,7 @@ impl<R: BufRead> Records<R> {
     }
 
     /// Reads the fields of the next line, using `next` as the index if the line has none.
-    pub(crate) fn next(&mut self, next: u64) -> Result<Option<RawLine>, Flaw> {
+    pub(crate) fn next(&mut self, next: u64) -> Result<Option<Box<RawLine>>, Flaw> {
         self.column = None;
         let mut found = match &self.from {
             Source::Lines { .. } => self.next_line(next),
@@ -145,8 +143,17 @@ impl<R: BufRead> Records<R> {
         found
     }
 
+    /// Takes back a line from [`Records::next`], so that a later line can reuse its allocation.
+    pub(crate) fn recycle(&mut self, line: Box<RawLine>) {
+        if let Source::Lines { ahead, .. } = &mut self.from
+            && self.format == Format::JsonLines
+        {
+            ahead.parser().recycle(line);
+        }
+    }
+
     /// Reads the next record, skipping blank and unrelated lines.
-    fn next_line(&mut self, next: u64) -> Result<Option<RawLine>, Flaw> {
+    fn next_line(&mut self, next: u64) -> Result<Option<Box<RawLine>>, Flaw> {
         let first = self.line == 0;
         loop {
             let Source::Lines { from, bytes, ahead, .. } = &mut self.from else { return Ok(None) };
@@ -156,7 +163,8 @@ impl<R: BufRead> Records<R> {
                 match line {
                     Ok(None) => continue,
                     Ok(Some(line)) => return Ok(Some(line.with_index(next))),
-                    Err((column, flaw)) => {
+                    Err(error) => {
+                        let (column, flaw) = *error;
                         self.column = column;
                         return Err(flaw);
                     }
@@ -183,23 +191,25 @@ impl<R: BufRead> Records<R> {
 
     /// Decodes the line that was just read. Returns `None` for a log line without an op, or for a truncated
     /// last line.
-    fn decode_line(&mut self, next: u64) -> Result<Option<RawLine>, Flaw> {
+    fn decode_line(&mut self, next: u64) -> Result<Option<Box<RawLine>>, Flaw> {
         let (format, reading) = (self.format, self.reading);
-        let Source::Lines { bytes, log, .. } = &mut self.from else { return Ok(None) };
+        let Source::Lines { bytes, log, ahead, .. } = &mut self.from else { return Ok(None) };
         let ended = bytes.last() == Some(&b'\n');
         let foreign = |why| (None, Flaw::Foreign { format, why });
         let text = || str::from_utf8(bytes).map_err(|_| NotALine::NotText);
         let decoded = match format {
             _ if bytes.len() > MAX_LINE_BYTES => return Err(foreign(NotALine::TooLong).1),
-            Format::JsonLines => decode_json(bytes, &mut self.keys, self.parser.as_mut())
+            Format::JsonLines => decode_json(bytes, ahead.parser(), self.parser.as_mut())
                 .map(|line| Some(line.with_index(next))),
-            Format::PorcupineKv => {
-                text().and_then(porcupine_kv::read).map(|found| Some(found.at(next))).map_err(foreign)
-            }
+            Format::PorcupineKv => text()
+                .and_then(porcupine_kv::read)
+                .map(|found| Some(Box::new(found.at(next))))
+                .map_err(foreign),
             // `JepsenEdn` never gets here, because `next_map` reads it as a stream of maps.
-            Format::JepsenLog | Format::JepsenEdn => {
-                text().and_then(|line| log.read(line, next, reading)).map_err(foreign)
-            }
+            Format::JepsenLog | Format::JepsenEdn => text()
+                .and_then(|line| log.read(line, next, reading))
+                .map(|raw| raw.map(Box::new))
+                .map_err(foreign),
         };
         match decoded {
             Ok(raw) => {
@@ -224,7 +234,7 @@ impl<R: BufRead> Records<R> {
         }
     }
 
-    fn next_object(&mut self, next: u64) -> Result<Option<RawLine>, Flaw> {
+    fn next_object(&mut self, next: u64) -> Result<Option<Box<RawLine>>, Flaw> {
         let Source::Json(from) = &mut self.from else { return Ok(None) };
         let found = from.next_with(parse_json);
         let torn = from.torn();
@@ -232,14 +242,14 @@ impl<R: BufRead> Records<R> {
         Ok(line.map(|line| line.with_index(next)))
     }
 
-    fn next_map(&mut self, next: u64) -> Result<Option<RawLine>, Flaw> {
+    fn next_map(&mut self, next: u64) -> Result<Option<Box<RawLine>>, Flaw> {
         let reading = self.reading();
         let Source::Edn { from, decoder } = &mut self.from else { return Ok(None) };
         let found = from.next_with(|text| {
             let quick = self.parser.as_mut().and_then(|parser| flat_edn::read(text, parser));
             match quick.and_then(|map| decoder.read_txn(map, next)) {
-                Some(raw) => Ok(Some(Ok(raw))),
-                None => Ok(parse_edn(text)?.map(|datum| decoder.read(datum, next, reading))),
+                Some(raw) => Ok(Some(Ok(Box::new(raw)))),
+                None => Ok(parse_edn(text)?.map(|datum| decoder.read(datum, next, reading).map(Box::new))),
             }
         });
         let torn = from.torn();
@@ -301,14 +311,14 @@ fn is_complete(format: Format, line: &[u8]) -> bool {
 /// Parses a JSON line. An error includes the column.
 pub(crate) fn decode_json(
     line: &[u8],
-    keys: &mut KeyCache,
-    parser: Option<&mut StepParser>,
+    parser: &mut LineParser,
+    steps: Option<&mut StepParser>,
 ) -> Result<JsonLine, (Option<u64>, Flaw)> {
     // Strip the newline so that serde reports a column on this line. Also strip a trailing comma, which is
     // left when lines are copied out of an array.
     let line = line.trim_ascii_end();
     let line = line.strip_suffix(b",").unwrap_or(line);
-    if let Some(line) = flat_json::read(line, keys, parser) {
+    if let Some(line) = parser.read(line, steps) {
         return Ok(line);
     }
     serde_json::from_slice(line).map_err(|error| {

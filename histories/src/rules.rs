@@ -9,7 +9,7 @@
 //! - A process is never reused after an `info`. Its op may still take effect, so a later op of the same
 //!   process would be incorrectly ordered after it.
 
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
 
 use crate::names::Process;
 
@@ -88,9 +88,9 @@ pub enum Breach {
 pub(crate) struct Rules<T> {
     next: u64,
     time: u64,
-    /// Each process's open op. The ops are boxed, because the map moves its values on insertion and removal.
-    open: BTreeMap<Process, Box<Open<T>>>,
-    retired: BTreeMap<Process, u64>,
+    /// Each process's open op.
+    open: FxHashMap<Process, Open<T>>,
+    retired: FxHashMap<Process, u64>,
 }
 
 /// An open op.
@@ -104,7 +104,7 @@ pub(crate) struct Open<T> {
 
 impl<T> Rules<T> {
     pub(crate) fn new() -> Rules<T> {
-        Rules { next: 0, time: 0, open: BTreeMap::new(), retired: BTreeMap::new() }
+        Rules { next: 0, time: 0, open: FxHashMap::default(), retired: FxHashMap::default() }
     }
 
     /// The expected index of the next line.
@@ -168,7 +168,7 @@ impl<T> Rules<T> {
 
     /// Records an invocation.
     pub(crate) fn began(&mut self, index: u64, process: Process, data: T) {
-        self.open.insert(process, Box::new(Open { index, data }));
+        self.open.insert(process, Open { index, data });
     }
 
     /// Records a completion. An `info` also retires the process.

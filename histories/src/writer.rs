@@ -165,23 +165,8 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
     }
 
     fn blank(&self, time: u64, process: Process, kind: Type) -> RawLine {
-        RawLine {
-            index: self.rules.next(),
-            time,
-            process: Actor::Client(process),
-            kind,
-            f: Cow::default(),
-            key: None,
-            value: serde_json::Value::Null,
-            result: None,
-            error: None,
-            node: None,
-            written: None,
-            unknown: Vec::new(),
-            extras: self.extras.clone(),
-            steps: None,
-            is_ambiguous: false,
-        }
+        let line = RawLine::new(Actor::Client(process), kind);
+        RawLine { index: self.rules.next(), time, extras: self.extras.clone(), ..line }
     }
 
     /// Writes the line from a single buffer, so that only an interrupted write can truncate it.

@@ -68,8 +68,7 @@ const PIECES: [&str; 28] = [
 fn common_lines_take_the_fast_path() {
     let mut parser = StepParser::new(Keys::new());
     for line in JSON.lines() {
-        let line =
-            flat_json::read(line.as_bytes(), &mut crate::keys::KeyCache::new(), Some(&mut parser)).unwrap();
+        let line = flat_json::LineParser::default().read(line.as_bytes(), Some(&mut parser)).unwrap();
         let Steps { txn, reads } = line.rest.steps.unwrap();
         assert_eq!((txn.0.capacity(), reads.0.capacity()), (txn.0.len(), reads.0.len()));
     }

@@ -5,7 +5,6 @@
 
 use serde_json::Value;
 
-use crate::details::Extras;
 use crate::formats::edn::{Edn, NotEdn};
 use crate::json::{Actor, RawLine, Type};
 use crate::names::{Key, Process};
@@ -52,24 +51,8 @@ impl LineFields {
     /// Converts the fields to a line with the given index and no timestamp.
     pub(crate) fn at(self, index: u64) -> RawLine {
         let LineFields { process, kind, f, key, value, result, error, unknown, is_ambiguous } = self;
-        let (node, written, steps) = (None, None, None);
-        RawLine {
-            index,
-            time: 0,
-            process,
-            kind,
-            f: f.into(),
-            key,
-            value,
-            result,
-            error,
-            node,
-            written,
-            unknown,
-            extras: Extras::default(),
-            steps,
-            is_ambiguous,
-        }
+        let line = RawLine::new(process, kind);
+        RawLine { index, f: f.into(), key, value, result, error, unknown, is_ambiguous, ..line }
     }
 }
 

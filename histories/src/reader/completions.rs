@@ -31,7 +31,7 @@ impl<R: BufRead> Reader<R, Txn> {
                 }
                 lacks_processes |= self.records.lacks_process();
             }
-            self.add_completion(raw, &mut pairing).map_err(|what| self.error(what))?;
+            self.add_completion(*raw, &mut pairing).map_err(|what| self.error(what))?;
         }
         let mut history = History { torn: self.torn(), ..pairing.finish() };
         // Without process IDs there is no session order, so give each transaction its own process.
