@@ -64,7 +64,10 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
         let began = Instant::now();
         let (mut case, exit) = match check_files(files, args, &budget) {
             Ok(checked) => {
-                objects.push(report::object(&name, &checked));
+                // The object includes the whole linearization, so build it only if it will be printed.
+                if args.output.json {
+                    objects.push(report::object(&name, &checked));
+                }
                 args.output
                     .print_summary(&report::details(&checked), &report::terminal_summary(&name, &checked))?;
                 let reason = checked.reason().filter(|_| checked.verdict() != engine::Verdict::Valid);
@@ -89,7 +92,10 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
         } else {
             cases.iter().map(|case| case.verdict).max()
         };
-        render::json(&json!({ "verdict": verdict, "files": objects, "error": error }))?;
+        let mut result = json!({ "verdict": verdict, "files": null, "error": error });
+        // `json!` would copy the objects.
+        result["files"] = objects.into();
+        render::json(&result)?;
     }
     args.output.report("harness check", cases, Ok(worst))
 }
