@@ -36,6 +36,8 @@ use crate::settings::plan::Plan;
 const DATA: usize = 256;
 /// The number of event streams that the appends are spread over.
 const STREAMS: u64 = 1000;
+/// The number of event IDs that are reserved for each turn. The store would treat a reused ID as a retry.
+const IDS_PER_TURN: u64 = 1 << 40;
 
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
@@ -144,16 +146,21 @@ pub fn bench<'a>(
         for load in LOADS {
             progress(&load.to_string());
             let (mut own, mut others, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
-            for _ in 0..bench.rounds {
-                let speed = append(store, load, bench.turn, &mut first).await.map_err(failed)?;
+            for round in 0..bench.rounds {
+                let redis_turn = async || {
+                    let Some((_, address)) = &peer else { return Ok(None) };
+                    let speed = on_worker(add(*address, load, bench.turn)).await;
+                    speed.map(Some).map_err(|source| Error::Machine { what: "a connection to Redis", source })
+                };
+                // Alternate which system goes first, because a turn leaves background work behind.
+                let is_redis_first = round % 2 == 1;
+                let before = if is_redis_first { redis_turn().await? } else { None };
+                let speed = on_worker(append(store, load, bench.turn, first)).await.map_err(failed)?;
+                first += IDS_PER_TURN;
+                let other = if is_redis_first { before } else { redis_turn().await? };
                 own.push(speed);
-                if let Some((_, address)) = &peer {
-                    let other = add(*address, load, bench.turn).await;
-                    let other =
-                        other.map_err(|source| Error::Machine { what: "a connection to Redis", source })?;
-                    others.push(other);
-                    ratios.push(speed / other);
-                }
+                others.extend(other);
+                ratios.extend(other.map(|other| speed / other));
             }
             let (redis, ratio) = (median(others), median(ratios));
             rows.push(Row { load: load.to_string(), event_store: median(own).unwrap_or(0.0), redis, ratio });
@@ -161,7 +168,7 @@ pub fn bench<'a>(
         progress("reading all events");
         let mut speeds = Vec::new();
         for _ in 0..bench.rounds {
-            speeds.push(read(store).await.map_err(failed)?);
+            speeds.push(on_worker(read(store)).await.map_err(failed)?);
         }
         let event_store = median(speeds).unwrap_or(0.0);
         rows.push(Row { load: "reading all events".to_owned(), event_store, redis: None, ratio: None });
@@ -170,6 +177,12 @@ pub fn bench<'a>(
         }
         Ok(Table { nodes: bench.nodes, rows })
     })
+}
+
+/// Runs a client on the runtime's worker thread, which also serves its sockets. On another thread, each
+/// response would cost a wakeup, and the client would take CPU time from the server.
+async fn on_worker<T: Send + 'static>(client: impl Future<Output = T> + Send + 'static) -> T {
+    tokio::spawn(client).await.expect("a client doesn't panic")
 }
 
 fn id(number: u64) -> Uuid {
@@ -200,12 +213,12 @@ fn request(load: Load, first: u64, data: &Bytes) -> BatchAppendReq {
 
 /// Appends over a single streaming call for the duration `turn`, and returns the acknowledged events per
 /// second. `first` is the ID of the next event.
-async fn append(address: SocketAddr, load: Load, turn: Duration, first: &mut u64) -> Result<f64, String> {
+async fn append(address: SocketAddr, load: Load, turn: Duration, mut first: u64) -> Result<f64, String> {
     let data = Bytes::from(vec![b'1'; DATA]);
     let (requests, sent) = mpsc::channel(load.open);
     let mut next = async || {
-        let request = request(load, *first, &data);
-        *first += load.events;
+        let request = request(load, first, &data);
+        first += load.events;
         requests.send(request).await.map_err(|_| "the call has ended".to_owned())
     };
     for _ in 0..load.open {
