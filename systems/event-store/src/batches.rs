@@ -92,8 +92,9 @@ async fn answer(caller: &Caller, writer: &Writer, redirect: &Redirect, (batch, p
     place.send(answer);
 }
 
-/// An append with its response slot and its memory reservation.
-type Ready = (Batch, mpsc::OwnedPermit<Answer>, Option<tokio::sync::OwnedSemaphorePermit>);
+/// An append with its response slot and its memory reservation. The batch is boxed, because each nested
+/// future would otherwise hold a copy.
+type Ready = (Box<Batch>, mpsc::OwnedPermit<Answer>, Option<tokio::sync::OwnedSemaphorePermit>);
 
 /// The state for reading the request stream of one `BatchAppend` call.
 struct Call {
@@ -124,7 +125,7 @@ impl Call {
         loop {
             let message = collected.share.wait(messages.message()).await?;
             let Some(message) = message.map_err(|why| received(why, writer.most))? else { return Ok(None) };
-            let Some(mut batch) = collected.add(message)? else { continue };
+            let Some(mut batch) = collected.add(message)?.map(Box::new) else { continue };
             // Preparing a metadata write can wait for the cluster. Finish it before reading the next append,
             // which could otherwise overtake this append.
             if batch.rejection.is_none() {
@@ -167,10 +168,10 @@ fn late(why: &str) -> Error {
 /// Fails without appending if no leader is known. This must end the call, because clients don't try another
 /// node if the error is inside a response. An invalid login also ends the call, because clients only send
 /// credentials when they open one.
-async fn append(caller: &Caller, writer: &Writer, batch: Batch) -> Answer {
+async fn append(caller: &Caller, writer: &Writer, mut batch: Box<Batch>) -> Answer {
     use batch_append_resp::ExpectedStreamPosition as Echo;
     use batch_append_resp::success::{CurrentRevisionOption, PositionOption};
-    let options = batch.options.unwrap_or_default();
+    let mut options = batch.options.take().unwrap_or_default();
     let expected = expected!(
         options.expected_stream_position,
         batch_append_req::options::ExpectedStreamPosition,
@@ -188,14 +189,14 @@ async fn append(caller: &Caller, writer: &Writer, batch: Batch) -> Answer {
     let name = name.filter(|name| name.len() <= LONGEST_NAME);
     let name = name.map_or_else(Bytes::new, |name| Bytes::copy_from_slice(name));
     let done = async {
-        if let Some(rejection) = batch.rejection {
+        if let Some(rejection) = batch.rejection.take() {
             return Err(rejection);
         }
         let expected = expected?;
-        let stream = convert::stream_name(options.stream_identifier.as_ref())?;
+        let stream = convert::stream_name(options.stream_identifier.take().as_ref())?;
         writer.outputs.check_client(&stream)?;
         let mut events = Vec::with_capacity(batch.sent.len());
-        for sent in batch.sent {
+        for sent in std::mem::take(&mut batch.sent) {
             events.push(convert::new_event(sent)?);
         }
         let appended = pin!(writer.append_prepared(caller, stream, expected, events));

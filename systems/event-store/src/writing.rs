@@ -272,25 +272,24 @@ impl Writer {
         checks: Vec<(Bytes, Expected)>,
     ) -> Result<Place, Error> {
         let expected = write.expected;
+        let count = write.events.len();
         let append = Append { writes: vec![write], checks };
         append.check(most)?;
-        let command = Command::Append(append);
-        let Command::Append(append) = &command else { unreachable!("the command was just built") };
-        let encoded = if self.bugs.has(Bug::ExpectationBeforeLog) {
-            match Box::pin(self.check_before_log(append.clone())).await? {
-                Ok(unconditional) => self.encode(&Command::Append(unconditional)).await?,
-                Err(refusal) => return Box::pin(self.resolve_retry(append, refusal, expected)).await,
-            }
+        // Keep only the encoded command. The events are slices of the connection's receive buffer, which
+        // can't be reused until they are dropped.
+        let command = self.encode(&Command::Append(append)).await?;
+        let reply = if self.bugs.has(Bug::ExpectationBeforeLog) {
+            Box::pin(self.check_before_log(caller, &command)).await?
         } else {
-            self.encode(&command).await?
+            self.propose(caller, command.clone()).await?
         };
-        match self.propose(caller, encoded).await? {
+        match reply {
             Reply::Done { revisions, position } => {
-                self.figures.add(Metric::Appended, append.writes[0].events.len());
+                self.figures.add(Metric::Appended, count);
                 Ok((revisions.first().copied().flatten(), position))
             }
             Reply::Refused(refusal) => {
-                let found = Box::pin(self.resolve_retry(append, refusal, expected)).await;
+                let found = Box::pin(self.resolve_retry(&command, refusal, expected)).await;
                 self.figures.add(Metric::Refused, usize::from(matches!(found, Err(Error::Refused(..)))));
                 found
             }
@@ -298,12 +297,16 @@ impl Writer {
         }
     }
 
-    /// Implements `Bug::ExpectationBeforeLog`: checks the expectations against this node's view, and returns
+    /// Implements `Bug::ExpectationBeforeLog`: checks the expectations against this node's view, and proposes
     /// the append without them.
-    async fn check_before_log(&self, append: Append) -> Result<Result<Append, Refusal>, Error> {
-        match answered(Box::pin(self.handle.stale(())).await)? {
-            Reply::View(view) => Ok(append.checked_before_log(&view)),
-            other => Err(unexpected_reply(&other)),
+    async fn check_before_log(&self, caller: &Caller, command: &Bytes) -> Result<Reply, Error> {
+        let view = match answered(self.handle.stale(()).await)? {
+            Reply::View(view) => view,
+            other => return Err(unexpected_reply(&other)),
+        };
+        match decode_append(command).checked_before_log(&view) {
+            Ok(append) => self.propose(caller, self.encode(&Command::Append(append)).await?).await,
+            Err(refusal) => Ok(Reply::Refused(refusal)),
         }
     }
 
@@ -311,18 +314,19 @@ impl Writer {
     /// result.
     async fn resolve_retry(
         &self,
-        append: &Append,
+        command: &Bytes,
         refusal: Refusal,
         expected: Expected,
     ) -> Result<Place, Error> {
+        let write = decode_append(command).writes.swap_remove(0);
         if let Refusal::Unexpected { ref stream, since, last: Some(_) } = refusal
-            && *stream == append.writes[0].stream
+            && *stream == write.stream
             && matches!(expected, Expected::Exactly(_) | Expected::NoStream)
         {
             let Reply::View(view) = answered(self.handle.read(()).await)? else {
                 return Err(Error::Refused(refusal, expected));
             };
-            let mut look = FindEarlierAttempt { view, write: append.writes[0].clone(), since };
+            let mut look = FindEarlierAttempt { view, write, since };
             if let Some((revision, position)) = self.shelf.read(&mut look).await? {
                 return Ok((Some(revision), position));
             }
@@ -441,4 +445,12 @@ mod tests {
         assert_eq!(view.state(b"a"), State::Deleted(0));
         assert_eq!(unchanged_metadata(&view, b"b"), None);
     }
+}
+
+/// Decodes an append that this node has encoded.
+fn decode_append(command: &Bytes) -> Append {
+    let Ok(Command::Append(append)) = Command::decode(command.clone()) else {
+        unreachable!("the command is an encoded append")
+    };
+    append
 }

@@ -56,13 +56,18 @@ pub(crate) fn take(from: &mut Bytes, length: usize) -> Result<Bytes, Malformed> 
     if from.len() < length { Err(Malformed::Short) } else { Ok(from.split_to(length)) }
 }
 
-/// Reads a list, decoding each item with `get`. The length may be corrupt, so nothing is preallocated.
+/// Reads a list, decoding each item with `get`.
 pub(crate) fn get_list<T>(
     from: &mut Bytes,
     get: impl Fn(&mut Bytes) -> Result<T, Malformed>,
 ) -> Result<Vec<T>, Malformed> {
     let length = from.try_get_u32_le()?;
-    (0..length).map(|_| get(from)).collect()
+    // The length may be corrupt, so limit the preallocation.
+    let mut items = Vec::with_capacity(length.min(256) as usize);
+    for _ in 0..length {
+        items.push(get(from)?);
+    }
+    Ok(items)
 }
 
 pub(crate) fn put_list<T>(items: &[T], out: &mut Vec<u8>, put: impl Fn(&T, &mut Vec<u8>)) {

@@ -14,7 +14,7 @@
 //! - Level 3: commands with a caller, and changes to users.
 //! - Level 4: enabling the [`delete_guard`].
 
-use bytes::{Buf as _, BufMut as _, Bytes};
+use bytes::{Buf, BufMut as _, Bytes};
 
 use crate::access::{self, Caller};
 use crate::append::{Append, Write};
@@ -135,27 +135,28 @@ pub(crate) fn get_event(from: &mut Bytes) -> Result<NewEvent, Malformed> {
 
 /// Checks a list of events as [`get_event`] does, but returns none of them.
 fn skip_events(from: &mut Bytes) -> Result<Vec<NewEvent>, Malformed> {
-    for _ in 0..from.try_get_u32_le()? {
-        get_id(from)?;
-        get_flag(from)?;
-        // Skip the event's type, metadata and data, whose length prefixes have 2, 4 and 4 bytes.
-        for length_bytes in [2, 4, 4] {
-            match usize::try_from(from.try_get_uint_le(length_bytes)?) {
-                Ok(length) if length <= from.len() => from.advance(length),
-                _ => return Err(Malformed::Short),
-            }
+    // A slice is much faster to advance than `Bytes`.
+    let mut rest = &from[..];
+    for _ in 0..rest.try_get_u32_le()? {
+        get_id(&mut rest)?;
+        get_flag(&mut rest)?;
+        let type_length = rest.try_get_u16_le()?;
+        rest = rest.get(type_length.into()..).ok_or(Malformed::Short)?;
+        // Skip the metadata and the data.
+        for _ in 0..2 {
+            let length = rest.try_get_u32_le()?;
+            rest = rest.get(length as usize..).ok_or(Malformed::Short)?;
         }
     }
+    from.advance(from.len() - rest.len());
     Ok(Vec::new())
 }
 
-fn get_id(from: &mut Bytes) -> Result<EventId, Malformed> {
-    let mut id = EventId::default();
-    from.try_copy_to_slice(&mut id.0)?;
-    Ok(id)
+fn get_id(from: &mut impl Buf) -> Result<EventId, Malformed> {
+    Ok(EventId(from.try_get_u128_le()?.to_le_bytes()))
 }
 
-fn get_flag(from: &mut Bytes) -> Result<bool, Malformed> {
+fn get_flag(from: &mut impl Buf) -> Result<bool, Malformed> {
     match from.try_get_u8()? {
         0 => Ok(false),
         1 => Ok(true),

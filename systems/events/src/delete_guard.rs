@@ -16,7 +16,7 @@ use bytes::{BufMut as _, Bytes};
 use crate::command::{ENABLE_DELETE_GUARD, begin};
 use crate::event::Event;
 use crate::expected::State;
-use crate::metadata::{Rules, described};
+use crate::metadata::Rules;
 use crate::store::{Store, TOMBSTONE};
 use crate::view::View;
 
@@ -70,21 +70,20 @@ impl View {
 }
 
 impl Store {
-    /// Adds an event. If the event is metadata that would undo a delete, its `$tb` is raised first.
-    pub(crate) fn add_guarded(&mut self, mut event: Event) {
-        let Some(subject) = described(&event.stream) else { return self.add(&event) };
+    /// Adds an event to the metadata stream of `subject`. If it would undo a delete, its `$tb` is raised first.
+    pub(crate) fn add_metadata(&mut self, subject: &[u8], mut event: Event) {
         if !is_enabled(&self.view) || !would_undelete(&self.view, subject, &event.sent.data) {
-            return self.add(&event);
+            return self.add(&[event]);
         }
         let metadata = Rules::of(&event.sent.data).truncated(self.view.hidden_by_delete(subject));
         if event.sent.kind == TOMBSTONE {
             // Tombstoning a metadata stream removes the metadata. A tombstone has no data in which to record
             // `$tb`, so set `$tb` directly in the stream's rules.
-            self.add(&event);
+            self.add(&[event]);
             self.view.rules.insert(Bytes::copy_from_slice(subject), Rules::of(&metadata));
         } else {
             event.sent.data = metadata;
-            self.add(&event);
+            self.add(&[event]);
         }
     }
 }

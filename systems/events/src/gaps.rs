@@ -71,7 +71,7 @@ impl Store {
         };
         let revision = self.view.revision(STREAM).map_or(0, |last| last + 1);
         let stream = Bytes::from_static(STREAM);
-        self.add(&Event { position: after, revision, stamp, stream, is_last: true, sent });
+        self.add(&[Event { position: after, revision, stamp, stream, is_last: true, sent }]);
         Ok(after)
     }
 }

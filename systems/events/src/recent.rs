@@ -7,9 +7,10 @@
 //! here.
 
 use std::collections::VecDeque;
-use std::collections::hash_map::Entry;
+use std::hash::BuildHasher as _;
 
-use rustc_hash::FxHashMap;
+use hashbrown::HashTable;
+use rustc_hash::FxBuildHasher;
 
 use crate::event::{Event, EventId};
 
@@ -21,12 +22,24 @@ const MAX_EVENTS: usize = 100_000;
 pub(crate) type Key = (EventId, u64);
 
 /// The locations of the most recent events, indexed by stream and event ID.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Recent {
     /// The tracked events, oldest first.
     order: VecDeque<(Key, Place)>,
-    places: FxHashMap<Key, Place>,
+    /// The sequence number of the oldest tracked event. Sequence numbers wrap around.
+    first: u32,
+    /// The sequence number of each key's newest event. The table holds no keys, so it fits in the CPU cache.
+    newest: HashTable<u32>,
 }
+
+/// Ignores the sequence numbers, which start over when a node restores a snapshot.
+impl PartialEq for Recent {
+    fn eq(&self, other: &Recent) -> bool {
+        self.order == other.order
+    }
+}
+
+impl Eq for Recent {}
 
 /// The location of an event: its revision in its stream, and its position in `$all`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -44,7 +57,10 @@ pub(crate) fn hash(name: &[u8]) -> u64 {
 impl Recent {
     /// Looks up an event by the hash of its stream's name and by its ID.
     pub(crate) fn place(&self, stream: u64, id: EventId) -> Option<Place> {
-        self.places.get(&(id, stream)).copied()
+        let key = (id, stream);
+        let event = |number: &u32| &self.order[number.wrapping_sub(self.first) as usize];
+        let number = self.newest.find(FxBuildHasher.hash_one(key), |number| event(number).0 == key)?;
+        Some(event(number).1)
     }
 
     /// True if `ids` are the IDs of consecutive events in this stream, ending with the event at `last`.
@@ -67,15 +83,28 @@ impl Recent {
 
     /// Adds the newest event, and evicts the oldest event if the limit is exceeded.
     pub(crate) fn put(&mut self, key: Key, place: Place) {
-        self.places.insert(key, place);
+        let count = u32::try_from(self.order.len()).expect("at most MAX_EVENTS are tracked");
+        let key_of = |number: &u32| self.order[number.wrapping_sub(self.first) as usize].0;
+        let entry = self.newest.entry(
+            FxBuildHasher.hash_one(key),
+            |number| key_of(number) == key,
+            |number| FxBuildHasher.hash_one(key_of(number)),
+        );
+        entry.insert(self.first.wrapping_add(count));
         self.order.push_back((key, place));
-        if self.order.len() > MAX_EVENTS
-            && let Some((old, place)) = self.order.pop_front()
-            && let Entry::Occupied(known) = self.places.entry(old)
-            && *known.get() == place
-        {
-            known.remove();
+        if self.order.len() > MAX_EVENTS {
+            self.evict_oldest();
         }
+    }
+
+    fn evict_oldest(&mut self) {
+        let Some((key, _)) = self.order.pop_front() else { return };
+        // The table has no entry for this event if a newer event has the same key.
+        if let Ok(entry) = self.newest.find_entry(FxBuildHasher.hash_one(key), |number| *number == self.first)
+        {
+            entry.remove();
+        }
+        self.first = self.first.wrapping_add(1);
     }
 
     /// Returns all tracked events, oldest first.
@@ -87,6 +116,21 @@ impl Recent {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_newest_events_are_found_after_numbers_wrap_around() {
+        let id = |number: u64| EventId(u128::from(number).to_be_bytes());
+        let mut recent = Recent { first: u32::MAX - 5, ..Recent::default() };
+        let count = MAX_EVENTS as u64 + 10;
+        for position in 0..count {
+            // ID 3 is used twice, and only its first event is evicted.
+            let number = if position == 50 { 3 } else { position };
+            recent.put((id(number), 7), Place { revision: 0, position });
+        }
+        let found = [3, 9, 10, count - 1].map(|number| Some(recent.place(7, id(number))?.position));
+        assert_eq!(found, [Some(50), None, Some(10), Some(count - 1)]);
+        assert_eq!(recent.newest.len(), MAX_EVENTS);
+    }
 
     #[test]
     fn hash_stays_the_same() {

@@ -127,7 +127,14 @@ impl Scavenge {
             };
             // Reuse the last event's timestamp instead of the local clock. Timestamps never decrease, so a
             // clock that runs ahead would skew all later events.
-            self.new.add(&Event { position, revision, stamp: self.last_stamp, stream, is_last: true, sent });
+            self.new.add(&[Event {
+                position,
+                revision,
+                stamp: self.last_stamp,
+                stream,
+                is_last: true,
+                sent,
+            }]);
         }
         self.new
     }

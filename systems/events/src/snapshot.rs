@@ -255,7 +255,7 @@ fn thaw_version_1(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Malf
             if event.position != store.view.position() + 1 || event.revision != next {
                 return Err(Malformed::Unknown("place for one of its events"));
             }
-            store.add(&event);
+            store.add(&[event]);
         }
     }
     Ok(store)

@@ -26,7 +26,7 @@ use crate::command::{AnyCommand, Command, Delete, Logged};
 use crate::delete_guard;
 use crate::event::{Event, EventId, NewEvent};
 use crate::expected::{Expected, State};
-use crate::metadata::{DELETED, METADATA_TYPE, Rules, describing};
+use crate::metadata::{DELETED, METADATA_TYPE, Rules, described, describing};
 use crate::multi_append::MultiAppend;
 use crate::recent::{Place, Recent, hash};
 use crate::reply::{Refusal, Reply};
@@ -212,17 +212,20 @@ impl Store {
         let all: usize = writes.iter().map(|write| write.events.len()).sum();
         let mut left = all;
         let mut revisions = Vec::with_capacity(writes.len());
-        for Write { stream, events, .. } in writes {
-            if !events.is_empty() {
-                self.reopen(entry, &stream);
+        for Write { stream, mut events, .. } in writes {
+            if events.is_empty() {
+                revisions.push(self.view.state(&stream).last());
+                continue;
             }
-            for sent in events {
-                left -= 1;
-                if left == 0 && all > 1 && self.view.bugs.has(Bug::SplitAppendVisible) {
-                    self.local.keep_view(&self.view);
-                }
-                self.add_next(entry, stream.clone(), sent, left == 0);
+            self.reopen(entry, &stream);
+            left -= events.len();
+            if left == 0 && all > 1 && self.view.bugs.has(Bug::SplitAppendVisible) {
+                let last = events.split_off(events.len() - 1);
+                self.add_next(entry, &stream, events, false);
+                self.local.keep_view(&self.view);
+                events = last;
             }
+            self.add_next(entry, &stream, events, left == 0);
             revisions.push(self.view.state(&stream).last());
         }
         Ok(Reply::Done { revisions, position: self.view.position() })
@@ -231,7 +234,10 @@ impl Store {
     /// Reopens a soft-deleted stream by replacing the deletion marker in its metadata. If the marker stayed,
     /// a client that read the metadata and wrote it back would delete the stream again.
     fn reopen(&mut self, entry: &Entry, stream: &Bytes) {
-        if let State::Deleted(last) = self.view.state(stream) {
+        // Few streams have metadata, so looking there first usually saves a search of all streams.
+        if self.view.rules(stream).is_some()
+            && let State::Deleted(last) = self.view.state(stream)
+        {
             self.truncate(entry, stream, last + 1, None, false);
         }
     }
@@ -261,7 +267,7 @@ impl Store {
         }
         let count = append.events.len();
         for (number, (stream, sent)) in (1..).zip(append.events) {
-            self.add_next(entry, stream, sent, number == count);
+            self.add_next(entry, &stream, vec![sent], number == count);
         }
         let revisions = streams.iter().map(|stream| self.view.revision(stream)).collect();
         Ok(Reply::Done { revisions, position: self.view.position() })
@@ -320,14 +326,15 @@ impl Store {
         }
         let stream = hash(&write.stream);
         // With `renews_deleted`, ignore the events from before the stream was last deleted.
-        let since = self.view.streams.get(&write.stream).map_or(0, |row| row.since);
-        let since = if renews_deleted || self.view.bugs.has(Bug::RenewDeleted) { since } else { 0 };
+        let renews_deleted = renews_deleted || self.view.bugs.has(Bug::RenewDeleted);
+        let row = if renews_deleted { self.view.streams.get(&write.stream) } else { None };
+        let since = row.map_or(0, |row| row.since);
         let place =
             |event: &NewEvent| self.recent.place(stream, event.id).filter(|place| place.revision >= since);
-        let places: Vec<Option<Place>> = write.events.iter().map(place).collect();
-        if places.iter().all(Option::is_none) {
+        if write.events.iter().all(|event| place(event).is_none()) {
             return RetryMatch::New;
         }
+        let places: Vec<Option<Place>> = write.events.iter().map(place).collect();
         // A retry must match existing events at consecutive revisions, in the same order.
         let is_run = places.windows(2).all(|pair| match (pair[0], pair[1]) {
             (Some(one), Some(next)) => one.revision + 1 == next.revision,
@@ -349,7 +356,7 @@ impl Store {
         match (is_final, state) {
             (true, _) => {
                 let kind = Bytes::from_static(TOMBSTONE);
-                self.add_next(entry, stream, NewEvent { id, kind, ..NewEvent::default() }, true);
+                self.add_next(entry, &stream, vec![NewEvent { id, kind, ..NewEvent::default() }], true);
             }
             (false, State::Missing) => return Err(self.view.unexpected(&stream)),
             (false, State::Deleted(_)) => {}
@@ -375,7 +382,7 @@ impl Store {
         let id = id.unwrap_or_else(|| EventId(own().to_be_bytes()));
         let kind = Bytes::from_static(METADATA_TYPE);
         let event = NewEvent { id, kind, is_json: true, metadata: Bytes::new(), data };
-        self.add_next(entry, describing(stream), event, is_last);
+        self.add_next(entry, &describing(stream), vec![event], is_last);
     }
 
     /// Builds the reply to a rejected command. A rejected command must not use up a position in `$all`.
@@ -391,17 +398,34 @@ impl Store {
         Reply::Refused(refusal)
     }
 
-    fn add_next(&mut self, entry: &Entry, stream: Bytes, sent: NewEvent, is_last: bool) {
-        let revision = self.view.streams.get(&stream).map_or(0, |row| row.revision + 1);
+    /// Adds events to a stream, with the next revisions and positions. `ends_append` is true if no more events
+    /// of the same append follow.
+    fn add_next(&mut self, entry: &Entry, stream: &Bytes, events: Vec<NewEvent>, ends_append: bool) {
+        let revision = self.view.streams.get(stream).map_or(0, |row| row.revision + 1);
         let position = self.view.position() + 1;
-        self.add_guarded(Event { position, revision, stamp: entry.stamp, stream, is_last, sent });
+        let count = events.len() as u64;
+        let events = (0..count).zip(events).map(|(offset, sent)| Event {
+            position: position + offset,
+            revision: revision + offset,
+            stamp: entry.stamp,
+            stream: stream.clone(),
+            is_last: ends_append && offset + 1 == count,
+            sent,
+        });
+        match described(stream) {
+            Some(subject) => events.for_each(|event| self.add_metadata(subject, event)),
+            None => self.add(&events.collect::<Vec<_>>()),
+        }
     }
 
-    /// Adds an event at the end of the store. Commands add all of their events through this function.
-    pub(crate) fn add(&mut self, event: &Event) {
-        self.view.add(event);
-        self.view.update_default_acls(event);
-        self.recent.add(event);
+    /// Adds events at the end of the store, with the restrictions of [`View::add`]. Commands add all of their
+    /// events through this function.
+    pub(crate) fn add(&mut self, events: &[Event]) {
+        self.view.add(events);
+        for event in events {
+            self.view.update_default_acls(event);
+            self.recent.add(event);
+        }
     }
 }
 

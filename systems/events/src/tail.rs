@@ -69,6 +69,11 @@ impl PartialEq for Kept {
 impl Eq for Kept {}
 
 impl Kept {
+    pub(crate) fn position(&self) -> u64 {
+        // Skip the record's length (4 bytes).
+        self.record.get(4..).map_or(0, |mut rest| rest.get_u64_le())
+    }
+
     pub(crate) fn revision(&self) -> u64 {
         // Skip the record's length (4 bytes) and position (8 bytes).
         self.record.get(12..).map_or(0, |mut rest| rest.get_u64_le())
@@ -77,6 +82,13 @@ impl Kept {
     pub(crate) fn stamp(&self) -> Wall {
         // Skip the record's length (4 bytes), position (8 bytes) and revision (8 bytes).
         Wall(self.record.get(20..).map_or(0, |mut rest| rest.get_u64_le()))
+    }
+
+    pub(crate) fn stream(&self) -> &[u8] {
+        // Skip the record's length, position, revision, timestamp, flags and ID.
+        let mut rest = &self.record[4 + 3 * 8 + 1 + 16..];
+        let length = rest.get_u16_le();
+        &rest[..length.into()]
     }
 
     pub(crate) fn read(&self) -> Event {

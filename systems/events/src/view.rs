@@ -465,9 +465,13 @@ impl View {
         Ok(self.position_at_or_before(upto))
     }
 
-    /// Appends an event, and updates its stream's state. A metadata event also updates the rules of the
+    /// Appends events, and updates their stream's state. A metadata event also updates the rules of the
     /// stream that it describes.
-    pub(crate) fn add(&mut self, event: &Event) {
+    ///
+    /// The events must belong to one stream and one append, so that the stream is looked up only once.
+    /// Metadata events must be added one at a time.
+    pub(crate) fn add(&mut self, events: &[Event]) {
+        let Some(event) = events.last() else { return };
         let position = event.position;
         let number = self.tail.number;
         let mut row = Stream {
@@ -478,7 +482,7 @@ impl View {
             files: (number, number),
         };
         let mut previous = 0;
-        if let Some((_, before)) = self.streams.find_mut(&event.stream) {
+        if let Some(before) = self.streams.get_mut(&event.stream) {
             previous = before.position;
             row.since = before.since;
             row.files.0 = before.files.0;
@@ -487,7 +491,10 @@ impl View {
             // Copy the name, because a slice would keep the whole log entry in memory.
             self.streams.insert(Bytes::copy_from_slice(&event.stream), row);
         }
-        self.keep(event, previous);
+        for event in events {
+            self.keep(event, previous);
+            previous = event.position;
+        }
         if let Some(stream) = described(&event.stream) {
             let rules = Rules::of(&event.sent.data);
             // If the old metadata marked the stream as deleted, events appended since then count as deleted

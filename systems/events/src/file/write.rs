@@ -67,26 +67,33 @@ impl Writing {
         out
     }
 
-    fn add_record(&mut self, out: &mut Vec<u8>) -> bool {
-        let Some(kept) = self.tail.events.get(self.done) else { return false };
-        let event = kept.read();
-        let offset = self.offset + out.len() as u64;
-        if self.marks.last().is_none_or(|mark| offset - mark.offset >= BLOCK) {
-            self.marks.push(Mark { offset, position: event.position, stamp: event.stamp.0 });
-        }
-        let first = self.tail.first;
-        let run = self.streams.entry(event.stream).or_insert_with(|| Run {
-            revision: event.revision,
-            last: first,
+    /// Encodes the next events of one stream, until `out` is full. Returns false if no event is left.
+    fn add_records(&mut self, out: &mut Vec<u8>) -> bool {
+        let Some(next) = self.tail.events.get(self.done) else { return false };
+        let stream = next.stream();
+        // Copy the name, because comparing slices of records that are spread over the whole tail is slow.
+        let run = self.streams.entry(Bytes::copy_from_slice(stream)).or_insert_with(|| Run {
+            revision: next.revision(),
+            last: self.tail.first,
             count: 0,
             positions: Vec::new(),
         });
-        put_varint(event.position - run.last, &mut run.positions);
-        run.last = event.position;
-        run.count += 1;
-        self.stamp = event.stamp.0;
-        out.put_slice(&kept.record);
-        self.done += 1;
+        while out.len() < PIECE
+            && let Some(kept) = self.tail.events.get(self.done)
+            && kept.stream() == stream
+        {
+            let position = kept.position();
+            let offset = self.offset + out.len() as u64;
+            self.stamp = kept.stamp().0;
+            if self.marks.last().is_none_or(|mark| offset - mark.offset >= BLOCK) {
+                self.marks.push(Mark { offset, position, stamp: self.stamp });
+            }
+            put_varint(position - run.last, &mut run.positions);
+            run.last = position;
+            run.count += 1;
+            out.put_slice(&kept.record);
+            self.done += 1;
+        }
         true
     }
 
@@ -132,7 +139,9 @@ impl Iterator for Writing {
     fn next(&mut self) -> Option<Bytes> {
         if self.index.is_none() {
             let mut out = if self.offset == 0 { self.header() } else { Vec::new() };
-            while out.len() < PIECE && self.add_record(&mut out) {}
+            // Leave room for the last record, which usually crosses the limit.
+            out.reserve(PIECE + PIECE / 8);
+            while out.len() < PIECE && self.add_records(&mut out) {}
             if !out.is_empty() {
                 self.offset += out.len() as u64;
                 return Some(out.into());
