@@ -2,6 +2,9 @@
 //!
 //! The workers also build the micro-ops of transactions, so the caller only has to validate each line and add
 //! it to the history.
+//!
+//! Short, flat lines take less time to parse than to hand over between cores. While a file has such lines, the
+//! caller parses the chunks itself.
 
 use std::collections::VecDeque;
 use std::io::Read;
@@ -17,6 +20,9 @@ use crate::records::decode_json;
 
 /// The chunk size in bytes. The lines of a larger chunk would not fit in the CPU cache.
 const CHUNK_BYTES: usize = 64 << 10;
+
+/// The mean line length in bytes below which a chunk of flat lines isn't worth a worker thread.
+const SHORT_LINE_BYTES: usize = 256;
 
 /// The result of parsing a line. `Ok(None)` means that the line is blank. An error includes its column, if
 /// known.
@@ -46,6 +52,8 @@ struct Chunk {
     lines: VecDeque<Parsed>,
     /// Each chunk has its own parser, so that threads don't contend for the reference count of a cached key.
     parser: LineParser,
+    /// True if the lines were quick to parse, so the following lines probably are too.
+    was_cheap: bool,
 }
 
 impl Ahead {
@@ -56,18 +64,32 @@ impl Ahead {
             if let Some(line) = self.current.lines.pop_front() {
                 return Some(line);
             }
-            while self.busy.len() < self.threads
-                && let Some(chunk) = self.read(from)
-            {
-                let worker = self.idle.pop().unwrap_or_else(|| Worker::start(parser.cloned()));
-                worker.input.send(chunk).expect("an idle worker waits for a chunk");
-                self.busy.push_back(worker);
+            if !self.current.was_cheap {
+                self.feed_workers(from, parser);
             }
-            let worker = self.busy.pop_front()?;
-            let parsed = worker.output.lock().ok().and_then(|output| output.recv().ok());
-            let parsed = parsed.expect("parsing a line does not panic");
+            let parsed = if let Some(worker) = self.busy.pop_front() {
+                let parsed = worker.output.lock().ok().and_then(|output| output.recv().ok());
+                self.idle.push(worker);
+                parsed.expect("parsing a line does not panic")
+            } else if self.current.was_cheap {
+                let mut chunk = self.read(from)?;
+                chunk.parse(None);
+                chunk
+            } else {
+                return None;
+            };
             self.spare.push(mem::replace(&mut self.current, parsed));
-            self.idle.push(worker);
+        }
+    }
+
+    /// Gives each idle worker a chunk, and starts workers as needed.
+    fn feed_workers(&mut self, from: &mut impl Read, parser: Option<&StepParser>) {
+        while self.busy.len() < self.threads
+            && let Some(chunk) = self.read(from)
+        {
+            let worker = self.idle.pop().unwrap_or_else(|| Worker::start(parser.cloned()));
+            worker.input.send(chunk).expect("an idle worker waits for a chunk");
+            self.busy.push_back(worker);
         }
     }
 
@@ -117,6 +139,7 @@ impl Worker {
 
 impl Chunk {
     fn parse(&mut self, mut parser: Option<&mut StepParser>) {
+        self.parser.hits = 0;
         let mut start = 0;
         for end in memchr::memchr_iter(b'\n', &self.text) {
             let line = &self.text[start..end];
@@ -128,5 +151,39 @@ impl Chunk {
                 decode_json(line, &mut self.parser, parser.as_deref_mut()).map(Some).map_err(Box::new)
             });
         }
+        let is_short = self.text.len() < SHORT_LINE_BYTES * self.lines.len();
+        let is_mostly_flat = self.parser.hits > self.lines.len() / 8 * 7;
+        self.was_cheap = is_short && is_mostly_flat && parser.is_none();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fmt::Write as _;
+
+    use super::*;
+
+    #[test]
+    fn lines_stay_in_order_as_the_workers_stop_and_start() {
+        const SECTION: u64 = 8000;
+        let mut text = String::new();
+        for index in 0..4 * SECTION {
+            let value = if (index / SECTION).is_multiple_of(2) { "1" } else { "{}" };
+            writeln!(text, r#"{{"index":{index},"process":0,"type":"ok","f":"read","value":{value}}}"#)
+                .unwrap();
+        }
+        let mut input = text.as_bytes();
+        let mut ahead = Ahead { threads: 2, ..Ahead::default() };
+        let mut uses_workers = Vec::new();
+        for index in 0..4 * SECTION {
+            let line = ahead.next(&mut input, None).unwrap().unwrap().unwrap();
+            assert_eq!(line.index, Some(index));
+            ahead.parser().recycle(line.rest);
+            if index % SECTION == SECTION / 2 {
+                uses_workers.push(!ahead.busy.is_empty());
+            }
+        }
+        assert!(ahead.next(&mut input, None).is_none());
+        assert_eq!(uses_workers, [false, true, false, true]);
     }
 }

@@ -18,6 +18,8 @@ use crate::times::Written;
 /// A parser that reuses the allocations of earlier lines.
 #[derive(Debug, Default)]
 pub(crate) struct LineParser {
+    /// The number of lines that needed no fallback.
+    pub(crate) hits: usize,
     keys: KeyCache,
     /// Each call of `read` removes a line, even if it falls back, so this list doesn't grow with the input.
     #[expect(clippy::vec_box, reason = "the boxes are what is reused")]
@@ -31,6 +33,7 @@ impl LineParser {
         let mut raw = self.spare.pop().unwrap_or_else(|| Box::new(blank()));
         *raw = blank();
         let fields = self.read_into(&mut raw, str::from_utf8(line).ok()?, steps)?;
+        self.hits += 1;
         Some(JsonLine { index: fields.has(Field::Index).then_some(raw.index), rest: raw })
     }
 

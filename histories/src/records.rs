@@ -133,6 +133,9 @@ impl<R: BufRead> Records<R> {
         };
         if let Ok(Some(raw)) = &mut found {
             for value in std::iter::once(&mut raw.value).chain(&mut raw.result) {
+                if value.is_null() || value.is_u64() {
+                    continue;
+                }
                 if let Some(number) = json::inexact_number(value).filter(|_| raw.process != Actor::Nemesis) {
                     let why = format!("the number {number} does not fit in 64 bits: put it in quotes");
                     return Err(Flaw::Malformed(why));
