@@ -11,7 +11,7 @@ use hashbrown::HashTable;
 use rustc_hash::FxHasher;
 
 use super::conditions;
-use super::open::without;
+use super::open::{clear, with, without};
 use super::used::{UsedId, UsedSets};
 use crate::engine::meter::{Meter, Reserved, Stop, table_bytes};
 use crate::engine::numbering::StateId;
@@ -103,6 +103,16 @@ impl<'m, const W: usize> Configs<'m, W> {
     /// Iterates over the trace nodes of the configurations, so that they can be renumbered.
     pub(crate) fn nodes_mut(&mut self) -> impl Iterator<Item = &mut u32> {
         self.all.iter_mut().map(|entry| &mut entry.config.node)
+    }
+
+    /// Clears a bit if every configuration has it, and returns whether it did. This outdates the hash table, so
+    /// the set must be cleared before the next insertion.
+    pub(crate) fn clear_if_common(&mut self, bit: usize) -> bool {
+        let is_common = self.iter().all(|config| with(config.bits, bit) == config.bits);
+        if is_common {
+            self.all.iter_mut().for_each(|entry| clear(&mut entry.config.bits, bit));
+        }
+        is_common
     }
 
     /// Removes all configurations.

@@ -84,3 +84,8 @@ pub(super) fn without<const W: usize>(mut words: [u64; W], others: [u64; W]) -> 
     words.iter_mut().zip(others).for_each(|(word, other)| *word &= !other);
     words
 }
+
+pub(super) fn both<const W: usize>(mut words: [u64; W], others: [u64; W]) -> [u64; W] {
+    words.iter_mut().zip(others).for_each(|(word, other)| *word &= other);
+    words
+}

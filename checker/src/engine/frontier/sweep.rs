@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use super::conditions;
 use super::configs::{Config, Configs, Keep};
-use super::open::{Open, Slot, Unanswered, bits, clear, set, with, without};
+use super::open::{Open, Slot, Unanswered, bits, both, clear, set, with, without};
 use super::routes::{Route, Routes};
 use super::transitions::Transitions;
 use super::used::{NONE_USED, UsedId, UsedSets};
@@ -63,7 +63,7 @@ pub(crate) enum TraceStep {
 pub(crate) type Nodes = Vec<(u32, TraceStep)>;
 
 /// A cached bitset of the read-only ops whose results match a state. Valid while `at` equals
-/// `Sweep::changes`.
+/// `Sweep::round`.
 #[derive(Clone, Copy, Debug)]
 struct Fits<const W: usize> {
     bits: [u64; W],
@@ -92,8 +92,11 @@ pub(crate) struct Sweep<'a, const W: usize> {
     reached: Configs<'a, W>,
     /// For each state ID, the cached set of open read-only ops whose results match that state.
     fits: Vec<Fits<W>>,
-    /// Incremented when the set of open ops changes, which invalidates the `fits` cache.
-    changes: u64,
+    /// Incremented each time the frontier is rebuilt, which outdates the `fits` cache.
+    round: u64,
+    /// The bits that were assigned to an op since the previous round. Only these need updating in that
+    /// round's `fits`.
+    new_bits: [u64; W],
     precision: Precision,
     /// The maximum number of configurations.
     max_configs: usize,
@@ -134,7 +137,8 @@ impl<'a, const W: usize> Sweep<'a, W> {
             // extra unanswered ops to reach the same state never helps.
             reached: Configs::new(meter, Keep { dominance: true, mutant: Mutant::None, ..keep }),
             fits: Vec::new(),
-            changes: 0,
+            round: 0,
+            new_bits: [0; W],
             precision,
             max_configs,
             reductions: setup.reductions,
@@ -183,7 +187,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
     pub(crate) fn resume(&mut self, open: Open<W>) {
         self.open = open;
         self.stop_tracing();
-        self.changes += 1;
+        self.new_bits = [u64::MAX; W];
         self.routes.forget();
         self.now.clear();
     }
@@ -204,7 +208,6 @@ impl<'a, const W: usize> Sweep<'a, W> {
             }
             return Ok(());
         }
-        self.changes += 1;
         // Find a free bit for the op. This can only fail while a history is still being recorded, because for
         // a complete history `W` is chosen from its maximum concurrency.
         let Some(word) = self.open.taken.iter().position(|&taken| taken != u64::MAX) else {
@@ -218,6 +221,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
             self.open.slots[bit] = slot;
         }
         set(&mut self.open.taken, bit);
+        set(&mut self.new_bits, bit);
         if conditions::is_eager(only_looks, self.mutant) {
             set(&mut self.open.eager, bit);
         }
@@ -247,6 +251,21 @@ impl<'a, const W: usize> Sweep<'a, W> {
     /// Processes an acknowledgement. The frontier is unchanged if the result is `Stuck` or `TooLarge`.
     pub(crate) fn acknowledge(&mut self, number: u32) -> Result<Progress, Stop> {
         let acknowledged = self.open.bit(number).expect("only an invoked op is acknowledged");
+        // Read-only ops have often taken effect in every configuration, so there is nothing to search for.
+        if !self.now.clear_if_common(acknowledged) {
+            let progress = self.rebuild_frontier(acknowledged)?;
+            if progress != Progress::Explained {
+                return Ok(progress);
+            }
+        }
+        clear(&mut self.open.taken, acknowledged);
+        clear(&mut self.open.eager, acknowledged);
+        Ok(Progress::Explained)
+    }
+
+    /// Replaces the frontier with the configurations in which the op with this bit has taken effect.
+    fn rebuild_frontier(&mut self, acknowledged: usize) -> Result<Progress, Stop> {
+        self.round += 1;
         let read_only = conditions::read_only(self.open.eager, self.mutant);
         self.next.reset(read_only);
         self.pending.reset(read_only);
@@ -269,9 +288,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
         if self.next.live() == 0 {
             return Ok(Progress::Stuck);
         }
-        self.changes += 1;
-        clear(&mut self.open.taken, acknowledged);
-        clear(&mut self.open.eager, acknowledged);
+        self.new_bits = [0; W];
         std::mem::swap(&mut self.now, &mut self.next);
         Ok(Progress::Explained)
     }
@@ -433,11 +450,11 @@ impl<'a, const W: usize> Sweep<'a, W> {
         Ok(())
     }
 
-    /// Returns the read-only ops whose results match `state`. The bitset is cached until the open ops change.
+    /// Returns the read-only ops whose results match `state`. The bitset is cached for this round.
     #[inline]
     fn fits(&mut self, state: StateId) -> Result<Fits<W>, Stop> {
         match self.fits.get(state as usize) {
-            Some(fits) if fits.at == self.changes => Ok(*fits),
+            Some(fits) if fits.at == self.round => Ok(*fits),
             _ => self.compute_fits(state),
         }
     }
@@ -450,8 +467,11 @@ impl<'a, const W: usize> Sweep<'a, W> {
             self.meter.charge((more - self.fits.len()) * size_of::<Fits<W>>())?;
             self.fits.resize(more, Fits { bits: [0; W], impossible: [0; W], at: u64::MAX });
         }
-        let mut fits = Fits { bits: [0; W], impossible: [0; W], at: self.changes };
-        for bit in bits(self.open.eager) {
+        let old = self.fits[place];
+        let known = if old.at == self.round - 1 { without(self.open.eager, self.new_bits) } else { [0; W] };
+        let mut fits =
+            Fits { bits: both(old.bits, known), impossible: both(old.impossible, known), at: self.round };
+        for bit in bits(without(self.open.eager, known)) {
             // An op that only refines a partly unknown state is in neither set, and is applied like a write.
             let next = self.transitions.next(state, self.open.slots[bit].class)?;
             if next.is_empty() {
