@@ -410,6 +410,14 @@ fn unchanged_metadata(view: &View, stream: &[u8]) -> Option<(Bytes, Expected)> {
     }
 }
 
+/// Decodes an append that this node has encoded.
+fn decode_append(command: &Bytes) -> Append {
+    let Ok(Command::Append(append)) = Command::decode(command.clone()) else {
+        unreachable!("the command is an encoded append")
+    };
+    append
+}
+
 #[cfg(test)]
 mod tests {
     use raft::{Entry, EntryId, Payload, StateMachine as _, Wall};
@@ -445,12 +453,4 @@ mod tests {
         assert_eq!(view.state(b"a"), State::Deleted(0));
         assert_eq!(unchanged_metadata(&view, b"b"), None);
     }
-}
-
-/// Decodes an append that this node has encoded.
-fn decode_append(command: &Bytes) -> Append {
-    let Ok(Command::Append(append)) = Command::decode(command.clone()) else {
-        unreachable!("the command is an encoded append")
-    };
-    append
 }
