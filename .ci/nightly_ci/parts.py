@@ -2,14 +2,15 @@
 
 import functools
 import os
+import platform
 import random
 import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from . import demonstrations, ideas, installs, rust_tests
-from .checks import DEFAULT_ATTEMPTS, Check, Result, Status
+from . import demonstrations, ideas, installs, instruction_counts, register_history, rust_tests
+from .checks import DEFAULT_ATTEMPTS, Check, Result, Status, excluded
 from .context import Context, Part
 from .demonstrations import Demonstration
 from .historical import bugs
@@ -66,7 +67,8 @@ def optimized_harness(context: Context) -> Path:
     """Returns the path of the optimized program, and builds it unless the user has named one."""
     source = os.environ.get("OPTIMIZED_HARNESS")
     if not source:
-        context.shell.require("cargo build --release --locked --package harness")
+        # `instructions` needs the symbols.
+        context.shell.require("cargo rustc --release --locked --package harness --bin harness -- -C strip=none")
     # `builds` and `packages` replace the file in target/release. The copy is alone in its directory, so putting that
     # on PATH hides no other program.
     copy = context.out / "bin/harness"
@@ -94,6 +96,23 @@ def builds(context: Context) -> Iterator[Check]:
     yield succeeds(context, "cargo harness run", f"cargo harness run --time-limit 3 --out {out}")
     yield succeeds(context, "cargo harness bench", "cargo harness bench checker --quick --runs 1 --only register-1m")
     yield Check("100 simulated runs have the same digest with and without optimization", compare_digests)
+
+
+def instructions(context: Context) -> Iterator[Check]:
+    """the checker and the servers' cores execute about as many instructions as before"""
+    if platform.machine() != "x86_64":
+        yield excluded("instruction counts", "the baselines are for x86-64")
+        return
+    installs.debian(context, "valgrind")
+    harness = optimized_harness(context)
+    directory = context.out / "instructions"
+    directory.mkdir()
+    register_history.write(directory / "register.jsonl", 50_000)
+    register_history.write(directory / "repeated-values.jsonl", 20_000, distinct_values=5)
+    edn = context.shell.require(f"{quote(harness)} convert --to edn register.jsonl", directory)
+    (directory / "register.edn").write_text(edn)
+    for workload in instruction_counts.load(context.root):
+        yield workload.check(context.shell, harness, directory)
 
 
 def features(context: Context) -> Iterator[Check]:
@@ -363,6 +382,7 @@ PARTS = [
     Part(containers),
     Part(features),
     Part(interop),
+    Part(instructions),
     Part(readme),
     Part(properties),
     Part(programs, threads=2),
