@@ -26,21 +26,27 @@ class Workload:
 
     def check(self, shell: Shell, harness: Path, directory: Path) -> Check:
         options = shlex.join(f"--toggle-collect={function}" for function in self.inside)
-        command = f"valgrind --tool=callgrind {options} {quote(harness)} {self.arguments}"
-        return Check(self.name, lambda: self.judge(shell.run(command, directory)))
+        profile = directory / f"{self.name}.callgrind"
+        valgrind = f"valgrind --tool=callgrind --callgrind-out-file={profile.name}"
+        command = f"{valgrind} {options} {quote(harness)} {self.arguments}"
+        return Check(self.name, lambda: self.judge(shell.run(command, directory), profile))
 
-    def judge(self, output: Output) -> Result:
+    def judge(self, output: Output, profile: Path) -> Result:
         if output.code != 0:
             return judge_command(output)
+        # callgrind doesn't report a name that matches no function.
+        for function in self.inside:
+            if f" {function}\n" not in profile.read_text():
+                reason = f"`{function}` was not counted: it was renamed or inlined, or the program has no symbols"
+                return Result(Status.FAILED, reason, output.log)
         count = sum(map(int, TOTAL.findall(output.stderr)))
         change = count / self.instructions - 1
         summary = f"{count:_} instructions ({change:+.1%})"
         if change >= TOLERANCE:
-            return Result(Status.FAILED, f"{summary}; run callgrind_annotate to see where they go", output.log)
+            return Result(Status.FAILED, f"{summary}; run `callgrind_annotate {profile}`", output.log)
         # An outdated baseline would hide the next regression.
         if change <= -TOLERANCE:
-            advice = f"update {BASELINES}, unless a function was inlined or the program has no symbols"
-            return Result(Status.FAILED, f"{summary}; {advice}", output.log)
+            return Result(Status.FAILED, f"{summary}; update {BASELINES}", output.log)
         return Result(Status.PASSED, summary, output.log)
 
 

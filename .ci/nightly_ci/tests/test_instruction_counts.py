@@ -1,3 +1,4 @@
+import tempfile
 import unittest
 from pathlib import Path
 
@@ -17,4 +18,13 @@ class InstructionCounts(unittest.TestCase):
             (1, 1, Status.FAILED),
         ]:
             output = Output(code, "", f"==7== Collected : {round(workload.instructions * factor)}\n")
-            self.assertEqual(workload.judge(output).status, status, (code, factor))
+            self.assertEqual(workload.judge(output, Path("unused")).status, status, (code, factor))
+
+    def test_every_listed_function_must_be_counted(self):
+        output = Output(0, "", "==7== Collected : 100\n")
+        with tempfile.TemporaryDirectory() as directory:
+            profile = Path(directory, "profile")
+            profile.write_text("fn=(1) step\ncfn=(2) flush_frames\n")
+            for inside, status in [(["step"], Status.PASSED), (["step", "flush"], Status.FAILED)]:
+                workload = instruction_counts.Workload("node", "", 100, inside)
+                self.assertEqual(workload.judge(output, profile).status, status, inside)
