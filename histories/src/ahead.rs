@@ -3,8 +3,8 @@
 //! The workers also build the micro-ops of transactions, so the caller only has to validate each line and add
 //! it to the history.
 //!
-//! Short, flat lines take less time to parse than to hand over between cores. While a file has such lines, the
-//! caller parses the chunks itself.
+//! Short, flat lines take less time to parse than to hand over between cores. While a file has such lines,
+//! the caller parses the chunks itself.
 
 use std::collections::VecDeque;
 use std::io::Read;

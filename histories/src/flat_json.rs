@@ -290,8 +290,8 @@ mod tests {
     fn agrees(line: &str) -> bool {
         // Start with a used line that has every field, to check that none of them carries over.
         let mut parser = LineParser::default();
-        let used = r#"{"index":7,"time":8,"process":9,"type":"fail","f":"old","key":"old","value":1,"result":2,
-            "error":"old","node":"n5","offset":3,"final?":true,"other":4}"#;
+        let used = r#"{"index":7,"time":8,"process":9,"type":"fail","f":"old","key":"old","value":1,
+            "result":2,"error":"old","node":"n5","offset":3,"final?":true,"other":4}"#;
         parser.recycle(serde_json::from_str::<JsonLine>(used).unwrap().with_index(0));
 
         let Some(fast) = parser.read(line.as_bytes(), None) else { return false };

@@ -70,7 +70,8 @@ impl View {
 }
 
 impl Store {
-    /// Adds an event to the metadata stream of `subject`. If it would undo a delete, its `$tb` is raised first.
+    /// Adds an event to the metadata stream of `subject`. If it would undo a delete, its `$tb` is raised
+    /// first.
     pub(crate) fn add_metadata(&mut self, subject: &[u8], mut event: Event) {
         if !is_enabled(&self.view) || !would_undelete(&self.view, subject, &event.sent.data) {
             return self.add(&[event]);

@@ -398,8 +398,8 @@ impl Store {
         Reply::Refused(refusal)
     }
 
-    /// Adds events to a stream, with the next revisions and positions. `ends_append` is true if no more events
-    /// of the same append follow.
+    /// Adds events to a stream, with the next revisions and positions. `ends_append` is true if no more
+    /// events of the same append follow.
     fn add_next(&mut self, entry: &Entry, stream: &Bytes, events: Vec<NewEvent>, ends_append: bool) {
         let revision = self.view.streams.get(stream).map_or(0, |row| row.revision + 1);
         let position = self.view.position() + 1;

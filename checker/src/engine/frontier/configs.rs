@@ -105,8 +105,8 @@ impl<'m, const W: usize> Configs<'m, W> {
         self.all.iter_mut().map(|entry| &mut entry.config.node)
     }
 
-    /// Clears a bit if every configuration has it, and returns whether it did. This outdates the hash table, so
-    /// the set must be cleared before the next insertion.
+    /// Clears a bit if every configuration has it, and returns whether it did. This outdates the hash table,
+    /// so the set must be cleared before the next insertion.
     pub(crate) fn clear_if_common(&mut self, bit: usize) -> bool {
         let is_common = self.iter().all(|config| with(config.bits, bit) == config.bits);
         if is_common {
