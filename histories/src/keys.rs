@@ -1,5 +1,6 @@
 //! Interns keys to save memory. Each key occurs on many lines, and the whole history stays in memory.
 
+use std::borrow::Borrow;
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -11,9 +12,19 @@ const CACHE_SIZE: usize = 256;
 /// The interned keys of one history. Clones share the set and may be used on other threads.
 #[derive(Clone, Debug)]
 pub(crate) struct Keys {
-    all: Arc<Mutex<HashSet<Arc<str>>>>,
+    all: Arc<Mutex<HashSet<Interned>>>,
     /// The keys that this clone can return without taking the lock.
     recent: KeyCache,
+}
+
+/// A key that a set can look up by its name.
+#[derive(PartialEq, Eq, Hash, Debug)]
+struct Interned(Key);
+
+impl Borrow<str> for Interned {
+    fn borrow(&self) -> &str {
+        self.0.as_str()
+    }
 }
 
 impl Keys {
@@ -26,12 +37,12 @@ impl Keys {
         self.recent.get_or_create(name, || {
             // An insertion cannot be interrupted halfway, so the data behind a poisoned lock is intact.
             let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
-            let text = all.get(name).cloned().unwrap_or_else(|| {
-                let text = Arc::<str>::from(name);
-                all.insert(Arc::clone(&text));
-                text
-            });
-            Key::new(text)
+            if let Some(Interned(key)) = all.get(name) {
+                return key.clone();
+            }
+            let key = Key::new(name);
+            all.insert(Interned(key.clone()));
+            key
         })
     }
 }

@@ -95,7 +95,8 @@ impl fmt::Display for Process {
 
 /// The name of the object that an op accesses, such as a register or set. Cheap to clone.
 #[derive(Clone, Eq, PartialOrd, Ord, Debug)]
-pub struct Key(Arc<str>);
+// The outer `Arc` makes a key one word instead of two. A history has a key in every op, and they share names.
+pub struct Key(Arc<Arc<str>>);
 
 impl PartialEq for Key {
     /// Compares pointers first. Readers intern keys, so equal keys rarely need a string comparison.
@@ -113,7 +114,7 @@ impl std::hash::Hash for Key {
 impl Key {
     /// Creates a key with the given name.
     pub fn new(name: impl Into<Arc<str>>) -> Key {
-        Key(name.into())
+        Key(Arc::new(name.into()))
     }
 
     /// The key's name.
