@@ -15,10 +15,12 @@
 //! checked separately.
 
 use std::num::NonZeroU64;
+use std::ops::Range;
 
 use history::{Attempt, History, Key, Operation};
 use rustc_hash::FxHashMap;
 
+use crate::evidence::certificate::small;
 use crate::interface::Interval;
 use crate::testing::Mutant;
 
@@ -85,24 +87,54 @@ impl<'a, O: Operation> Span<'a, O> {
     }
 }
 
+/// The ops of one key, including failed ones, in the order of their invocations.
+pub(crate) struct KeyOps<'a, O: Operation> {
+    pub key: Option<&'a Key>,
+    /// The ops of all keys.
+    attempts: &'a [Attempt<O, O::Ret>],
+    /// The runs of consecutive `attempts` that have this key. A range is the size of one reference, so this
+    /// never takes more memory than a list of the ops.
+    runs: Vec<Range<u32>>,
+}
+
+impl<'a, O: Operation> KeyOps<'a, O> {
+    /// Groups a history's ops by key. The keys are sorted.
+    pub(crate) fn group(history: &'a History<O, O::Ret>) -> Vec<KeyOps<'a, O>> {
+        let attempts = history.attempts.as_slice();
+        let mut runs: FxHashMap<Option<&Key>, Vec<Range<u32>>> = FxHashMap::default();
+        let mut start = 0;
+        // There may be ten million ops, so use a hash map, with one lookup per run.
+        for run in attempts.chunk_by(|one, two| one.key == two.key) {
+            let end = start + run.len();
+            runs.entry(run[0].key.as_ref()).or_default().push(small(start)..small(end));
+            start = end;
+        }
+        let mut keys: Vec<Option<&Key>> = runs.keys().copied().collect();
+        keys.sort_unstable();
+        let ops_of = |key| KeyOps { key, attempts, runs: runs.remove(&key).unwrap_or_default() };
+        keys.into_iter().map(ops_of).collect()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.runs.iter().map(ExactSizeIterator::len).sum()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &'a Attempt<O, O::Ret>> {
+        self.runs.iter().flat_map(|run| &self.attempts[run.start as usize..run.end as usize])
+    }
+
+    /// Returns the spans in the history prefix that ends at line `cut`, without failed ops.
+    pub(crate) fn spans(&self, cut: u64, mutant: Mutant) -> Vec<Span<'a, O>> {
+        collect_spans(self.iter(), self.len(), cut, mutant)
+    }
+}
+
 /// A key and its ops.
 type OfKey<'a, O> = (Option<&'a Key>, Vec<&'a Attempt<O, <O as Operation>::Ret>>);
 
-/// The ops of each key, including failed ones, in the order of their invocations. The keys are sorted.
+/// Like [`KeyOps::group`], but lists each key's ops, for random access.
 pub(crate) fn by_key<O: Operation>(history: &History<O, O::Ret>) -> Vec<OfKey<'_, O>> {
-    let mut places: FxHashMap<Option<&Key>, usize> = FxHashMap::default();
-    let mut attempts: Vec<Vec<_>> = Vec::new();
-    // There may be ten million ops, so use a hash map, with one lookup per run of ops on the same key.
-    for run in history.attempts.chunk_by(|one, two| one.key == two.key) {
-        let place = *places.entry(run[0].key.as_ref()).or_insert(attempts.len());
-        if place == attempts.len() {
-            attempts.push(Vec::new());
-        }
-        attempts[place].extend(run);
-    }
-    let mut places: Vec<(Option<&Key>, usize)> = places.into_iter().collect();
-    places.sort_unstable();
-    places.into_iter().map(|(key, place)| (key, std::mem::take(&mut attempts[place]))).collect()
+    KeyOps::group(history).into_iter().map(|ops| (ops.key, ops.iter().collect())).collect()
 }
 
 /// Returns the spans of one key's ops in the history prefix that ends at line `cut`, without failed ops.
@@ -111,10 +143,19 @@ pub(crate) fn spans<'a, O: Operation>(
     cut: u64,
     mutant: Mutant,
 ) -> Vec<Span<'a, O>> {
-    let begun = attempts.iter().take_while(|attempt| attempt.invoked.index <= cut);
+    collect_spans(attempts.iter().copied(), attempts.len(), cut, mutant)
+}
+
+fn collect_spans<'a, O: Operation>(
+    attempts: impl Iterator<Item = &'a Attempt<O, O::Ret>>,
+    count: usize,
+    cut: u64,
+    mutant: Mutant,
+) -> Vec<Span<'a, O>> {
+    let begun = attempts.take_while(|attempt| attempt.invoked.index <= cut);
     let kept = begun.filter(|attempt| !attempt.failed() || mutant.is(Mutant::TakesFailAsOk));
-    let mut spans = Vec::with_capacity(attempts.len());
-    spans.extend(kept.map(|&attempt| mutant.apply(span_at(attempt, cut))));
+    let mut spans = Vec::with_capacity(count);
+    spans.extend(kept.map(|attempt| mutant.apply(span_at(attempt, cut))));
     spans
 }
 

@@ -5,7 +5,7 @@
 //! [`verify_linearization`](crate::verify_linearization), and a violation is turned into a witness that can
 //! be checked independently ([`super::witness`]).
 
-use history::{Attempt, Key, Operation};
+use history::Operation;
 
 use super::Linearizable;
 use crate::engine::meter::{Meter, Stop};
@@ -13,8 +13,8 @@ use crate::engine::rules::{Clash, Ruling, Violation};
 use crate::engine::setup::Choice;
 use crate::engine::{self, Found, Task};
 use crate::evidence::certificate::verify_order;
-use crate::interface::{Model, RetOf};
-use crate::span::{Span, spans};
+use crate::interface::Model;
+use crate::span::{KeyOps, Span};
 use crate::testing::Mutant;
 use crate::verdict::{By, KeyOrder, Why, Witness};
 
@@ -35,8 +35,7 @@ pub(super) enum KeyOutcome {
 /// order.
 pub(super) struct KeyCheck<'a, M: Model + 'static> {
     pub checker: &'a Linearizable<M>,
-    pub key: Option<&'a Key>,
-    pub attempts: &'a [&'a Attempt<M::Op, RetOf<M>>],
+    pub ops: &'a KeyOps<'a, M::Op>,
     pub turn: usize,
     pub meter: &'a Meter,
 }
@@ -139,7 +138,7 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         match decision {
             Decision::Order(order) => {
                 let order = self.verified(&spans, &order);
-                KeyOutcome::Valid(KeyOrder { key: self.key.cloned(), by, order })
+                KeyOutcome::Valid(KeyOrder { key: self.ops.key.cloned(), by, order })
             }
             Decision::NoOrder(refutation) => {
                 drop(spans);
@@ -155,7 +154,7 @@ impl<'a, M: Model> KeyCheck<'a, M> {
     }
 
     pub(super) fn spans(&self, cut: u64) -> Vec<Span<'a, M::Op>> {
-        spans(self.attempts, cut, self.checker.setup.mutant)
+        self.ops.spans(cut, self.checker.setup.mutant)
     }
 
     /// Decides whether the prefix that ends at line `cut` is linearizable. Searches only if the linear-time

@@ -23,7 +23,7 @@ use crate::engine::meter::Meter;
 use crate::engine::rules::{OwnSearch, Precheck, Rule};
 use crate::engine::setup::{Choice, Setup};
 use crate::interface::{Budget, Checker, Model, RetOf};
-use crate::span::{by_key, spans};
+use crate::span::KeyOps;
 use crate::verdict::Verdict;
 
 /// Checks whether histories are linearizable.
@@ -141,8 +141,8 @@ impl<M: Model> Checker<M::Op, RetOf<M>> for Linearizable<M> {
 
     fn check_by_time(&self, history: &History<M::Op, RetOf<M>>, budget: &Budget) -> Option<Verdict> {
         let meter = Meter::new(budget);
-        let verdicts = by_key(history).into_iter().map(|(_, attempts)| {
-            let spans = spans(&attempts, u64::MAX, self.setup.mutant);
+        let verdicts = KeyOps::group(history).into_iter().map(|ops| {
+            let spans = ops.spans(u64::MAX, self.setup.mutant);
             by_time::check(&self.model, self.initial(), spans, &meter)
         });
         verdicts.reduce(Verdict::and)
@@ -162,15 +162,13 @@ impl<M: Model> Checker<M::Op, RetOf<M>> for Linearizable<M> {
     }
 
     fn assess(&self, history: &History<M::Op, RetOf<M>>, budget: &Budget) -> Assessment {
-        let keys = by_key(history);
-        let lengths: Vec<usize> = keys.iter().map(|(_, attempts)| attempts.len()).collect();
+        let keys = KeyOps::group(history);
+        let lengths: Vec<usize> = keys.iter().map(KeyOps::len).collect();
         let linear = |number: usize, turn, meter: &Meter| {
-            let (key, attempts) = &keys[number];
-            KeyCheck { checker: self, key: *key, attempts, turn, meter }.run_linear()
+            KeyCheck { checker: self, ops: &keys[number], turn, meter }.run_linear()
         };
         let search = |number: usize, turn, meter: &Meter| {
-            let (key, attempts) = &keys[number];
-            KeyCheck { checker: self, key: *key, attempts, turn, meter }.run_search()
+            KeyCheck { checker: self, ops: &keys[number], turn, meter }.run_search()
         };
         let checked = check_keys(&lengths, budget, &linear, &search);
         let precheck = self.precheck().map(|precheck| (precheck.name, precheck.property));

@@ -27,14 +27,14 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         let Refutation { stuck, bad, .. } = *refutation;
         Witness {
             sentence: format!("no order explains all results up to index {bad}"),
-            key: self.key.cloned(),
+            key: self.ops.key.cloned(),
             by,
             prefix_ends: bad,
             shortest: stuck == bad,
             ops: Vec::new(),
             minimal: false,
             since: None,
-            others: self.attempts.partition_point(|attempt| attempt.invoked.index <= bad),
+            others: self.ops.iter().take_while(|attempt| attempt.invoked.index <= bad).count(),
             states: Vec::new(),
         }
     }
@@ -101,7 +101,7 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         let ops = shown(&refuted, &needed, &explanation.named, first_suspect);
         Witness {
             sentence: explanation.sentence,
-            key: self.key.cloned(),
+            key: self.ops.key.cloned(),
             by: by.clone(),
             prefix_ends: cut,
             shortest,
@@ -118,7 +118,8 @@ impl<'a, M: Model> KeyCheck<'a, M> {
             [] => self.search_states_at(cut),
             known => known.to_vec(),
         };
-        Refuted::new(&self.checker.model, self.checker.initial(), self.attempts, cut, states)
+        let attempts: Vec<_> = self.ops.iter().collect();
+        Refuted::new(&self.checker.model, self.checker.initial(), &attempts, cut, states)
     }
 
     /// Runs a short search for the states that are possible before the response on line `cut`, because the

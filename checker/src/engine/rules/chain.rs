@@ -21,7 +21,7 @@
 use history::Operation;
 
 use super::NONE;
-use super::zone::{NEVER, Zone, arrange, line};
+use super::zone::{NEVER, Zone, arrange, by_last_start, line};
 use crate::engine::rules::{Clash, Ruling};
 use crate::evidence::certificate::small;
 use crate::span::Span;
@@ -111,7 +111,7 @@ impl Chain {
         if let Some(cycle) = self.find_cycle(&blocks) {
             return Err(Conflict::Cycle(cycle));
         }
-        let sequence = arrange(&blocks.zones, self.of.len(), mutant);
+        let sequence = arrange(&blocks.zones, by_last_start(&blocks.zones, self.of.len()), mutant);
         let sequence = sequence
             .map_err(|conflict| Conflict::Zones(conflict.map(|block| blocks.zones[block as usize])))?;
         Ok(self.lay_out(sequence.into_iter().map(|block| blocks.first_clusters[block as usize])))

@@ -29,7 +29,7 @@ impl Values {
         let slot = match place {
             Some(place) => {
                 if place >= self.table.len() {
-                    self.table.resize((2 * place + 64).min(self.limit), NONE);
+                    self.table.resize(place + 1, NONE);
                 }
                 &mut self.table[place]
             }

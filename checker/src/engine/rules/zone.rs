@@ -75,11 +75,17 @@ pub(super) fn line(index: u64) -> Option<u32> {
 
 /// Returns the indexes of the zones in linearization order, omitting zones without a completed op. On
 /// failure, returns two zones that must each precede the other.
-pub(super) fn arrange(zones: &[Zone], spans: usize, mutant: Mutant) -> Result<Vec<u32>, [u32; 2]> {
+///
+/// `by_last_start` has the indexes of the zones with a completed op, in ascending order of `last_start`.
+pub(super) fn arrange(
+    zones: &[Zone],
+    by_last_start: impl Iterator<Item = u32>,
+    mutant: Mutant,
+) -> Result<Vec<u32>, [u32; 2]> {
     let mut sequence =
         Arrangement { zones, mutant, placed: Vec::with_capacity(zones.len()), waiting: Vec::new() };
     let mut last_forward = None;
-    for number in by_last_start(zones, spans) {
+    for number in by_last_start {
         let zone = zones[number as usize];
         if zone.first_end > zone.last_start {
             sequence.waiting.push(number);
@@ -97,9 +103,9 @@ pub(super) fn arrange(zones: &[Zone], spans: usize, mutant: Mutant) -> Result<Ve
     Ok(placed)
 }
 
-/// Returns the zone indexes in ascending order of `last_start`. Spans are in invocation order, so indexing by
-/// span avoids a sort.
-fn by_last_start(zones: &[Zone], spans: usize) -> impl Iterator<Item = u32> {
+/// Returns the indexes of the zones with a completed op, in ascending order of `last_start`. Spans are in
+/// invocation order, so indexing by span avoids a sort.
+pub(super) fn by_last_start(zones: &[Zone], spans: usize) -> impl Iterator<Item = u32> {
     let mut starting = vec![NONE; spans];
     for (number, zone) in (0..).zip(zones) {
         if zone.happened() && zone.last != NONE {

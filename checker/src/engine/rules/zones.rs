@@ -31,7 +31,7 @@ pub(crate) const RULE: Rule<Register> =
 fn decide(_: &Register, spans: &[Span<'_, Op>], meter: &Meter, mutant: Mutant) -> Result<Ruling, Stop> {
     let _reserved = Reserved::new(meter, spans.len(), Clusters::BYTES)?;
     let Some(clusters) = Clusters::gather(spans, meter, mutant)? else { return Ok(Ruling::Declined) };
-    let sequence = if clusters.unwritten { None } else { arrange(&clusters.zones, spans.len(), mutant).ok() };
+    let sequence = clusters.arrange(mutant);
     meter.check(0)?;
     match sequence {
         Some(sequence) => Ok(Ruling::Order(clusters.lay_out(&sequence))),
@@ -49,15 +49,13 @@ struct Clusters {
     zones: Vec<Zone>,
     /// For each value, the span that writes it.
     writes: Vec<u32>,
-    /// The number of spans that read or write each value.
-    sizes: Vec<u32>,
     /// Whether some value was read that is never written, or was read before its write began.
     unwritten: bool,
 }
 
 impl Clusters {
     /// The maximum bytes per op: its entry in `of`, a cluster of its own, and the buffers for ordering.
-    const BYTES: usize = 4 + (12 + 4 + 4) + (4 + 4 + 4) + Values::BYTES;
+    const BYTES: usize = 4 + (12 + 4) + (4 + 4 + 4) + Values::BYTES;
 
     /// Groups the ops by value. Returns `None` if this rule doesn't apply, for example because of a
     /// compare-and-set or a value that is written twice.
@@ -66,7 +64,6 @@ impl Clusters {
             of: Vec::with_capacity(spans.len()),
             zones: vec![Zone { first_end: 0, ..Zone::EMPTY }],
             writes: vec![NONE],
-            sizes: vec![0],
             unwritten: false,
         };
         let mut values = Values::new(spans.len(), NOTHING + 1);
@@ -93,7 +90,6 @@ impl Clusters {
             clusters.of.push(value);
             if value != NONE {
                 clusters.zones[value as usize].add(number, lines.from, lines.to);
-                clusters.sizes[value as usize] += 1;
             }
         }
         let written = clusters.writes.iter().zip(&clusters.zones).skip(1);
@@ -107,20 +103,47 @@ impl Clusters {
             Number::New(value) => {
                 self.zones.push(Zone::EMPTY);
                 self.writes.push(NONE);
-                self.sizes.push(0);
                 value
             }
         }
     }
 
+    /// Returns the IDs of the values in the order in which the register held them, or `None` if there is no
+    /// such order.
+    fn arrange(&self, mutant: Mutant) -> Option<Vec<u32>> {
+        if self.unwritten {
+            return None;
+        }
+        // Spans are in invocation order, so taking each value at its last op avoids a sort.
+        let is_last = |&(number, &value): &(u32, &u32)| {
+            self.zones.get(value as usize).is_some_and(|zone| zone.happened() && zone.last == number)
+        };
+        let by_last_start = (0..).zip(&self.of).filter(is_last).map(|(_, &value)| value);
+        arrange(&self.zones, by_last_start, mutant).ok()
+    }
+
     /// The order of all ops: value by value, the write first, then its reads in the order of their
     /// invocations.
-    fn lay_out(&self, sequence: &[u32]) -> Vec<u32> {
-        let mut length = 0;
-        let mut next = vec![NONE; self.zones.len()];
+    fn lay_out(self, sequence: &[u32]) -> Vec<u32> {
+        // Free the zones first, so that the order doesn't add to the peak memory.
+        drop(self.zones);
+
+        // Count each value's ops. A value that isn't in the sequence has only an open write, which is omitted.
+        let mut next = vec![NONE; self.writes.len()];
         for &value in sequence {
-            next[value as usize] = length;
-            length += self.sizes[value as usize];
+            next[value as usize] = 0;
+        }
+        for &value in &self.of {
+            if value != NONE && next[value as usize] != NONE {
+                next[value as usize] += 1;
+            }
+        }
+
+        // Turn the counts into the position of each value's first op.
+        let mut length = 0;
+        for &value in sequence {
+            let count = std::mem::replace(&mut next[value as usize], length);
+            length += count;
         }
         let mut order = vec![NONE; length as usize];
         for &value in sequence {

@@ -11,7 +11,7 @@ use crate::engine::meter::{Meter, STRIDE};
 use crate::engine::setup::{Choice, Setup};
 use crate::interface::{Budget, Checker};
 use crate::register::{Op, Ret, cas_register};
-use crate::span::by_key;
+use crate::span::KeyOps;
 use crate::testing::brute_force::cases;
 use crate::testing::shrink::{small, weakened};
 use crate::verdict::Verdict;
@@ -92,9 +92,9 @@ fn culprit_is_found_without_the_shortest_prefix() {
         if checker.check(&history, &Budget::default()).word() == "valid" {
             continue;
         }
-        let (key, attempts) = by_key(&history).remove(0);
+        let ops = KeyOps::group(&history).remove(0);
         let meter = Meter::new(&budget([2, 8, 1_000_000][usize::try_from(seed % 3).unwrap()]));
-        let check = KeyCheck { checker: &checker, key, attempts: &attempts, turn: 0, meter: &meter };
+        let check = KeyCheck { checker: &checker, ops: &ops, turn: 0, meter: &meter };
         let ends: Vec<u64> = check.spans(u64::MAX).iter().filter_map(Span::to).collect();
         let bad = *ends.iter().max().unwrap();
         let bisection = Bisection::new(ends, Refutation { stuck: 0, bad, states: Vec::new(), clue: None });
@@ -113,9 +113,9 @@ fn contradiction_in_a_window_holds_in_the_whole_history() {
     let mut found = 0;
     for seed in 0..u64::from(cases(16_000)) {
         let history = small(seed).broken(seed);
-        let (key, attempts) = by_key(&history).remove(0);
+        let ops = KeyOps::group(&history).remove(0);
         let meter = Meter::new(&Budget::default());
-        let check = KeyCheck { checker: &checker, key, attempts: &attempts, turn: 0, meter: &meter };
+        let check = KeyCheck { checker: &checker, ops: &ops, turn: 0, meter: &meter };
         let ends: Vec<u64> = check.spans(u64::MAX).iter().filter_map(Span::to).collect();
         let Some(&bad) = ends.iter().max() else { continue };
         let Some(clue) = check.earlier_contradiction(bad, 6) else { continue };
