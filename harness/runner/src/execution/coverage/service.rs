@@ -85,7 +85,7 @@ impl Gap {
                 )
             }
             Cause::Rejections if self.starved_node.is_some() => format!(
-                "every {subject} was rejected in the last {attempts}, although another node accepted writes \
+                "no {subject} succeeded in the last {attempts}, although another node accepted writes \
                  ({wait}); the last response: {last_error}"
             ),
             Cause::Rejections => format!(
@@ -150,8 +150,8 @@ impl Requirement<'_> {
 
         // Report the group only if its ops have started failing, or haven't worked since the last fault was
         // healed.
-        let starved_node = self.starved_node(group, service, record);
-        let is_suspect = starved_node.is_some() && service.rejections >= SUSPICIOUS_REJECTIONS;
+        let rejecting_node = self.rejecting_node(group, service, record);
+        let is_suspect = rejecting_node.is_some() && service.rejections >= SUSPICIOUS_REJECTIONS;
         let worked_until_fault = !service.is_exhausted && service.last_success.is_some_and(is_before_heal);
         let needs_success = worked_until_fault || is_suspect;
         let is_unproven = needs_success || is_before_heal(last_served);
@@ -188,18 +188,22 @@ impl Requirement<'_> {
         };
         let last_error = self.last_error(service, cause, log);
         let op = op.map(str::to_owned);
+        // Competition for a key explains rejections, but not errors.
+        let starved_node = if cause == Cause::Rejections { rejecting_node } else { None };
         Some(Gap { cause, op, starved_node, is_decisive, subject, since, attempts, last_error })
     }
 
-    /// Returns the group's node if it keeps rejecting writes, and another node has accepted one more
-    /// recently. This only applies to built-in clients, whose test data can't run out.
-    fn starved_node(&self, group: Group, service: &Service, record: &ServiceRecord) -> Option<NodeId> {
+    /// Returns the group's node if it has rejected a write since its last success, and another node has
+    /// accepted a write more recently. This only applies to built-in clients, whose test data can't run out.
+    ///
+    /// One rejection is enough, because errors also count toward the attempts that make a gap decisive.
+    fn rejecting_node(&self, group: Group, service: &Service, record: &ServiceRecord) -> Option<NodeId> {
         let Group::Node { node, is_write: true } = group else { return None };
         let is_built_in = !self.is_application && !self.has_plain_refusals;
         let is_behind = service.last_success < record.groups.get(&Group::Writes)?.last_success;
         // One success after the main phase clears the node, even if it loses more races afterwards.
         let is_cleared = service.last_success >= Some(self.closing);
-        (is_built_in && is_behind && !is_cleared && service.rejections >= ENOUGH_FAILURES).then_some(node)
+        (is_built_in && is_behind && !is_cleared && service.rejections > 0).then_some(node)
     }
 
     fn last_error(&self, service: &Service, cause: Cause, log: &OpLog) -> String {

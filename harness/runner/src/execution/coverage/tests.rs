@@ -255,11 +255,29 @@ fn node_that_rejects_all_writes_after_a_fault_is_a_doubt_despite_contention() {
     for _ in 0..5 {
         run.op(2, &write(), Refusal);
     }
-    assert!(run.doubt(2, false).unwrap().starts_with("every write at n2 was rejected in the last 5"));
+    assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded in the last 5"));
     assert_eq!(run.gaps(2, false, false)[0].starved_node, Some(NodeId(2)));
 
     run.op(2, &write(), Success);
     assert_eq!(run.doubt(2, false), None);
+}
+
+#[test]
+fn node_gets_a_head_start_only_if_rejections_cause_its_gap() {
+    let outcome = |answers: &[Answer]| {
+        let mut run = Recording::default();
+        run.writes(1, &[Success]).op(2, &write(), Success);
+        run.inject().heal();
+        for answer in answers {
+            run.op(2, &write(), *answer);
+        }
+        let gaps = run.writes(1, &[Success]).gaps(2, false, false);
+        let [gap] = gaps.as_slice() else { panic!("there are {} gaps", gaps.len()) };
+        (gap.is_decisive, gap.starved_node)
+    };
+    assert_eq!(outcome(&[Refusal, Refusal, Unknown]), (true, Some(NodeId(2))));
+    assert_eq!(outcome(&[Refusal, Unknown, Unknown]), (true, Some(NodeId(2))));
+    assert_eq!(outcome(&[Refusal, Refusal, Refusal, Unknown, Unknown, Unknown]), (true, None));
 }
 
 #[test]
@@ -268,7 +286,7 @@ fn node_that_always_rejected_writes_is_a_doubt_without_faults() {
     for _ in 0..100 {
         run.writes(1, &[Success]).op(2, &write(), Refusal);
     }
-    assert!(run.doubt(2, false).unwrap().starts_with("every write at n2 was rejected in the last 100"));
+    assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded in the last 100"));
     assert!(run.gaps(2, false, true).is_empty(), "an application's test data may have run out");
 }
 
