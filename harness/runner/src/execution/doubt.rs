@@ -36,6 +36,8 @@ pub(crate) enum Reason {
     NoRecovery,
     /// An operation worked until a fault, and has only been rejected since.
     OnlyRejections,
+    /// One node rejects all writes while other nodes accept some, and no fault explains that.
+    NodeRejectsWrites,
     OpNeverSucceeded,
     NoAgreement,
     FinalReadsMissing,
@@ -89,6 +91,7 @@ impl Reason {
             Reason::NodeKeepsFailing => (Undecided, "a supervised node keeps failing"),
             Reason::NoRecovery => (Undecided, "the cluster did not recover"),
             Reason::OnlyRejections => (Undecided, "an operation is always rejected since a fault"),
+            Reason::NodeRejectsWrites => (Undecided, "a node rejects every write"),
             Reason::OpNeverSucceeded => (Undecided, "an operation never succeeded"),
             Reason::NoAgreement => (Undecided, "the nodes were not shown to agree"),
             Reason::FinalReadsMissing => (Undecided, "the final reads failed"),
@@ -123,9 +126,10 @@ impl Reason {
             Reason::NoFailover => {
                 "if the system needs longer to elect a leader, raise --failover-timeout, and --time-limit if you set it"
             }
-            Reason::MembershipStuck | Reason::NodeKeepsFailing | Reason::NoAgreement => {
-                "look for the cause in nodes.log, next to the report"
-            }
+            Reason::MembershipStuck
+            | Reason::NodeKeepsFailing
+            | Reason::NodeRejectsWrites
+            | Reason::NoAgreement => "look for the cause in nodes.log, next to the report",
             Reason::NoRecovery | Reason::FinalReadsMissing => {
                 "look for the cause in nodes.log; if the system is only slow, raise --start-timeout"
             }

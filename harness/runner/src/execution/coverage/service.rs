@@ -66,8 +66,10 @@ pub(crate) enum Cause {
     /// There were errors, but too few to blame the system.
     FewErrors,
     Errors,
-    /// The ops have only been rejected since a fault, or are only rejected at one node.
+    /// The ops succeeded until a fault, and have only been rejected since.
     Rejections,
+    /// One node rejects all writes, and no fault explains that.
+    RejectionsAtNode,
 }
 
 impl Gap {
@@ -84,13 +86,13 @@ impl Gap {
                     "no {subject} succeeded after {since}, in {attempts} ({wait}); the last error: {last_error}"
                 )
             }
-            Cause::Rejections if self.starved_node.is_some() => format!(
-                "no {subject} succeeded in the last {attempts}, although another node accepted writes \
-                 ({wait}); the last response: {last_error}"
-            ),
-            Cause::Rejections => format!(
+            Cause::Rejections if self.starved_node.is_none() => format!(
                 "no {subject} succeeded after {since}: it worked until a fault, and was then rejected in {attempts}; \
                  the last response: {last_error}; if the test data has only run out, provide more"
+            ),
+            Cause::Rejections | Cause::RejectionsAtNode => format!(
+                "no {subject} succeeded in the last {attempts}, although another node accepted writes \
+                 ({wait}); the last response: {last_error}"
             ),
         }
     }
@@ -166,7 +168,8 @@ impl Requirement<'_> {
         let rejections = if needs_success { service.rejections } else { 0 };
         let cause = match service.errors {
             ENOUGH_FAILURES.. => Cause::Errors,
-            _ if rejections > 0 => Cause::Rejections,
+            _ if rejections > 0 && worked_until_fault => Cause::Rejections,
+            _ if rejections > 0 => Cause::RejectionsAtNode,
             0 => Cause::NotInvoked,
             _ => Cause::FewErrors,
         };
@@ -189,7 +192,8 @@ impl Requirement<'_> {
         let last_error = self.last_error(service, cause, log);
         let op = op.map(str::to_owned);
         // Competition for a key explains rejections, but not errors.
-        let starved_node = if cause == Cause::Rejections { rejecting_node } else { None };
+        let is_rejected = matches!(cause, Cause::Rejections | Cause::RejectionsAtNode);
+        let starved_node = if is_rejected { rejecting_node } else { None };
         Some(Gap { cause, op, starved_node, is_decisive, subject, since, attempts, last_error })
     }
 

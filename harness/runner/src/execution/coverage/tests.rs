@@ -257,6 +257,7 @@ fn node_that_rejects_all_writes_after_a_fault_is_a_doubt_despite_contention() {
     }
     assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded in the last 5"));
     assert_eq!(run.gaps(2, false, false)[0].starved_node, Some(NodeId(2)));
+    assert_eq!(run.gaps(2, false, false)[0].cause, Cause::Rejections);
 
     run.op(2, &write(), Success);
     assert_eq!(run.doubt(2, false), None);
@@ -287,6 +288,7 @@ fn node_that_always_rejected_writes_is_a_doubt_without_faults() {
         run.writes(1, &[Success]).op(2, &write(), Refusal);
     }
     assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded in the last 100"));
+    assert_eq!(run.gaps(2, false, false)[0].cause, Cause::RejectionsAtNode);
     assert!(run.gaps(2, false, true).is_empty(), "an application's test data may have run out");
 }
 

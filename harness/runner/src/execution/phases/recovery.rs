@@ -238,6 +238,7 @@ impl Run {
         let reason = match gap.cause {
             Cause::NotInvoked | Cause::FewErrors => Reason::TooFewOps,
             Cause::Rejections => Reason::OnlyRejections,
+            Cause::RejectionsAtNode => Reason::NodeRejectsWrites,
             Cause::Errors => {
                 self.ending.outage = Some(sentence.clone());
                 Reason::NoRecovery
