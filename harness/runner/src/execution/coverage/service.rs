@@ -32,8 +32,8 @@ pub(crate) struct Requirement<'a> {
     pub(crate) nodes: &'a Nodes,
     /// Whether clients may report a rejection as a plain failure, as client programs do.
     pub(crate) has_plain_refusals: bool,
-    /// True if the workload can invoke any kind of op on request, as an application can.
-    pub(crate) can_choose_ops: bool,
+    /// True if clients replay a fixed list of ops, so that they can't try anything again.
+    pub(crate) is_scripted: bool,
     /// True if the ops come from the system file.
     pub(crate) is_application: bool,
     /// The login op. Clients invoke it only when they have no session, so it may never run again.
@@ -127,6 +127,11 @@ pub(crate) fn nodes_without_service(log: &OpLog, login: Option<&str>) -> Nodes {
 }
 
 impl Requirement<'_> {
+    /// True if the workload can invoke any kind of op on request, as an application can.
+    pub(crate) fn can_choose_ops(&self) -> bool {
+        self.is_application && !self.is_scripted
+    }
+
     /// Returns the groups of ops that haven't been shown to work yet, most general first. Ops that never
     /// worked are reported elsewhere.
     pub(crate) fn gaps(&self, log: &OpLog) -> Vec<Gap> {
@@ -153,7 +158,7 @@ impl Requirement<'_> {
         // Report the group only if its ops have started failing, or haven't worked since the last fault was
         // healed.
         let rejecting_node = self.rejecting_node(group, service, record);
-        let is_suspect = rejecting_node.is_some() && service.rejections >= SUSPICIOUS_REJECTIONS;
+        let is_suspect = rejecting_node.is_some() && self.are_rejections_suspicious(service);
         let worked_until_fault = !service.is_exhausted && service.last_success.is_some_and(is_before_heal);
         let needs_success = worked_until_fault || is_suspect;
         let is_unproven = needs_success || is_before_heal(last_served);
@@ -174,7 +179,7 @@ impl Requirement<'_> {
             _ => Cause::FewErrors,
         };
         let attempts = service.errors + rejections;
-        let can_be_invoked = self.can_choose_ops && !record.groups.values().any(|other| other.is_exhausted);
+        let can_be_invoked = self.can_choose_ops() && !record.groups.values().any(|other| other.is_exhausted);
         let was_requested = is_unproven && op.is_some() && !is_login && can_be_invoked;
         let is_decisive = group == Group::Writes || attempts >= ENOUGH_FAILURES || was_requested;
 
@@ -208,6 +213,16 @@ impl Requirement<'_> {
         // One success after the main phase clears the node, even if it loses more races afterwards.
         let is_cleared = service.last_success >= Some(self.closing);
         (is_built_in && is_behind && !is_cleared && service.rejections > 0).then_some(node)
+    }
+
+    /// True if a node that is rejecting writes must accept one, whether or not a fault preceded the
+    /// rejections.
+    fn are_rejections_suspicious(&self, service: &Service) -> bool {
+        // A read-only replica never accepts a write either. It can reject a `cas` whose value differs, but
+        // fails the writes that would change something.
+        let may_be_read_only = service.failures_among_rejections >= ENOUGH_FAILURES;
+        let needs_first_success = service.last_success.is_none() && !may_be_read_only && !self.is_scripted;
+        needs_first_success || service.rejections >= SUSPICIOUS_REJECTIONS
     }
 
     fn last_error(&self, service: &Service, cause: Cause, log: &OpLog) -> String {

@@ -49,6 +49,9 @@ pub(super) struct Service {
     pub(super) errors: u64,
     /// The number of rejections since the latest success or heal.
     pub(super) rejections: u64,
+    /// The number of definite failures since the first of these `rejections`. Earlier failures are left out,
+    /// because the node may still have been starting.
+    pub(super) failures_among_rejections: u64,
     /// The latest op that didn't succeed.
     pub(super) last_failed: Option<LoggedOp>,
     /// True if the test data seems to have run out, because ops were being rejected when no fault could
@@ -77,6 +80,7 @@ impl ServiceRecord {
         for service in self.groups.values_mut() {
             service.errors = 0;
             service.rejections = 0;
+            service.failures_among_rejections = 0;
             service.has_fault_since_success = true;
         }
     }
@@ -88,6 +92,7 @@ impl Service {
         if is_success {
             self.last_success = self.last_success.max(Some(op.began));
             self.rejections = 0;
+            self.failures_among_rejections = 0;
             self.has_fault_since_success = false;
         } else {
             self.last_failed = Some(*op);
@@ -98,6 +103,9 @@ impl Service {
         let counts = u64::from(op.phase == Phase::Calm);
         if !is_served {
             self.errors += counts;
+            if self.rejections > 0 && matches!(op.answer, Answer::Failure(_)) {
+                self.failures_among_rejections += counts;
+            }
             return;
         }
         self.last_served = self.last_served.max(Some(op.began));

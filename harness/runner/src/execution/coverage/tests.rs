@@ -38,6 +38,7 @@ struct Recording {
     /// When the latest fault was injected.
     fault: Option<Time>,
     healed: Option<Time>,
+    is_scripted: bool,
 }
 
 impl Recording {
@@ -66,6 +67,15 @@ impl Recording {
         self
     }
 
+    /// Records one write at n2 for each outcome in `answers`, each followed by a successful write at n1.
+    fn competing_writes(&mut self, answers: &[Answer]) -> &mut Recording {
+        for answer in answers {
+            self.op(2, &write(), *answer);
+            self.op(1, &write(), Success);
+        }
+        self
+    }
+
     fn inject(&mut self) -> &mut Recording {
         self.fault = Some(self.now);
         self.healed = None;
@@ -78,14 +88,14 @@ impl Recording {
         self
     }
 
-    fn gaps(&self, nodes: u16, has_plain_refusals: bool, can_choose_ops: bool) -> Vec<Gap> {
+    fn gaps(&self, nodes: u16, has_plain_refusals: bool, is_application: bool) -> Vec<Gap> {
         let requirement = Requirement {
             healed: self.healed,
             closing: self.now,
             nodes: &cluster(nodes),
             has_plain_refusals,
-            can_choose_ops,
-            is_application: can_choose_ops,
+            is_scripted: self.is_scripted,
+            is_application,
             login: None,
         };
         requirement.gaps(&self.log)
@@ -268,11 +278,7 @@ fn node_gets_a_head_start_only_if_rejections_cause_its_gap() {
     let outcome = |answers: &[Answer]| {
         let mut run = Recording::default();
         run.writes(1, &[Success]).op(2, &write(), Success);
-        run.inject().heal();
-        for answer in answers {
-            run.op(2, &write(), *answer);
-        }
-        let gaps = run.writes(1, &[Success]).gaps(2, false, false);
+        let gaps = run.inject().heal().competing_writes(answers).gaps(2, false, false);
         let [gap] = gaps.as_slice() else { panic!("there are {} gaps", gaps.len()) };
         (gap.is_decisive, gap.starved_node)
     };
@@ -282,14 +288,43 @@ fn node_gets_a_head_start_only_if_rejections_cause_its_gap() {
 }
 
 #[test]
-fn node_that_always_rejected_writes_is_a_doubt_without_faults() {
+fn long_streak_of_rejections_at_one_node_is_a_doubt_without_faults() {
     let mut run = Recording::default();
-    for _ in 0..100 {
-        run.writes(1, &[Success]).op(2, &write(), Refusal);
-    }
+    run.op(2, &write(), Success);
+    assert!(run.competing_writes(&[Refusal; 99]).gaps(2, false, false).is_empty(), "a lock may be contended");
+
+    run.competing_writes(&[Refusal]);
     assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded in the last 100"));
     assert_eq!(run.gaps(2, false, false)[0].cause, Cause::RejectionsAtNode);
     assert!(run.gaps(2, false, true).is_empty(), "an application's test data may have run out");
+}
+
+#[test]
+fn node_that_only_rejected_writes_must_accept_one() {
+    let mut run = Recording::default();
+    run.competing_writes(&[Refusal]);
+    assert_eq!(run.gaps(2, false, false)[0].starved_node, Some(NodeId(2)));
+    assert_eq!(run.doubt(2, false), None, "one rejection only earns a head start");
+
+    // Failures while the node restarts don't make it a read-only replica.
+    run.inject().heal().competing_writes(&[failure("not sent"); 3]).competing_writes(&[Refusal; 3]);
+    assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded in the last 3 attempts"));
+
+    run.competing_writes(&[Success, Refusal, Refusal, Refusal]);
+    assert!(run.gaps(2, false, false).is_empty());
+}
+
+#[test]
+fn read_only_replica_need_not_accept_a_write() {
+    let mut run = Recording::default();
+    run.competing_writes(&[Refusal, failure("read-only")].repeat(3)).competing_writes(&[Refusal]);
+    assert!(run.gaps(2, false, false).is_empty());
+}
+
+#[test]
+fn script_may_have_only_rejected_writes_at_a_node() {
+    let mut run = Recording { is_scripted: true, ..Recording::default() };
+    assert!(run.competing_writes(&[Refusal; 3]).gaps(2, false, false).is_empty());
 }
 
 #[test]

@@ -150,7 +150,7 @@ impl Run {
             closing: recorder.time(),
             nodes: &layout.clients,
             has_plain_refusals: self.system.protocol().starts_programs(),
-            can_choose_ops: !layout.ops.is_empty() && self.settings.overrides.script.is_none(),
+            is_scripted: self.settings.overrides.script.is_some(),
             is_application: !layout.ops.is_empty(),
             login: login.as_deref(),
         };
@@ -181,7 +181,7 @@ impl Run {
             }
             let gaps = recorder.with_log(|log| requirement.gaps(log));
             let mut wanted = gaps.iter().filter_map(|gap| gap.op.clone()).collect_vec();
-            let may_try_more = requirement.can_choose_ops && began.elapsed() < short_limit;
+            let may_try_more = requirement.can_choose_ops() && began.elapsed() < short_limit;
             let untried = if may_try_more { untried_ops(&layout.ops, &recorder.tally()) } else { Vec::new() };
             if (gaps.is_empty() && untried.is_empty()) || !can_continue {
                 break gaps;
