@@ -240,6 +240,17 @@ mod tests {
     }
 
     #[test]
+    fn search_help_says_which_defaults_are_sampled() {
+        let harness = Harness::organized();
+        let search = harness.find_subcommand("search").unwrap();
+        for flag in ["workload", "nodes", "concurrency", "rate", "link-delay", "crash-model", "sector"] {
+            let arg = search.get_arguments().find(|arg| arg.get_long() == Some(flag)).unwrap();
+            let help = arg.get_long_help().or(arg.get_help()).unwrap().to_string();
+            assert!(help.contains("[default: sampled for each run"), "--{flag}: {help}");
+        }
+    }
+
+    #[test]
     fn each_spelling_is_accepted_in_every_command() {
         for line in [
             "run --node-count 5 --clients 4 --latency 10 --nemesis-interval 2 --consistency-models serializable",

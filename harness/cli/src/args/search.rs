@@ -27,6 +27,28 @@ Example:   harness search --system etcd --for 10m",
     mut_arg("workload", |arg| arg.help(
         "Workload for all runs [see: harness list workloads] [default: sampled for each run]"
     )),
+    mut_arg("node_counts", |arg| arg.help(
+        "Number of nodes; ROLE=N sets it for one role, and is repeatable [default: sampled for each run]"
+    )),
+    mut_arg("concurrency", |arg| arg.help(
+        "Number of concurrent clients, or a multiple of the number of nodes, such as 2n [default: \
+         sampled for each run, except on an external cluster]"
+    )),
+    mut_arg("rate", |arg| arg.help(
+        "Total operations per second across all clients; 0 is unlimited [default: sampled for each run, \
+         except on an external cluster]"
+    )),
+    mut_arg("link_delay", |arg| arg.help(
+        "Latency to add between nodes, in milliseconds in each direction [default: sampled for each run, \
+         unless the system file sets it]"
+    )),
+    mut_arg("interval", |arg| arg.help(
+        "Duration of each fault, and of the fault-free period after it, in seconds; one number sets both \
+         [default: most runs use --chain instead]"
+    )),
+    mut_arg("disk", |arg| arg.help(
+        "What happens to unsynced writes when a node is killed [default: real, unless the system varies it]"
+    )),
     mut_arg("crash_model", |arg| arg.help(
         "When created, renamed and removed files become durable [default: sampled for each run]"
     )),
