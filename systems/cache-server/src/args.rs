@@ -226,7 +226,8 @@ enum Replication {
 const AFTER_HELP: &str = "\
 Exit codes:
   0    stopped
-  3    this node's copies of the data can no longer be trusted: restart it to fetch new ones
+  3    this node's copies of the data can no longer be trusted: restart it to fetch new ones;
+       or, if the error says `must be upgraded`: keep the data and start a newer version
   4    the disk is full: free up space and restart the node
   254  wrong arguments or a port in use
   1    anything else

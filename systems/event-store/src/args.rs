@@ -167,7 +167,8 @@ enum Disk {
 
 const AFTER_HELP: &str = "Exit codes:
   0    stopped
-  3    the data is damaged, or this node must no longer participate in the cluster
+  3    the data is damaged, or this node must no longer participate in the cluster;
+       or, if the error says `must be upgraded`: keep the data and start a newer version
   4    the disk is full: free up space and restart the node
   254  wrong arguments, or a port or directory is in use
   1    anything else
