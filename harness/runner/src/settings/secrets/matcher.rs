@@ -1,7 +1,7 @@
 //! Finds known secrets in a string.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::ops::Range;
+use std::ops::{Bound, Range};
 
 use super::encodings::{base64_spellings, for_each_decoding};
 
@@ -10,6 +10,9 @@ use super::encodings::{base64_spellings, for_each_decoding};
 const MIN_LENGTH: usize = 8;
 /// A truncated secret is recognized if this many bytes of it remain.
 const PREFIX_LENGTH: usize = 12;
+/// The minimum length in bytes of a prefix that is redacted in a request name. Random tokens often start with
+/// shorter strings such as `a/` by chance, and redacting those would change names from run to run.
+const MIN_NAME_PREFIX: usize = 4;
 
 /// A set of secrets, indexed for fast searching in text.
 #[derive(Default)]
@@ -18,6 +21,8 @@ pub(super) struct Matcher {
     in_base64: Patterns,
     /// The short secrets, by their first character.
     words: BTreeMap<char, BTreeSet<String>>,
+    /// All secrets in sorted order, for looking them up by prefix.
+    sorted: BTreeSet<String>,
 }
 
 /// A set of byte strings to search for, each at least [`MIN_LENGTH`] bytes long.
@@ -81,6 +86,7 @@ impl Matcher {
             && let Some(first) = secret.chars().next()
         {
             self.words.entry(first).or_default().insert(secret.to_owned());
+            self.sorted.insert(secret.to_owned());
         }
     }
 
@@ -89,7 +95,10 @@ impl Matcher {
         // Add the secret's decoded forms too. A secret such as a cookie may already be encoded, and the
         // service may echo it decoded.
         for_each_decoding(secret, &mut |decoded| {
-            if str::from_utf8(decoded.bytes).is_ok() && self.long.add(decoded.bytes) {
+            if let Ok(text) = str::from_utf8(decoded.bytes)
+                && self.long.add(decoded.bytes)
+            {
+                self.sorted.insert(text.to_owned());
                 for spelling in base64_spellings(decoded.bytes) {
                     self.in_base64.add(&spelling);
                 }
@@ -174,6 +183,29 @@ impl Matcher {
             }
         }
         found
+    }
+
+    /// Returns the positions of the prefixes of secrets that directly precede a `?` or `…` in a request name.
+    /// For example, the secret `blue-x9k2` leaves `blue-?` in a name.
+    pub(super) fn find_prefixes(&self, name: &str) -> Vec<Range<usize>> {
+        let mut found = Vec::new();
+        for (end, gap) in name.match_indices(['?', '…']) {
+            // Skip a number between words, as in `blue-?-cart`. `find_without_number` compares both sides.
+            if name[end + gap.len()..].starts_with(['-', '_', '.']) {
+                continue;
+            }
+            let mut starts = name[..end].char_indices().map(|(start, _)| start);
+            let longest =
+                starts.find(|&start| end - start >= MIN_NAME_PREFIX && self.has_prefix(&name[start..end]));
+            found.extend(longest.map(|start| start..end));
+        }
+        found
+    }
+
+    /// True if some secret starts with `prefix`.
+    fn has_prefix(&self, prefix: &str) -> bool {
+        let mut following = self.sorted.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        following.next().is_some_and(|secret| secret.starts_with(prefix))
     }
 
     /// Returns the positions of secrets whose end was cut off.

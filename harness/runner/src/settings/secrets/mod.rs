@@ -212,6 +212,7 @@ impl Secrets {
         let may_be_partial = ["…", "-?", "_?", ".?", "?-", "?_", "?."].iter().any(|gap| name.contains(gap));
         for matcher in [&known.matcher, &known.passwords] {
             found.extend(matcher.find(name));
+            found.extend(matcher.find_prefixes(name));
             if may_be_partial {
                 found.extend(matcher.find_without_number(name));
                 found.extend(matcher.find_truncated(name));

@@ -176,3 +176,21 @@ fn request_name_keeps_no_words_around_the_number_in_a_secret() {
     }
     assert_eq!(secrets.concealed_name("GET /blue-?-cart"), "GET /blue-?-cart");
 }
+
+#[test]
+fn request_name_keeps_no_short_prefix_of_a_secret() {
+    let secrets = Secrets::default();
+    secrets.learn("blue-x9k2q7");
+    secrets.learn("green:x9k2q7");
+    secrets.learn("a/x9k2q7w4");
+    secrets.learn_password("pink_42");
+    for name in ["GET /blue-?/pay", "GET /green:?/pay", "GET /pink_?/pay"] {
+        assert_eq!(secrets.concealed_name(name), "GET /??/pay");
+    }
+    assert_eq!(secrets.concealed_name("GET /gree… #0a1b2c"), "GET /?… #0a1b2c");
+
+    // Keep a word that no value follows, and a prefix as short as `a/`.
+    for name in ["GET /blue/?", "GET /blue-cart-?", "GET green:cart", "GET /data/?"] {
+        assert_eq!(secrets.concealed_name(name), name);
+    }
+}
