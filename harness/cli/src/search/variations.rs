@@ -36,6 +36,9 @@ use crate::run::Job;
 use crate::saved_findings::Located;
 
 const MAX_DELAY_MILLIS: u64 = 1000;
+/// The distance between the ranges of numbers that variations use for their extra runs. It keeps the seeds of
+/// all runs independent.
+const EXTRA_NUMBERS: u64 = 1 << 32;
 /// The signature of the inconclusive finding that a run reports if no fault had an effect.
 pub(super) const FAULT_NOT_TESTED: &str = "a requested fault was not tested";
 /// The signature of the inconclusive finding that a run reports if some of its request faults were never
@@ -196,6 +199,10 @@ impl RunVariations {
         self.survey.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn awaits_rare_request(&self) -> bool {
+        self.survey().awaits_rare_request(&self.finding.requests)
+    }
+
     /// Returns a copy of `case` that repeatedly injects the request faults in `steps`, instead of its own
     /// faults. Each `round` gets a different seed.
     fn with_steps(&self, case: &Case, steps: Vec<AnyStep>, round: u64) -> Case {
@@ -349,7 +356,16 @@ impl Variations for RunVariations {
         if self.extends_survey
             && let Some(run) = passing_record(&outcome)?
         {
-            self.survey().record(Vec::new(), &run.details.requests);
+            self.survey().record_variation(&run.details.requests);
+            // Give a rare request more chances to occur, before a similar request replaces it.
+            let mut extra_number = (number + 1) * EXTRA_NUMBERS;
+            while self.awaits_rare_request() {
+                extra_number += 1;
+                let other_case = self.variation(extra_number);
+                let Some(other) = self.launch(&other_case, number, out, must_stop)? else { return Ok(None) };
+                let Some(run) = passing_record(&other)? else { return Ok(Some(other)) };
+                self.survey().record_variation(&run.details.requests);
+            }
             for round in 1..u64::MAX {
                 let Some((steps, pairs)) = self.survey().next_run() else { break };
                 let other_case = self.with_steps(&case, steps, round);

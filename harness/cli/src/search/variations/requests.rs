@@ -3,6 +3,9 @@
 //! A change can move a bug to another request, for example by renaming a table. So no run counts until the
 //! fault has been tried at every request that the role was seen to send. If the finding's own request no
 //! longer occurs, the request with the most similar name takes its place in the variations.
+//!
+//! A rare request only seems to be gone. So the rarer it was in the failed run, the more runs must lack it
+//! before any run counts.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +21,9 @@ use crate::search::candidate::SMALL_GROUP;
 /// The number of runs that may fail to hit a request before it is skipped and reported as untested.
 const MAX_MISSES: u32 = 3;
 const KILLS_PER_RUN: usize = 4;
+/// The number of runs that must lack a request that the failed run sent only once. Measuring a failure rate
+/// needs the request in 5 of 40 runs, and 40 runs all lack such a request with a probability below 0.5%.
+const ABSENT_RUNS: u64 = 40;
 
 /// A fault's name, and the request to inject it at, as `[sender, peer, name]`.
 type Pair = (String, [String; 3]);
@@ -33,6 +39,8 @@ pub(super) struct Survey {
     /// concurrent runs test different pairs.
     started: BTreeMap<Pair, u32>,
     finished: BTreeMap<Pair, u32>,
+    /// The number of passing runs that had the finding's own faults, unlike the runs from `next_run`.
+    variations: u64,
 }
 
 impl Survey {
@@ -43,6 +51,7 @@ impl Survey {
             table: RequestTable::default(),
             started: BTreeMap::new(),
             finished: BTreeMap::new(),
+            variations: 0,
         }
     }
 
@@ -53,6 +62,22 @@ impl Survey {
         for pair in pairs {
             *self.finished.entry(pair).or_default() += 1;
         }
+    }
+
+    /// Records the requests seen in a passing variation of the finding.
+    pub(super) fn record_variation(&mut self, requests: &RequestTable) {
+        self.table.merge(requests.rows());
+        self.variations += 1;
+    }
+
+    /// True if a request of the finding hasn't occurred yet, but too few variations have run to assume that
+    /// it is gone. For example, a request that `failed_run` has seen 4 times must be absent from 10 runs.
+    pub(super) fn awaits_rare_request(&self, failed_run: &RequestTable) -> bool {
+        self.steps.iter().filter(|step| !self.has_occurred(step)).any(|step| {
+            let rows = failed_run.rows().iter().filter(|row| waits_for(step, row, &self.roles));
+            let seen = rows.map(|row| row.seen).max().unwrap_or_default();
+            self.variations < ABSENT_RUNS.div_ceil(seen.max(1))
+        })
     }
 
     /// Returns the steps of the next run and the pairs that they test, or `None` if nothing is left to try.
@@ -97,9 +122,11 @@ impl Survey {
 
     /// Returns the steps of the finding whose own requests have occurred in some run.
     pub(super) fn required_steps(&self) -> Vec<AnyStep> {
-        let has_occurred =
-            |step: &&AnyStep| self.table.rows().iter().any(|row| waits_for(step, row, &self.roles));
-        self.steps.iter().filter(has_occurred).cloned().collect()
+        self.steps.iter().filter(|step| self.has_occurred(step)).cloned().collect()
+    }
+
+    fn has_occurred(&self, step: &AnyStep) -> bool {
+        self.table.rows().iter().any(|row| waits_for(step, row, &self.roles))
     }
 
     fn successor(&self, step: &AnyStep) -> Option<&RequestCounts> {
@@ -111,7 +138,7 @@ impl Survey {
         let is_peer_in_use = rows
             .iter()
             .any(|row| peer.is_none_or(|peer| *peer == row.to) && row.name != RequestCounts::UNNAMED);
-        if !is_peer_in_use || rows.iter().any(|row| waits_for(step, row, &self.roles)) {
+        if !is_peer_in_use || self.has_occurred(step) {
             return None;
         }
         self.sent_by_role(step).into_iter().find(|row| was_hit(step, row))
@@ -140,6 +167,10 @@ impl Survey {
             if let (Some(moment), Some(row)) = (&step.moment, self.successor(step)) {
                 let name = moment.pattern.replace(r"\*", "*");
                 notes.push(format!("The request `{name}` from {} no longer occurs.", row.from));
+                notes.push(format!(
+                    "It was absent from {}. If it has only become rare, the bug may remain.",
+                    count(self.variations, "run")
+                ));
             }
             let rows = self.sent_by_role(step);
             let missed = rows.iter().filter(|row| !was_hit(step, row)).collect_vec();
@@ -214,5 +245,24 @@ mod tests {
         assert!(survey.required_steps().is_empty());
         survey.record(Vec::new(), &run_with("kill", &[("ROLLBACK", 0)]).details.requests);
         assert_eq!(survey.required_steps(), [kill_at("ROLLBACK")]);
+    }
+
+    #[test]
+    fn rare_request_is_gone_only_after_several_runs_without_it() {
+        // Each of these tables has seen its request 9 times.
+        let failed_run = run_with("kill", &[("ROLLBACK", 1)]).details.requests;
+        let other_run = run_with("kill", &[("BEGIN", 1)]).details.requests;
+
+        let mut survey = Survey::new(&[kill_at("ROLLBACK")], roles());
+        for _ in 0..5 {
+            assert!(survey.awaits_rare_request(&failed_run));
+            survey.record_variation(&other_run);
+        }
+        assert!(!survey.awaits_rare_request(&failed_run), "a fix may remove the request");
+        assert!(survey.notes()[1].starts_with("It was absent from 5 runs."));
+
+        let mut survey = Survey::new(&[kill_at("ROLLBACK")], roles());
+        survey.record_variation(&failed_run);
+        assert!(!survey.awaits_rare_request(&failed_run), "the request has occurred");
     }
 }
