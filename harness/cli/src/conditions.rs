@@ -145,7 +145,10 @@ pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool 
     if role_without_disk_use(saved, run).is_some() {
         return true;
     }
-    if !synced.is_empty() {
+    // If none of those roles syncs, a sync by another role proves nothing: they may have moved their data and
+    // left only a log. Apply this to reduced findings only, whose power failures are known to matter.
+    let accepts_any_role = saved.damaged_roles.is_empty() || saved.rate.is_none();
+    if synced.iter().any(|node| accepts_any_role || saved.damaged_roles.contains(&node_target(*node, run))) {
         return false;
     }
     // Report no bypass if a power failure took effect and the finding is not a data loss. Such a bug can be
@@ -167,6 +170,16 @@ pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool 
         fault.took_effect == Some(true) && survivors.any(|node| roles.contains(&node.role))
     };
     !run.faults.iter().filter(|fault| fault.kind == power).any(was_restored_by_replica)
+}
+
+/// Returns the limit of a recheck of a finding with power failures. The harness can't tell a node's data from
+/// the other files that the node writes to the faulty disk.
+pub(crate) fn note_on_disk(saved: &SavedFinding) -> Option<String> {
+    let has_lost_data = saved.faults.iter().any(|kind| kind == Kind::Power.name());
+    has_lost_data.then(|| {
+        "This assumes that the data is still in {data}, because a power failure loses nothing elsewhere."
+            .to_owned()
+    })
 }
 
 /// True if reproducing the saved finding involves this kind of fault on `target`, which is a role or a link.
@@ -199,6 +212,7 @@ pub(crate) fn link_target(link: Link, run: &RealRun) -> String {
 #[cfg(test)]
 pub(crate) mod tests {
     use engine::Verdict;
+    use frontend::recheck::FailureRate;
 
     use super::*;
 
@@ -271,14 +285,16 @@ pub(crate) mod tests {
         assert!(!bypasses("crash: KeyError", &["db", "api"], false));
     }
 
+    /// Returns a run in which `db`, `queue` and `api` lost power, with these synced and damaged nodes.
+    fn outage(synced: &[u16], damaged: &[u16]) -> RealRun {
+        let mut run = run(&["db", "queue", "api"], &[("power", 1), ("power", 2), ("power", 3)]);
+        run.details.synced_nodes = Some(synced.iter().copied().map(NodeId).collect());
+        run.details.damaged_nodes = damaged.iter().copied().map(NodeId).collect();
+        run
+    }
+
     #[test]
     fn sync_by_another_role_does_not_hide_moved_data() {
-        let outage = |synced: &[u16], damaged: &[u16]| {
-            let mut run = run(&["db", "queue", "api"], &[("power", 1), ("power", 2), ("power", 3)]);
-            run.details.synced_nodes = Some(synced.iter().copied().map(NodeId).collect());
-            run.details.damaged_nodes = damaged.iter().copied().map(NodeId).collect();
-            run
-        };
         let saved = finding_of("history: lost write", &outage(&[1], &[2]));
         assert!(bypasses_faulty_disk(&saved, &outage(&[1], &[])));
         assert_eq!(role_without_disk_use(&saved, &outage(&[1], &[])).unwrap(), "queue");
@@ -286,5 +302,23 @@ pub(crate) mod tests {
 
         let saved = finding_of("history: lost write", &outage(&[1], &[2, 3]));
         assert!(!bypasses_faulty_disk(&saved, &outage(&[1, 2], &[3])), "the API only writes a log");
+    }
+
+    #[test]
+    fn unsynced_log_does_not_hide_moved_data() {
+        let mut saved = finding_of("history: lost write", &outage(&[1], &[2, 3]));
+        let only_logs = outage(&[1], &[2, 3]);
+        assert!(!bypasses_faulty_disk(&saved, &only_logs), "passes must count when the rate is measured");
+
+        saved.rate = Some(FailureRate::default());
+        assert!(bypasses_faulty_disk(&saved, &only_logs));
+        assert!(!bypasses_faulty_disk(&saved, &outage(&[1, 2], &[3])), "the queue syncs now");
+    }
+
+    #[test]
+    fn only_findings_with_power_failures_get_a_note_on_the_disk() {
+        let note = |kind| note_on_disk(&finding_of("history: lost write", &run(&["db"], &[(kind, 1)])));
+        assert!(note("power").is_some());
+        assert!(note("kill").is_none());
     }
 }

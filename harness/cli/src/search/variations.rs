@@ -302,6 +302,7 @@ fn check_conditions(finding: &SavedFinding, outcome: &mut Outcome) -> Result<(),
     }
     let why = if conditions::bypasses_faulty_disk(finding, &run) {
         let role = conditions::role_without_disk_use(finding, &run);
+        let role = role.or_else(|| finding.damaged_roles.first().cloned());
         let by = role.map(|role| format!(" by `{}`", history::printable(&role))).unwrap_or_default();
         Some(format!(
             "nothing in {{data}} was synced{by} before the power failure, which can't affect data elsewhere"
@@ -383,7 +384,9 @@ impl Variations for RunVariations {
     }
 
     fn notes(&self) -> Vec<String> {
-        self.survey().notes()
+        let mut notes = self.survey().notes();
+        notes.extend(conditions::note_on_disk(&self.finding));
+        notes
     }
 
     fn with_long_faults(&self) -> Option<(&dyn Variations, Duration)> {
