@@ -81,16 +81,33 @@ impl Identity {
     /// True if `run` tests the same system with the same settings as this saved case. `run` may have
     /// additional settings that a search sampled.
     pub(crate) fn matches(&self, run: &Identity) -> bool {
-        let has_same_value = |name: &String| match (self.settings.get(name), run.settings.get(name)) {
-            (Some(None), _) | (_, Some(None)) => true,
-            (saved, current) => saved == current,
-        };
-        let required =
-            self.settings.keys().filter(|name| self.requires_sampled || self.chosen.contains(name));
+        self.matches_chosen(run) && self.missing_sampled_setting(run).is_none()
+    }
+
+    /// If only sampled settings keep `run` from matching this saved case, returns one of the saved settings
+    /// that `run` lacks, as `name=value`.
+    pub(crate) fn missing_sampled_setting(&self, run: &Identity) -> Option<String> {
+        if !self.requires_sampled || !self.matches_chosen(run) {
+            return None;
+        }
+        let (name, value) = self.settings.iter().find(|(name, _)| !self.has_same_value(run, name))?;
+        Some(format!("{name}={}", value.as_deref().unwrap_or_default()))
+    }
+
+    /// True if `run` tests the same system, and agrees on each setting that the user chose in either case.
+    fn matches_chosen(&self, run: &Identity) -> bool {
         let is_named_by_directory = self.name.is_none() && self.directory.is_some();
         self.name == run.name
             && (!is_named_by_directory || (self.directory == run.directory && !self.is_sibling_of(run)))
-            && required.chain(&run.chosen).all(has_same_value)
+            && self.chosen.iter().chain(&run.chosen).all(|name| self.has_same_value(run, name))
+    }
+
+    /// True if `run` has the same value for this setting, or if the value is a secret.
+    fn has_same_value(&self, run: &Identity, name: &str) -> bool {
+        match (self.settings.get(name), run.settings.get(name)) {
+            (Some(None), _) | (_, Some(None)) => true,
+            (saved, current) => saved == current,
+        }
     }
 
     /// True if this case's system file exists next to a different file that `run` tests. If it doesn't exist,

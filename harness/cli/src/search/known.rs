@@ -189,7 +189,27 @@ impl KnownFindings {
                 finding.clone_from(original);
             }
         }
+        self.note_sampled_settings(case, outcome);
         Ok(())
+    }
+
+    /// Adds a note for each saved finding that resembles a new finding, but has different sampled settings.
+    ///
+    /// The finding stays new. A different value may trigger the same bug, as with a snapshot interval, or
+    /// another bug, as with a replication mode.
+    fn note_sampled_settings(&self, case: &Case, outcome: &mut Outcome) {
+        for KnownFinding { path, saved, identity } in &self.0 {
+            if outcome.findings().any(|finding| saved.explains(finding, outcome))
+                && let Some(setting) = identity.missing_sampled_setting(&Identity::from_case(case))
+            {
+                let note = format!(
+                    "the new finding may be the same bug as {path}, which only matches runs with `{}`; if it is, \
+                     save it as a known finding too",
+                    history::printable(&setting)
+                );
+                outcome.notes.insert(format!("sampled settings of {path}"), note);
+            }
+        }
     }
 
     /// Returns the findings that followed disk damage (a bit flip or the `posix` crash model), but recur as
@@ -409,6 +429,36 @@ mod tests {
         assert_eq!(new_findings(&[], &[doubt]).1, Verdict::Unknown);
         assert_eq!(new_findings(&[], &[(Kind::History, "stale read"), doubt]).1, Verdict::Unknown);
         assert_eq!(new_findings(&[], &[(Kind::Crash, "crash"), doubt]).1, Verdict::Valid);
+    }
+
+    #[test]
+    fn finding_with_another_sampled_value_is_new_and_gets_a_note() {
+        let sampled = |setting: &str| {
+            let mut case = Case::default();
+            case.generated.settings.push(setting.parse().unwrap());
+            case
+        };
+        let known = KnownFindings(vec![KnownFinding {
+            path: "known".to_owned(),
+            saved: SavedFinding::new(SavedEngine::Run, "lost write", &coverage(&[])),
+            identity: Identity::from_case(&sampled("snapshot-count=50")),
+        }]);
+
+        // Returns whether the finding is known, and whether a note names the saved setting.
+        let separate = |name: &str, mut case: Case| {
+            let mut outcome = Outcome::default();
+            outcome.set_findings([Finding::new(Kind::History, name, "")]);
+            known.separate(1, &mut case, &mut outcome, &|_| unreachable!()).unwrap();
+            let has_note = outcome.notes.values().any(|note| note.contains("`snapshot-count=50`"));
+            (outcome.has_only_known_findings(), has_note)
+        };
+        assert_eq!(separate("lost write", sampled("snapshot-count=50")), (true, false));
+        assert_eq!(separate("lost write", sampled("snapshot-count=500")), (false, true));
+        assert_eq!(separate("stale read", sampled("snapshot-count=500")), (false, false));
+
+        let mut chosen = Case::default();
+        chosen.chosen.settings.push("snapshot-count=500".parse().unwrap());
+        assert_eq!(separate("lost write", chosen), (false, false));
     }
 
     #[test]
