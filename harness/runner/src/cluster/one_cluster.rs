@@ -5,6 +5,7 @@
 //!
 //! Servers can also share data without a common ID, as in Citus or logical replication. So the harness only
 //! rejects a group that it has guessed itself. A group from a system file gets a warning.
+//! So does a server without an ID, because nothing shows whether it shares its data.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -64,7 +65,10 @@ impl Cluster {
         }
         let has_unknown = responses.iter().any(|response| matches!(response, Ok(Identity::Unknown) | Err(_)));
         if has_unknown || are_unrelated(&responses) {
-            let warning = format!("cannot confirm that the servers form one cluster: {reports}");
+            let warning = format!(
+                "cannot confirm that the servers form one cluster: {reports}; unless they share their data, \
+                 this run can report violations that are not bugs"
+            );
             tracing::warn!("{warning}");
             self.closing_notes.push(warning);
         }
