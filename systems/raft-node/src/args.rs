@@ -41,6 +41,11 @@ pub struct CommandLine {
 #[derive(Subcommand, Clone, Debug)]
 pub enum Offline {
     /// Recover from lost quorum: start a new cluster from the data of an old one.
+    ///
+    /// Use this when a cluster has permanently lost more than half of its voters. It reads the data directory
+    /// of a surviving node, which must not be running, or a file written by `etcdctl snapshot save`. If
+    /// several nodes survive, choose the one whose last entry has the highest term and, on a tie, the highest
+    /// index. Without --data-dir, the command prints that entry and writes nothing.
     Recover(Recover),
 }
 

@@ -19,6 +19,7 @@ use std::ffi::OsString;
 use std::io::{ErrorKind, Write as _};
 use std::process::ExitCode;
 
+use clap::builder::Resettable;
 use clap::{CommandFactory as _, FromArgMatches as _};
 use node::End;
 use replica::{Halt, OpenError};
@@ -126,8 +127,10 @@ fn augmented<Flags: clap::Args>(command: clap::Command) -> clap::Command {
 /// Applies `extend` to a command, and restores the command's description. clap would otherwise replace it
 /// with the doc comment of the added type.
 fn extend_keeping_about(command: clap::Command, extend: fn(clap::Command) -> clap::Command) -> clap::Command {
-    let (about, long_about) = (command.get_about().cloned(), command.get_long_about().cloned());
-    extend(command).about(about.unwrap_or_default()).long_about(long_about.unwrap_or_default())
+    // Keep a missing description unset. An empty long description would hide the short one in `--help`.
+    let about = command.get_about().cloned().map_or(Resettable::Reset, Resettable::Value);
+    let long_about = command.get_long_about().cloned().map_or(Resettable::Reset, Resettable::Value);
+    extend(command).about(about).long_about(long_about)
 }
 
 /// Parses the command line, runs the subcommand or the node, and returns the exit code.

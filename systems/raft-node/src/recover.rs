@@ -26,12 +26,7 @@ use crate::args::{BadArgs, host_and_port};
 use crate::members::{BadMembers, Members};
 use crate::saved::{self, BadFile};
 
-/// Start a new single-node cluster from the data of an old cluster
-///
-/// Use this when a cluster has permanently lost more than half of its voters. It reads the data directory of
-/// a surviving node, which must not be running, or a file written by `etcdctl snapshot save`. If several
-/// nodes survive, choose the one whose last entry has the highest term and, on a tie, the highest index.
-/// Without --data-dir, the command prints that entry and writes nothing.
+/// The flags of `raft-node recover`.
 #[derive(Flags, Clone, Debug)]
 pub struct Recover {
     /// Data directory of a surviving node, or a snapshot file

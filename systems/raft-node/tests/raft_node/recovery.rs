@@ -118,6 +118,14 @@ fn recover(flags: &[(&str, &str)]) -> Output {
     command.output().expect("the program starts")
 }
 
+#[test]
+fn help_says_when_to_recover() {
+    let output =
+        std::process::Command::new(crate::cluster::program()).args(["recover", "--help"]).output().unwrap();
+    let help = String::from_utf8(output.stdout).unwrap();
+    assert!(help.starts_with("Recover from lost quorum") && help.contains("Use this when"), "{help}");
+}
+
 async fn cluster_id(node: &Node) -> u64 {
     let head = || async { node.status().await?.header };
     eventually("it returns its cluster id", head).await.cluster_id
