@@ -17,12 +17,13 @@ use std::io;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use raft::machine::Attachment;
-use sha2::{Digest as _, Sha256};
 
+use crate::deferred::Deferred;
 use crate::disk::{Disk, FileId, Ticket};
 use crate::error::Failure;
 use crate::log::{Completion, Wal};
-use crate::snapshot::{BLOCK, Source, Sum};
+use crate::sha256::Sha256;
+use crate::snapshot::{BLOCK, Source, extend_block_sums};
 
 /// The extension of an attachment's file. Only the event store has attachments.
 pub const SUFFIX: &str = ".events";
@@ -139,24 +140,43 @@ impl Sums {
 /// # Errors
 /// A write has failed.
 pub fn write(content: impl Iterator<Item = Bytes>, out: &mut impl io::Write) -> io::Result<Attachment> {
-    let mut sum = Sum::default();
-    let mut hash = Sha256::new();
+    let mut running = RunningSums::default();
     for piece in content {
-        sum.add(&piece);
-        hash.update(&piece);
+        running.add(&piece);
         out.write_all(&piece)?;
     }
-    let attachment = Attachment { length: sum.length, hash: hash.finalize().into() };
-    out.write_all(&Sums { attachment, blocks: sum.blocks }.encode())?;
-    Ok(attachment)
+    let sums = running.finish();
+    out.write_all(&sums.encode())?;
+    Ok(sums.attachment)
+}
+
+/// Computes the [`Sums`] of content that arrives in pieces.
+#[derive(Default)]
+struct RunningSums {
+    length: u64,
+    blocks: Vec<u32>,
+    hash: Sha256,
+}
+
+impl RunningSums {
+    fn add(&mut self, piece: &[u8]) {
+        extend_block_sums(&mut self.blocks, self.length, piece);
+        self.length += piece.len() as u64;
+        self.hash.update(piece);
+    }
+
+    fn finish(self) -> Sums {
+        let attachment = Attachment { length: self.length, hash: self.hash.finish() };
+        Sums { attachment, blocks: self.blocks }
+    }
 }
 
 /// An attachment that is being written.
 pub(crate) struct Writing {
     number: u64,
     file: FileId,
-    sum: Sum,
-    hash: Sha256,
+    length: u64,
+    sums: Deferred<RunningSums>,
     /// How many bytes have been synced.
     synced: u64,
     waiting: BTreeSet<Ticket>,
@@ -196,21 +216,20 @@ impl<D: Disk> Wal<D> {
         let name = draft(source);
         let file = self.disk.open(name).map_err(|error| Failure::new(format!("creating {name}"), &error))?;
         let waiting = BTreeSet::from([self.disk.set_len(file, 0)]);
-        let (sum, hash) = (Sum::default(), Sha256::new());
-        self.attachments
-            .writing
-            .insert(source, Writing { number, file, sum, hash, synced: 0, waiting, whole: None });
+        let sums = Deferred::new(RunningSums::default(), RunningSums::add);
+        let writing = Writing { number, file, length: 0, sums, synced: 0, waiting, whole: None };
+        self.attachments.writing.insert(source, writing);
         Ok(())
     }
 
     /// Appends `bytes` to the attachment that is being written, and returns its new length.
     pub fn add_to_attachment(&mut self, source: Source, bytes: Bytes) -> u64 {
         let draft_file = self.attachments.writing.get_mut(&source).expect("the draft was begun");
-        let offset = draft_file.sum.length;
-        draft_file.sum.add(&bytes);
-        draft_file.hash.update(&bytes);
-        draft_file.waiting.insert(self.disk.write_at(draft_file.file, offset, bytes));
-        draft_file.sum.length
+        let offset = draft_file.length;
+        draft_file.length += bytes.len() as u64;
+        draft_file.waiting.insert(self.disk.write_at(draft_file.file, offset, bytes.clone()));
+        draft_file.sums.add(bytes, &mut self.disk);
+        draft_file.length
     }
 
     /// Syncs the attachment's temporary file if enough unsynced data has accumulated.
@@ -219,8 +238,8 @@ impl<D: Disk> Wal<D> {
     /// batch would only be slower, because log writes queue behind the whole batch anyway.
     pub fn sync_attachment(&mut self, source: Source) {
         let draft_file = self.attachments.writing.get_mut(&source).expect("the draft was begun");
-        if draft_file.sum.length - draft_file.synced >= source.unsynced() {
-            draft_file.synced = draft_file.sum.length;
+        if draft_file.length - draft_file.synced >= source.unsynced() {
+            draft_file.synced = draft_file.length;
             draft_file.waiting.insert(self.disk.sync(draft_file.file));
         }
     }
@@ -236,15 +255,12 @@ impl<D: Disk> Wal<D> {
         expected: Option<Attachment>,
     ) -> Result<(), io::Error> {
         let draft_file = self.attachments.writing.get_mut(&source).expect("the draft was begun");
-        let attachment = Attachment {
-            length: draft_file.sum.length,
-            hash: std::mem::take(&mut draft_file.hash).finalize().into(),
-        };
+        let sums = std::mem::take(&mut *draft_file.sums.get()).finish();
+        let attachment = sums.attachment;
         if expected.is_some_and(|expected| expected != attachment) {
             self.give_up_attachment(source);
             return Err(damaged("the received file is not the expected one"));
         }
-        let sums = Sums { attachment, blocks: std::mem::take(&mut draft_file.sum.blocks) };
         draft_file.whole = Some(attachment);
         draft_file.waiting.insert(self.disk.write_at(draft_file.file, attachment.length, sums.encode()));
         draft_file.waiting.insert(self.disk.sync(draft_file.file));

@@ -60,6 +60,8 @@ pub struct FolderDisk {
     progress: Arc<Progress>,
     hardware: Hardware,
     worker: Option<JoinHandle<()>>,
+    /// The queue of the thread that runs background computations. The thread starts with the first job.
+    background: Option<Sender<Box<dyn FnOnce() + Send>>>,
     _lock: File,
 }
 
@@ -192,6 +194,7 @@ impl FolderDisk {
             progress,
             hardware,
             worker: Some(worker),
+            background: None,
             _lock: lock,
         })
     }
@@ -287,6 +290,14 @@ fn work(
             report(ticket, result);
         }
     }
+}
+
+/// Starts a thread for computations, so that they don't delay the worker's syncs. The thread exits once its
+/// queue is closed. The queue needs no limit, because each hash has at most one job in it.
+fn start_background_thread() -> io::Result<Sender<Box<dyn FnOnce() + Send>>> {
+    let (queue, jobs) = channel::<Box<dyn FnOnce() + Send>>();
+    std::thread::Builder::new().name("hash".into()).spawn(move || jobs.into_iter().for_each(|job| job()))?;
+    Ok(queue)
 }
 
 /// Executes a job and records its result. After a fatal error, the job fails without being attempted.
@@ -402,6 +413,16 @@ impl Disk for FolderDisk {
         };
         let state = self.progress.moved.wait_while(self.progress.state(), is_open);
         state.unwrap_or_else(PoisonError::into_inner).failures.result_of(ticket)
+    }
+
+    fn run_in_background(&mut self, job: Box<dyn FnOnce() + Send>) {
+        if self.background.is_none() {
+            self.background = start_background_thread().ok();
+        }
+        match &self.background {
+            Some(queue) => queue.send(job).expect("background jobs don't panic"),
+            None => job(),
+        }
     }
 }
 

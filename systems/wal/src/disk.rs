@@ -130,6 +130,12 @@ pub trait Disk {
     /// Returns an error if the change failed. An error from a [draft file](DRAFT) is only kept until the next
     /// draft is opened.
     fn wait(&mut self, ticket: Ticket) -> io::Result<()>;
+
+    /// Runs a computation that the caller doesn't wait for. By default, it runs immediately on this thread.
+    #[doc(hidden)]
+    fn run_in_background(&mut self, job: Box<dyn FnOnce() + Send>) {
+        job();
+    }
 }
 
 /// Allows a boxed trait object to be used as a disk, so that generic code doesn't have to be compiled for
@@ -165,5 +171,9 @@ impl<D: Disk + ?Sized> Disk for Box<D> {
 
     fn wait(&mut self, ticket: Ticket) -> io::Result<()> {
         (**self).wait(ticket)
+    }
+
+    fn run_in_background(&mut self, job: Box<dyn FnOnce() + Send>) {
+        (**self).run_in_background(job);
     }
 }

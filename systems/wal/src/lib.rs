@@ -30,6 +30,8 @@
 #![forbid(unsafe_code)]
 
 pub mod attachment;
+mod chains;
+mod deferred;
 mod directory;
 pub mod disk;
 mod error;
@@ -46,6 +48,7 @@ mod memory;
 pub mod record;
 pub mod recovery;
 pub mod segment;
+mod sha256;
 pub mod snapshot;
 
 pub use directory::{FolderDisk, FolderError, SyncTimes};

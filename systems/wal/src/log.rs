@@ -27,6 +27,7 @@ use raft::machine::Attachment;
 use raft::{Bug, Bugs, Checkpoint, Entry, EntryId, HardState, Index, Term, codec};
 
 use crate::attachment::{self, Attachments};
+use crate::chains::Chains;
 use crate::disk::{Change, Disk, Edit, FileId, Ticket};
 use crate::error::{Failure, OpenError, Reason};
 use crate::files::{corrupt, create, find_identity, read_hard};
@@ -34,7 +35,7 @@ use crate::group::{Group, Run};
 use crate::hard::{self, Hard, Mark, Position};
 use crate::identity::Identity;
 use crate::record;
-use crate::recovery::{self, Before, Place, Recovered, Scan};
+use crate::recovery::{self, Place, Recovered, Scan};
 use crate::segment::{Chain, Header, SegmentNumber};
 use crate::snapshot::{self, Draft, Source, Stored};
 
@@ -45,6 +46,10 @@ pub struct GroupNumber(pub u64);
 /// The number of bytes by which the persisted sync position ([`Mark`]) may lag before it is advanced, even if
 /// the log is busy. Startup rewrites everything after the mark, so this limits startup time.
 const MAX_MARK_LAG: u64 = 4 << 20;
+
+/// A write of this many bytes doesn't preallocate. Zeros would double the data that such writes send to the
+/// disk, which costs more than allocating blocks during each sync.
+const LARGE_WRITE_BYTES: usize = 32 << 10;
 
 impl GroupNumber {
     fn next(self) -> GroupNumber {
@@ -65,7 +70,7 @@ pub struct Options {
     /// segment of its own.
     pub segment_size: u64,
     /// The number of zero bytes to write past the end of the log, or 0 to disable this. Preallocating the
-    /// blocks makes syncs a quarter to a third faster on ext4.
+    /// blocks makes the syncs of small writes a quarter to a third faster on ext4.
     pub zeros_ahead: u64,
     /// The deliberate bugs to enable for testing.
     pub bugs: Bugs,
@@ -112,9 +117,10 @@ pub struct Wal<D: Disk> {
     /// disk: they already include the effects of all queued `steps`.
     hard: Hard,
     /// The entry before the first one in the log.
-    before: Before,
+    before: EntryId,
     segments: Vec<OpenSegment>,
     places: Vec<Place>,
+    chains: Chains,
     group: GroupNumber,
     in_flight: Option<GroupNumber>,
     steps: VecDeque<Step>,
@@ -217,9 +223,10 @@ impl<D: Disk> Wal<D> {
             attachments: Attachments::default(),
             hard_file,
             hard,
-            before: scan.before,
+            before: scan.before.id,
             segments,
             places: scan.places,
+            chains: Chains::new(scan.before.chain, scan.chains),
             group: scan.group,
             in_flight: None,
             steps: VecDeque::new(),
@@ -377,20 +384,18 @@ impl<D: Disk> Wal<D> {
 
     /// The last entry, whether it is durable or not.
     pub fn last(&self) -> EntryId {
-        self.places.last().map_or(self.before.id, |place| place.id)
+        self.places.last().map_or(self.before, |place| place.id)
     }
 
     /// The running hash of the log up to an entry. `None` if the log does not have the entry.
     pub fn chain_at(&self, index: Index) -> Option<Chain> {
-        if index == self.before.id.index {
-            return Some(self.before.chain);
-        }
-        self.place(index).map(|place| place.chain)
+        let count = index.0.checked_sub(self.before.index.0)?;
+        self.chains.after(usize::try_from(count).ok()?)
     }
 
     /// Returns the index just before the log's first entry.
     pub fn before(&self) -> Index {
-        self.before.id.index
+        self.before.index
     }
 
     /// Removes the segments whose entries are all covered by a durable snapshot up to `upto`. They are
@@ -402,9 +407,11 @@ impl<D: Disk> Wal<D> {
         }
         let first = self.segments[whole].first;
         let last = self.place(first.previous()).expect("the previous segment ends with an entry");
-        self.before = Before { id: last.id, chain: last.chain };
+        self.before = last.id;
         let gone: Vec<OpenSegment> = self.segments.drain(..whole).collect();
-        self.places.retain(|place| place.id.index >= first);
+        let count = self.places.partition_point(|place| place.id.index < first);
+        self.places.drain(..count);
+        self.chains.forget(count);
         for segment in gone {
             self.steps.push_back(Step::Remove(vec![segment.into_file()]));
         }
@@ -495,7 +502,8 @@ impl<D: Disk> Wal<D> {
 
     fn plan_new_log_after(&mut self, base: EntryId, complete: GroupNumber) {
         self.places.clear();
-        self.before = Before::starting_after(base);
+        self.before = base;
+        self.chains = Chains::new(Chain::behind(base), Vec::new());
         let gone: Vec<_> = self.segments.drain(..).map(OpenSegment::into_file).collect();
         self.plan_hard(Hard { mark: Mark { synced: Position::default(), group: complete }, ..self.hard });
         if !gone.is_empty() {
@@ -520,14 +528,14 @@ impl<D: Disk> Wal<D> {
     }
 
     fn id_at(&self, index: Index) -> Option<EntryId> {
-        if index == self.before.id.index {
-            return Some(self.before.id);
+        if index == self.before.index {
+            return Some(self.before);
         }
         self.place(index).map(|place| place.id)
     }
 
     fn place(&self, index: Index) -> Option<&Place> {
-        let distance = index.0.checked_sub(self.before.id.index.next().0)?;
+        let distance = index.0.checked_sub(self.before.index.next().0)?;
         self.places.get(usize::try_from(distance).ok()?)
     }
 
@@ -539,6 +547,7 @@ impl<D: Disk> Wal<D> {
             segment.leftovers = segment.leftovers.max(self.places[places - 1].end.offset);
         }
         self.places.retain(|place| place.id.index <= last);
+        self.chains.truncate(self.places.len());
         self.segments.drain(kept..).map(OpenSegment::into_file).collect()
     }
 
@@ -590,8 +599,7 @@ impl<D: Disk> Wal<D> {
             record::put(&encoded, offset, self.group, start, &mut records);
             let segment = self.segments.last().expect("the log has a segment, possibly a new one").number;
             let end = Position { segment, offset: offset + size };
-            let chain = self.chain_at(entry.id.index.previous()).unwrap_or_default().with(&encoded);
-            self.places.push(Place { id: entry.id, end, chain });
+            self.places.push(Place { id: entry.id, end });
         }
         self.plan_write(start, records);
     }
@@ -651,21 +659,19 @@ impl<D: Disk> Wal<D> {
             return;
         }
         let Some(segment) = self.segments.last_mut() else { return };
+        let records = Bytes::from(records);
         let end = offset + records.len() as u64;
         segment.zeroed = segment.zeroed.max(end);
         let ahead = (end + self.options.zeros_ahead).min(segment.length);
+        let runs_out = end + self.options.zeros_ahead / 2 > segment.zeroed && ahead > segment.zeroed;
         let mut zeros = None;
-        if end + self.options.zeros_ahead / 2 > segment.zeroed && ahead > segment.zeroed {
+        if runs_out && records.len() < LARGE_WRITE_BYTES {
             let length = usize::try_from(ahead - segment.zeroed).expect("zeros ahead fit into memory");
             zeros = Some((segment.zeroed, length));
             segment.zeroed = ahead;
         }
-        self.steps.push_back(Step::Write {
-            number: segment.number,
-            offset,
-            records: Bytes::from(records),
-            zeros,
-        });
+        self.chains.add(records.clone(), &mut self.disk);
+        self.steps.push_back(Step::Write { number: segment.number, offset, records, zeros });
     }
 
     // --- Execution: these methods submit the queued steps to the disk, one at a time. ---

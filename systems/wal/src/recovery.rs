@@ -60,13 +60,11 @@ pub struct Cut {
     pub offset: u64,
 }
 
-/// The location of a log entry: its ID, the position at which its record ends, and the log's running hash
-/// including the entry.
+/// The location of a log entry: its ID, and the position at which its record ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Place {
     pub(crate) id: EntryId,
     pub(crate) end: Position,
-    pub(crate) chain: Chain,
 }
 
 /// The ID of the entry just before the log's first entry, and the log's running hash at that point.
@@ -90,6 +88,8 @@ pub(crate) struct Scan {
     pub(crate) before: Before,
     pub(crate) entries: Vec<Entry>,
     pub(crate) places: Vec<Place>,
+    /// The log's running hash at each of the `places`.
+    pub(crate) chains: Vec<Chain>,
     /// The segments with valid entries.
     pub(crate) files: Vec<(SegmentNumber, FileId)>,
     /// The segments after the end of the log, which must be removed.
@@ -247,15 +247,24 @@ struct Reader {
     /// The entries after the snapshot.
     entries: Vec<Entry>,
     places: Vec<Place>,
+    chains: Vec<Chain>,
     files: Vec<(SegmentNumber, FileId)>,
 }
 
 impl Reader {
     fn new(cluster: [u8; 16], mark: Mark, base: EntryId, bugs: Bugs) -> Reader {
-        let group = GroupNumber::default();
-        let before = Before::starting_after(base);
-        let (entries, places, files) = (Vec::new(), Vec::new(), Vec::new());
-        Reader { cluster, mark, bugs, base, before, group, entries, places, files }
+        Reader {
+            cluster,
+            mark,
+            bugs,
+            base,
+            before: Before::starting_after(base),
+            group: GroupNumber::default(),
+            entries: Vec::new(),
+            places: Vec::new(),
+            chains: Vec::new(),
+            files: Vec::new(),
+        }
     }
 
     fn last(&self) -> EntryId {
@@ -263,7 +272,7 @@ impl Reader {
     }
 
     fn chain(&self) -> Chain {
-        self.places.last().map_or(self.before.chain, |place| place.chain)
+        self.chains.last().copied().unwrap_or(self.before.chain)
     }
 
     fn end(&self) -> Position {
@@ -333,7 +342,8 @@ impl Reader {
             }
             offset += record.size();
             let end = Position { segment: segment.number, offset: offset as u64 };
-            self.places.push(Place { id: entry.id, end, chain: self.chain().with(record.encoded) });
+            self.places.push(Place { id: entry.id, end });
+            self.chains.push(self.chain().with(record.encoded));
             self.group = record.group;
             if entry.id.index > self.base.index {
                 self.entries.push(entry);
@@ -415,7 +425,7 @@ impl Reader {
         self.files.retain(|&(number, _)| number <= end.segment);
         let group = self.group.max(self.mark.group).max(leftovers.unwrap_or_default());
         let before = if self.places.is_empty() { Before::starting_after(self.base) } else { self.before };
-        let Reader { entries, places, files, .. } = self;
-        Scan { before, entries, places, files, obsolete, covered: Vec::new(), group, cut }
+        let Reader { entries, places, chains, files, .. } = self;
+        Scan { before, entries, places, chains, files, obsolete, covered: Vec::new(), group, cut }
     }
 }

@@ -22,9 +22,9 @@ use std::fmt;
 
 use bytes::{Buf, BufMut};
 use raft::EntryId;
-use sha2::{Digest, Sha256};
 
 use crate::error::Reason;
+use crate::sha256::Sha256;
 
 /// The number of a segment, counted from 1 in log order. It is also the name of its file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -65,14 +65,13 @@ impl Chain {
         if id == EntryId::default() {
             return Chain::default();
         }
-        let hash = Sha256::new().chain_update(id.index.0.to_le_bytes()).chain_update(id.term.0.to_le_bytes());
-        Chain(hash.finalize().into())
+        Chain(Sha256::digest(&[&id.index.0.to_le_bytes(), &id.term.0.to_le_bytes()]))
     }
 
     /// Extends the chain with an encoded entry.
     #[must_use]
     pub fn with(self, entry: &[u8]) -> Chain {
-        Chain(Sha256::new().chain_update(self.0).chain_update(entry).finalize().into())
+        Chain(Sha256::digest(&[&self.0, entry]))
     }
 }
 

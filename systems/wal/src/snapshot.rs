@@ -109,27 +109,16 @@ pub(crate) struct Draft {
 /// The running length and checksums of a byte stream. `crc` excludes the last four bytes, which may be the
 /// stored checksum. `blocks` has one checksum per block.
 #[derive(Default)]
-pub(crate) struct Sum {
-    pub(crate) length: u64,
+struct Sum {
+    length: u64,
     crc: u32,
     last: Vec<u8>,
-    pub(crate) blocks: Vec<u32>,
+    blocks: Vec<u32>,
 }
 
 impl Sum {
-    pub(crate) fn add(&mut self, bytes: &[u8]) {
-        let mut rest = bytes;
-        while !rest.is_empty() {
-            let seen = self.length + (bytes.len() - rest.len()) as u64;
-            let filled = usize::try_from(seen % BLOCK as u64).expect("a block fits into memory");
-            if filled == 0 {
-                self.blocks.push(0);
-            }
-            let (block, beyond) = rest.split_at(rest.len().min(BLOCK - filled));
-            let open = self.blocks.last_mut().expect("the first byte of a block opens it");
-            *open = crc32c::crc32c_append(*open, block);
-            rest = beyond;
-        }
+    fn add(&mut self, bytes: &[u8]) {
+        extend_block_sums(&mut self.blocks, self.length, bytes);
         self.length += bytes.len() as u64;
         self.last.extend_from_slice(bytes);
         let settled = self.last.len().saturating_sub(4);
@@ -145,6 +134,21 @@ impl Sum {
     /// Whether the last four bytes are the checksum of those before them.
     fn has_valid_checksum(&self) -> bool {
         <[u8; 4]>::try_from(&*self.last).is_ok_and(|last| u32::from_le_bytes(last) == self.crc)
+    }
+}
+
+/// Updates the per-block checksums of a file of `length` bytes, after `bytes` were appended to it.
+pub(crate) fn extend_block_sums(sums: &mut Vec<u32>, length: u64, mut bytes: &[u8]) {
+    let mut filled = usize::try_from(length % BLOCK as u64).expect("a block fits into memory");
+    while !bytes.is_empty() {
+        if filled == 0 {
+            sums.push(0);
+        }
+        let (block, beyond) = bytes.split_at(bytes.len().min(BLOCK - filled));
+        let open = sums.last_mut().expect("the first byte of a block opens it");
+        *open = crc32c::crc32c_append(*open, block);
+        bytes = beyond;
+        filled = 0;
     }
 }
 

@@ -5,7 +5,8 @@ use std::sync::mpsc::channel;
 
 use crate::common::{group, identity, names, options};
 use bytes::Bytes;
-use wal::{Completion, Disk, FolderDisk, FolderError, Wal};
+use raft::{EntryId, Index};
+use wal::{Completion, Disk, FolderDisk, FolderError, Options, Wal};
 
 #[test]
 fn locked_directory_is_rejected() {
@@ -49,6 +50,36 @@ fn log_on_a_real_disk_is_recovered() {
     assert_eq!(recovered.entries.len(), 38, "{}", names(&recovered));
     assert_eq!(recovered.cut, None);
     drop(wal);
+}
+
+#[test]
+fn hashes_from_the_background_thread_match_those_of_recovery() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = || {
+        let disk = FolderDisk::open(folder.path(), |_, _| {}).unwrap();
+        Wal::open(disk, &identity(), Options { segment_size: 1 << 20, ..Options::default() }).unwrap().0
+    };
+    let chains = |wal: &Wal<FolderDisk>| (0..=21).map(|index| wal.chain_at(Index(index))).collect::<Vec<_>>();
+
+    // Each group is large enough for the background thread, and replaces the last entry of the previous one.
+    let mut wal = open();
+    let mut after = EntryId::default();
+    for term in 1..10 {
+        let number = wal.append(group(after, term, &[150_000; 3])).unwrap();
+        assert_eq!(wal.settle(), Some(Completion::Durable(number)));
+        after = EntryId::new(2 * term, term);
+    }
+    let written = chains(&wal);
+    wal.close().unwrap();
+
+    let mut wal = open();
+    assert_eq!(wal.last(), EntryId::new(19, 9));
+    assert_eq!(chains(&wal), written);
+
+    wal.forget(Index(10));
+    assert_eq!(wal.before(), Index(6));
+    assert_eq!(chains(&wal)[6..], written[6..]);
+    assert_eq!(wal.chain_at(Index(5)), None);
 }
 
 #[test]
