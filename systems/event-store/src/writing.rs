@@ -34,9 +34,9 @@ use crate::projections::Outputs;
 /// How much memory the appends in progress may reserve, in KiB. A larger append reserves all of it.
 const MAX_MEMORY_KIB: u32 = 16 << 10;
 
-/// The mean fsync time below which commits count as quick (see `commits_quickly`). Such an fsync costs less
-/// than decoding a burst of appends.
-const QUICK_SYNC: Duration = Duration::from_micros(500);
+/// The mean fsync time below which commits count as quick (see `commits_quickly`). The mean includes the
+/// large syncs of event files, so a sync of the log then costs less than processing a burst of appends.
+const QUICK_SYNC: Duration = Duration::from_millis(1);
 
 /// Proposes appends and deletes to the Raft log.
 #[derive(Clone)]
