@@ -209,6 +209,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
 
     /// Passes the queued client calls to the Raft core, and starts the next log write unless one is in
     /// progress.
+    #[inline(never)] // Nightly CI counts this function's instructions by its name.
     pub fn flush(&mut self, now: Now, effects: &mut Effects<M::Reply>) {
         if self.halted {
             return;
