@@ -146,7 +146,7 @@ pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool 
         return true;
     }
     // If none of those roles syncs, a sync by another role proves nothing: they may have moved their data and
-    // left only a log. Apply this to reduced findings only, whose power failures are known to matter.
+    // left only a log. Skip this while the failure rate is measured, because the unfixed system may not sync.
     let accepts_any_role = saved.damaged_roles.is_empty() || saved.rate.is_none();
     if synced.iter().any(|node| accepts_any_role || saved.damaged_roles.contains(&node_target(*node, run))) {
         return false;

@@ -301,9 +301,14 @@ fn check_conditions(finding: &SavedFinding, outcome: &mut Outcome) -> Result<(),
         return Ok(());
     }
     let why = if conditions::bypasses_faulty_disk(finding, &run) {
-        let role = conditions::role_without_disk_use(finding, &run);
-        let role = role.or_else(|| finding.damaged_roles.first().cloned());
-        let by = role.map(|role| format!(" by `{}`", history::printable(&role))).unwrap_or_default();
+        let mut roles = match conditions::role_without_disk_use(finding, &run) {
+            Some(role) => vec![role],
+            None => finding.damaged_roles.iter().cloned().collect(),
+        };
+        for role in &mut roles {
+            *role = format!("`{}`", history::printable(role));
+        }
+        let by = if roles.is_empty() { String::new() } else { format!(" by {}", roles.join(" or ")) };
         Some(format!(
             "nothing in {{data}} was synced{by} before the power failure, which can't affect data elsewhere"
         ))
@@ -358,21 +363,23 @@ impl Variations for RunVariations {
             && let Some(run) = passing_record(&outcome)?
         {
             self.survey().record_variation(&run.details.requests);
-            // Give a rare request more chances to occur, before a similar request replaces it.
-            let mut extra_number = (number + 1) * EXTRA_NUMBERS;
-            while self.awaits_rare_request() {
-                extra_number += 1;
-                let other_case = self.variation(extra_number);
-                let Some(other) = self.launch(&other_case, number, out, must_stop)? else { return Ok(None) };
-                let Some(run) = passing_record(&other)? else { return Ok(Some(other)) };
-                self.survey().record_variation(&run.details.requests);
-            }
             for round in 1..u64::MAX {
-                let Some((steps, pairs)) = self.survey().next_run() else { break };
-                let other_case = self.with_steps(&case, steps, round);
+                // Try the untested requests first, because concurrent runs need a replacement for a request
+                // that is gone. Then give a rare request more chances to occur.
+                let next_run = self.survey().next_run();
+                let (other_case, pairs) = match next_run {
+                    Some((steps, pairs)) => (self.with_steps(&case, steps, round), Some(pairs)),
+                    None if self.awaits_rare_request() => {
+                        (self.variation((number + 1) * EXTRA_NUMBERS + round), None)
+                    }
+                    None => break,
+                };
                 let Some(other) = self.launch(&other_case, number, out, must_stop)? else { return Ok(None) };
                 let Some(run) = passing_record(&other)? else { return Ok(Some(other)) };
-                self.survey().record(pairs, &run.details.requests);
+                match pairs {
+                    Some(pairs) => self.survey().record(pairs, &run.details.requests),
+                    None => self.survey().record_variation(&run.details.requests),
+                }
             }
         }
         check_conditions(&self.finding, &mut outcome)?;

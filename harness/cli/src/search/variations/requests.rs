@@ -75,8 +75,9 @@ impl Survey {
     pub(super) fn awaits_rare_request(&self, failed_run: &RequestTable) -> bool {
         self.steps.iter().filter(|step| !self.has_occurred(step)).any(|step| {
             let rows = failed_run.rows().iter().filter(|row| waits_for(step, row, &self.roles));
+            // The bug doesn't need a request that the failed run never sent.
             let seen = rows.map(|row| row.seen).max().unwrap_or_default();
-            self.variations < ABSENT_RUNS.div_ceil(seen.max(1))
+            seen > 0 && self.variations < ABSENT_RUNS.div_ceil(seen)
         })
     }
 
