@@ -190,22 +190,26 @@ impl Matcher {
     pub(super) fn find_prefixes(&self, name: &str) -> Vec<Range<usize>> {
         let mut found = Vec::new();
         for (end, gap) in name.match_indices(['?', '…']) {
-            // Skip a number between words, as in `blue-?-cart`. `find_without_number` compares both sides.
-            if name[end + gap.len()..].starts_with(['-', '_', '.']) {
-                continue;
-            }
-            let mut starts = name[..end].char_indices().map(|(start, _)| start);
-            let longest =
-                starts.find(|&start| end - start >= MIN_NAME_PREFIX && self.has_prefix(&name[start..end]));
+            let after_gap = &name[end + gap.len()..];
+            let is_prefix = |&start: &usize| {
+                let starts_word = !name[..start].ends_with(char::is_alphanumeric);
+                starts_word && end - start >= MIN_NAME_PREFIX && self.has_prefix(&name[start..end], after_gap)
+            };
+            let longest = name[..end].char_indices().map(|(start, _)| start).find(is_prefix);
             found.extend(longest.map(|start| start..end));
         }
         found
     }
 
-    /// True if some secret starts with `prefix`.
-    fn has_prefix(&self, prefix: &str) -> bool {
-        let mut following = self.sorted.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
-        following.next().is_some_and(|secret| secret.starts_with(prefix))
+    /// True if some secret starts with `prefix`, and agrees with any words in `after_gap`. For example, the
+    /// name `blue-?-cart` can come from the secret `blue-42`, but not from `blue-42-falcon`.
+    fn has_prefix(&self, prefix: &str, after_gap: &str) -> bool {
+        const SEPARATORS: [char; 3] = ['-', '_', '.'];
+        let following = self.sorted.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        following.map_while(|secret| secret.strip_prefix(prefix)).any(|rest| {
+            let last_words = rest.find(SEPARATORS).map_or("", |at| &rest[at..]);
+            !after_gap.starts_with(SEPARATORS) || after_gap.starts_with(last_words)
+        })
     }
 
     /// Returns the positions of secrets whose end was cut off.

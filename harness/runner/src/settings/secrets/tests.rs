@@ -189,8 +189,10 @@ fn request_name_keeps_no_short_prefix_of_a_secret() {
     }
     assert_eq!(secrets.concealed_name("GET /gree… #0a1b2c"), "GET /?… #0a1b2c");
 
-    // Keep a word that no value follows, and a prefix as short as `a/`.
-    for name in ["GET /blue/?", "GET /blue-cart-?", "GET green:cart", "GET /data/?"] {
+    assert_eq!(secrets.concealed_name("GET /pink_?.json"), "GET /??.json");
+
+    // Keep a word that no value follows, the end of a longer word, and a prefix as short as `a/`.
+    for name in ["GET /blue/?", "GET /skyblue-?", "GET /blue-cart-?", "GET green:cart", "GET /data/?"] {
         assert_eq!(secrets.concealed_name(name), name);
     }
 }
