@@ -17,8 +17,8 @@ use crate::disk::Disk;
 
 /// The number of queued bytes that is worth waking another thread for.
 const MIN_JOB_BYTES: usize = 256 << 10;
-/// The number of queued bytes above which the writer has to help. This bounds the queue's memory, and the
-/// time that [`Deferred::get`] can take.
+/// The number of queued bytes above which the writer blocks before it adds a piece. The queue therefore holds
+/// at most this much and one piece, which also bounds the time that [`Deferred::get`] can take.
 const MAX_QUEUED_BYTES: usize = 2 << 20;
 
 /// A state, such as a running hash, that is updated with a sequence of byte strings.

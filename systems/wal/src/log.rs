@@ -47,9 +47,9 @@ pub struct GroupNumber(pub u64);
 /// the log is busy. Startup rewrites everything after the mark, so this limits startup time.
 const MAX_MARK_LAG: u64 = 4 << 20;
 
-/// A write of this many bytes doesn't preallocate. Zeros would double the data that such writes send to the
-/// disk, which costs more than allocating blocks during each sync.
-const LARGE_WRITE_BYTES: usize = 32 << 10;
+/// A write doesn't preallocate if both its records and the zeros have this many bytes. The zeros would double
+/// the data that large writes send to the disk, which costs more than allocating blocks during each sync.
+const LARGE_WRITE_BYTES: u64 = 32 << 10;
 
 impl GroupNumber {
     fn next(self) -> GroupNumber {
@@ -665,7 +665,8 @@ impl<D: Disk> Wal<D> {
         let ahead = (end + self.options.zeros_ahead).min(segment.length);
         let runs_out = end + self.options.zeros_ahead / 2 > segment.zeroed && ahead > segment.zeroed;
         let mut zeros = None;
-        if runs_out && records.len() < LARGE_WRITE_BYTES {
+        let is_wasteful = self.options.zeros_ahead.min(records.len() as u64) >= LARGE_WRITE_BYTES;
+        if runs_out && !is_wasteful {
             let length = usize::try_from(ahead - segment.zeroed).expect("zeros ahead fit into memory");
             zeros = Some((segment.zeroed, length));
             segment.zeroed = ahead;

@@ -1,6 +1,6 @@
 //! SHA-256 for the log's entries and attachments, from the fastest library in this build.
 //!
-//! On a CPU without SHA instructions, `ring` is about 1.7 times as fast as `sha2`. It also takes much longer to
+//! On a CPU without SHA instructions, `ring` is about 1.7 times as fast as `sha2`. It takes much longer to
 //! compile, so it is only used in builds that need it for TLS anyway. Both compute the same hashes.
 
 #[cfg(not(feature = "ring"))]
