@@ -128,7 +128,7 @@ impl Clusters {
         // Free the zones first, so that the order doesn't add to the peak memory.
         drop(self.zones);
 
-        // Count each value's ops. A value that isn't in the sequence has only an open write, which is omitted.
+        // Count each value's ops. A value outside the sequence has only an open write, which is omitted.
         let mut next = vec![NONE; self.writes.len()];
         for &value in sequence {
             next[value as usize] = 0;
