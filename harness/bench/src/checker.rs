@@ -57,7 +57,7 @@ pub(super) struct CheckerArgs {
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     only: Vec<String>,
 
-    /// Run a smoke test: use a thousandth of the ops, and ignore the performance targets
+    /// Run a smoke test: use much shorter histories, and ignore the targets
     #[arg(long)]
     quick: bool,
 

@@ -13,7 +13,8 @@ use super::{progress, runtime, to_refusal};
 /// Benchmark event-store appends and reads, optionally against Redis streams.
 ///
 /// Both systems sync to disk before they respond. The load alternates between them in short turns, and the
-/// reported ratio is the median ratio of adjacent turns.
+/// reported ratio is the median ratio of adjacent turns. Events have 256 bytes. The event store's client uses
+/// one connection, while the Redis client opens one for each concurrent append, which is slower.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 measured, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness bench event-store --against redis")]

@@ -78,8 +78,8 @@ pub(crate) struct SearchArgs {
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) ignore: Vec<String>,
 
-    /// Label the findings that are saved in this directory as known; only new ones are reduced, and make
-    /// the verdict invalid; repeatable
+    /// Treat the findings in this directory as known, so that only new findings are reduced or make the
+    /// verdict invalid; repeatable
     #[arg(long, value_name = "DIR")]
     pub(crate) known: Vec<PathBuf>,
 
