@@ -182,8 +182,8 @@ class PackageTest(unittest.TestCase):
             usage = subprocess.check_output(["harness", command, "--help"], text=True)
             flags = set(re.findall(r"(?m)^ {2,6}(?:-\w, )?--([\w-]+)", usage))
             flags -= {"help", "json", "verbose", "system", "check", "part"}
-            # The keywords of search include those of run, but its help leaves out the one that it rejects.
-            flags |= {"replay"} if command == "search" else set()
+            # The keywords of search include those of run, but its help leaves out two that don't apply to it.
+            flags |= {"replay", "fail-on-crash"} if command == "search" else set()
             self.assertEqual({name.rstrip("_").replace("_", "-") for name in keywords.__annotations__} - {"env"}, flags)
 
     def test_values_are_written_as_their_flags_need(self):

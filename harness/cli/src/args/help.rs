@@ -41,18 +41,23 @@ const HEADINGS: &[(&str, &str)] = &[
     ("Disks", "disk lose-startup-writes crash-model sector sync-delay disk-size"),
     ("Network", "network link-delay latency latency-dist capture toxiproxy"),
     ("Timeouts", "start-timeout setup-timeout op-timeout failover-timeout"),
-    (
-        "Seeds and series",
-        "for seed seeds test-count part threads real-time virtual-time replay ignore known no-shrink reduce-for",
-    ),
+    ("Seeds and series", "seed seeds test-count part threads real-time virtual-time replay no-shrink"),
     (OUTPUT, "out keep html json verbose trace log-stderr log-net-send log-net-recv"),
+];
+
+/// The flags that each of these commands lists under "Options", because their usual headings don't apply. For
+/// example, `harness check` has `--threads`, but no seeds.
+const FLAGS_WITHOUT_HEADING: &[(&str, &str)] = &[
+    ("search", "threads no-shrink"),
+    ("check", "threads"),
+    ("crash", "check time-limit seed no-shrink threads"),
 ];
 
 /// The flags that `-h` shows for each of these commands. Only `--help` shows the rest.
 const COMMON_FLAGS: &[(&str, &str)] = &[
-    ("run", "system nodes workload time-limit nemesis seed json"),
-    ("search", "system set workload nemesis for fail-fast ignore known no-shrink json"),
-    ("sim", "system nodes workload time-limit nemesis bug seeds replay json"),
+    ("run", "nodes workload time-limit nemesis seed json"),
+    ("search", "set workload nemesis for fail-fast ignore known no-shrink json"),
+    ("sim", "nodes workload time-limit nemesis bug seeds replay json"),
     ("check", "model model-program isolation time-unit html json"),
     ("crash", "check setup max-states json"),
     ("test", "bin node-count workload rate time-limit nemesis seed seeds json"),
@@ -109,7 +114,7 @@ fn organize_command(command: Command, parent: &str) -> Command {
     let mut command = with_all_spellings(command);
 
     if COMMANDS_WITH_SYSTEM.contains(&command.get_name()) {
-        command = command.override_usage(format!("{path} [SYSTEM] [OPTIONS]"));
+        command = with_system_argument(command, &path);
     }
 
     // Only commands with many flags need headings and a shorter `-h`.
@@ -122,6 +127,26 @@ fn organize_command(command: Command, parent: &str) -> Command {
         command = command.after_help(format!("All flags: {path} --help\n{ending}")).after_long_help(ending);
     }
     command.mut_subcommands(|inner| organize_command(inner, &path))
+}
+
+/// Adds `[SYSTEM]` to the usage line, and describes it. clap doesn't know this argument, because it is
+/// rewritten to `--system` before parsing.
+fn with_system_argument(command: Command, path: &str) -> Command {
+    // clap doesn't wrap the text of a template, so these lines must fit into 80 columns.
+    let [first_line, second_line] = if command.get_name() == "sim" {
+        ["System to simulate: raft, event-store or cache;", "short for --system [default: raft]"]
+    } else {
+        [
+            "System to test: a name [see: harness list systems], a system file,",
+            "a Compose file or a cluster URL; short for --system [default: raft]",
+        ]
+    };
+    let header = *command.get_styles().get_header();
+    let template = format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{header}Arguments:{header:#}\n  \
+         [SYSTEM]  {first_line}\n            {second_line}\n\n{{all-args}}{{after-help}}"
+    );
+    command.override_usage(format!("{path} [SYSTEM] [OPTIONS]")).help_template(template)
 }
 
 fn with_headings(mut command: Command) -> Command {
@@ -140,8 +165,7 @@ fn with_headings(mut command: Command) -> Command {
 
 fn heading_of(command: &str, arg: &Arg) -> Option<&'static str> {
     let flag = arg.get_long()?;
-    // These two flags mean something different in `harness crash`, so their usual headings don't apply.
-    if command == "crash" && has_flag("check time-limit", flag) {
+    if FLAGS_WITHOUT_HEADING.iter().any(|(name, flags)| *name == command && has_flag(flags, flag)) {
         return None;
     }
     if formats::flags().any(|name| name == flag) {
@@ -225,7 +249,7 @@ mod tests {
         for flag in HEADINGS.iter().flat_map(|(_, flags)| flags.split_whitespace()) {
             assert!(commands.iter().any(|command| has(command, flag)), "--{flag}");
         }
-        for (name, flags) in COMMON_FLAGS {
+        for (name, flags) in COMMON_FLAGS.iter().chain(FLAGS_WITHOUT_HEADING) {
             let command = commands.iter().find(|command| command.get_name() == *name).unwrap();
             assert!(flags.split_whitespace().all(|flag| has(command, flag)), "{name}");
         }

@@ -44,7 +44,7 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "FILE")]
     pub(crate) replay: Option<PathBuf>,
 
-    /// When to keep the nodes' data in the run directory [default: unless-valid; search: never]
+    /// When to keep the nodes' data in the run directory [default: unless-valid]
     #[arg(long, value_name = "WHEN", value_enum)]
     pub(crate) keep: Option<KeepArg>,
 }

@@ -52,13 +52,12 @@ pub(crate) struct RunFlags {
     #[arg(long)]
     pub(crate) steer_elections: bool,
 
-    /// How long a failover typically takes. A chain stretches its faults and waits to match [default: 1; a
-    /// search measures it]
+    /// How long a failover typically takes. A chain stretches its faults and waits to match [default: 1]
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
     pub(crate) failover_time: Option<f64>,
 
     /// How long the nodes typically take to recover from a fault. A chain waits up to twice that long between
-    /// faults [default: 5; a search measures it]
+    /// faults [default: 5]
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
     pub(crate) recovery_time: Option<f64>,
 
