@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use checker::{By, Synopsis, Verdict, Why};
+use checker::{By, Synopsis, Verdict, Why, Witness};
 use frontend::TerminalSummary;
 use frontend::flags::count;
 use frontend::render::Lines;
@@ -192,8 +192,12 @@ pub(super) fn details(checked: &Checked) -> String {
             out.add(format_args!("checked by {engine}{keys}, since {since}"));
         }
     }
-    if matches!(verdict, Verdict::Invalid { .. }) {
-        out.add_evidence_after("first contradiction: ", verdict);
+    if let Verdict::Invalid { witness } = verdict {
+        if is_drawn_later(&checked.found, witness) {
+            describe_without_diagram(&mut out, witness);
+        } else {
+            out.add_evidence_after("first contradiction: ", verdict);
+        }
     }
     // Print the remaining anomalies in full, because the summary gives each only one line.
     for other in checked.found.diagnosis.iter().flat_map(|diagnosis| diagnosis.synopses().skip(1)) {
@@ -201,6 +205,47 @@ pub(super) fn details(checked: &Checked) -> String {
         other.figure.lines().for_each(|line| out.add(format_args!("  {line}")));
     }
     out.to_string()
+}
+
+/// True if the diagram of an anomaly already shows the ops of the first contradiction. It may show other ops
+/// instead, such as a lost write that came after a stale read, or have too few rows for all of them.
+fn is_drawn_later(found: &Findings, witness: &Witness) -> bool {
+    // The summary has no diagram if the history proves too little.
+    if found.unproven.is_some() {
+        return false;
+    }
+    let is_reduced = witness.ops.iter().any(|op| op.needed);
+    let ops: Vec<u64> =
+        witness.ops.iter().filter(|op| op.needed || !is_reduced).map(|op| op.invoked).collect();
+    let has_enough_rows = |synopsis: &Synopsis| synopsis.figure.lines().count() >= ops.len();
+    let Some(diagnosis) = &found.diagnosis else { return has_enough_rows(&witness.synopsis()) };
+    let mut anomalies = diagnosis.synopses().zip(diagnosis.op_indexes());
+    anomalies.any(|(synopsis, drawn)| has_enough_rows(synopsis) && ops.iter().all(|op| drawn.contains(op)))
+}
+
+/// Adds the facts about the first contradiction that a diagram doesn't show.
+fn describe_without_diagram(out: &mut Lines, witness: &Witness) {
+    out.add(format_args!("first contradiction: {}", witness.sentence));
+    // List the ops of an invariant in full, because only the user knows which arguments matter.
+    if witness.by.engine == By::INVARIANT {
+        for op in &witness.ops {
+            let result = op.result.as_ref().map_or_else(String::new, |result| format!(" = {result}"));
+            out.add(format_args!("index {}: {} {}{result}", op.invoked, op.f, op.value));
+        }
+        return;
+    }
+    if !witness.minimal && witness.ops.iter().any(|op| op.needed) {
+        out.add("this example may not be minimal: there was no time to reduce it further");
+    }
+    let key = witness.key.as_ref().map_or_else(String::new, |key| format!(" of key {key}"));
+    let shortest = if witness.shortest { "; no shorter prefix fails" } else { "" };
+    out.add(format_args!(
+        "up to index {} the history{key} cannot be explained{shortest}",
+        witness.prefix_ends
+    ));
+    if !witness.states.is_empty() {
+        out.add(format_args!("possible values before: {}", witness.states.join(", ")));
+    }
 }
 
 /// Returns the checker algorithms that produced the verdict, each with the number of keys that it checked.
