@@ -41,6 +41,22 @@ pub(super) fn variants() -> Vec<Variant> {
 /// The index of the baseline configuration in `variants()`.
 const BASE: usize = 1;
 
+/// The explanation that follows the table. It describes every configuration in `variants()`.
+const LEGEND: &str = "\
+Each case has two lines: the time to check it in ms, and that time divided by the time of frontier.
+>           a lower bound, because a check ran out of time or memory
+-           the measurement failed
+rules       the default: a specialized algorithm if one applies, and otherwise frontier
+frontier    the general search, with all of its optimizations
+-classes    frontier without treating timed-out ops with equal arguments as interchangeable
+-dominance  frontier without dropping the states that another state makes redundant
+-greedy     frontier without applying a read as soon as its result matches
+-lazy       frontier without postponing timed-out ops until a result needs them
+-race       frontier without trying two fast approximate searches first
+-all        frontier without any of these optimizations
+plain       the Wing-Gong-Lowe search
+";
+
 /// The results of one benchmark case under each checker configuration.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Ablated {
@@ -64,8 +80,7 @@ pub(super) struct Table {
     pub rows: Vec<Ablated>,
 }
 
-/// Prints each case's times in milliseconds, and below them the ratios to the baseline. `>` marks a lower
-/// bound, where a check ran out of time or memory.
+/// Prints each case's times in milliseconds, and below them the ratios to the baseline. Ends with the legend.
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:<16}", "ms")?;
@@ -87,7 +102,7 @@ impl fmt::Display for Table {
             }
             writeln!(f)?;
         }
-        Ok(())
+        write!(f, "\n{LEGEND}")
     }
 }
 
@@ -107,6 +122,13 @@ mod tests {
         let rows = vec![Ablated { name: "hard".to_owned(), cells }];
         let text = Table { variants: vec!["rules", "frontier", "-classes", "plain"], rows }.to_string();
         assert!(text.contains(">10000") && text.contains(">5000x") && text.contains("0.500x"), "{text}");
+    }
+
+    #[test]
+    fn legend_describes_every_variant() {
+        for Variant { name, .. } in variants() {
+            assert!(LEGEND.contains(&format!("\n{name} ")), "{name}");
+        }
     }
 
     #[test]

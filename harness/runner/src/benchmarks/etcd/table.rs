@@ -170,6 +170,10 @@ impl fmt::Display for Table {
             "MiB: anonymous memory of all nodes at the end of a turn, including data written in earlier \
              turns"
         )?;
+        if let [first, second, ..] = self.systems.as_slice() {
+            write!(f, "\nratio: {} divided by {}, median over adjacent turns", first.system, second.system)?;
+            write!(f, "\nA higher ratio is better for ops/s, and a lower ratio for latency and CPU time")?;
+        }
         for Contender { system, settings, .. } in &self.systems {
             let settings = settings.iter().map(|(key, value)| format!(" --{key} {value}"));
             write!(f, "\n{system} with{}", settings.collect::<String>())?;
@@ -281,6 +285,7 @@ mod tests {
             "raft       turn 1 did not count: nobody answered",
             "ratio              -         -         -         -\n",
             "medians of 1 turn of 2.0 s each",
+            "\nratio: raft divided by etcd",
             "\netcd with --election-timeout 1000",
         ] {
             assert!(text.contains(said), "`{said}` is missing in\n{text}");

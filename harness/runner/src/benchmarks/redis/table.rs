@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::{Command, System};
-use crate::report::figures::median;
+use crate::report::figures::{count, median};
 
 /// The size of a value in bytes.
 pub(super) const VALUE: usize = 64;
@@ -126,8 +126,9 @@ impl fmt::Display for Table {
         writeln!(f)?;
         writeln!(
             f,
-            "{clients} connections, {keys} keys of 16 bytes with values of {} bytes; medians of {rounds} turns of {} s",
+            "{clients} connections, {keys} keys of 16 bytes with values of {} bytes; medians of {} of {} s",
             VALUE,
+            count(*rounds as u64, "turn"),
             turn.as_secs_f64()
         )?;
         if *nodes > 1 {
@@ -145,7 +146,11 @@ impl fmt::Display for Table {
         )?;
         write!(f, "programs were using the cores, and only the CPU time and the ratios are meaningful")?;
         if let [first, second, ..] = systems {
-            write!(f, "\nratio: {} to {}, median over adjacent turns", first.system, second.system)?;
+            write!(f, "\nratio: {} divided by {}, median over adjacent turns", first.system, second.system)?;
+            write!(
+                f,
+                "\nA higher ratio is better for commands/s, and a lower ratio for latency and CPU time"
+            )?;
         }
         Ok(())
     }
