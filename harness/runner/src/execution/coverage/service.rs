@@ -218,10 +218,10 @@ impl Requirement<'_> {
     /// True if a node that is rejecting writes must accept one, whether or not a fault preceded the
     /// rejections.
     fn are_rejections_suspicious(&self, service: &Service) -> bool {
-        // A read-only replica never accepts a write either. It can reject a `cas` whose value differs, but
-        // fails the writes that would change something.
-        let may_be_read_only = service.failures_among_rejections >= ENOUGH_FAILURES;
-        let needs_first_success = service.last_success.is_none() && !may_be_read_only && !self.is_scripted;
+        if service.may_be_read_only() {
+            return false;
+        }
+        let needs_first_success = service.last_success.is_none() && !self.is_scripted;
         needs_first_success || service.rejections >= SUSPICIOUS_REJECTIONS
     }
 

@@ -18,6 +18,8 @@ const WINDOW: usize = 20;
 const FEW_SUCCESSES: usize = 3;
 /// The test data counts as exhausted if an unbroken series of successes is followed by this many rejections.
 const SUDDEN_REJECTIONS: usize = 2;
+/// The number of failed writes, mixed with rejected writes, after which a node may be a read-only replica.
+const READ_ONLY_FAILURES: u64 = 3;
 
 /// A group of ops that must still work at the end of the run: all writes, the ops with one name, or one
 /// node's reads or writes.
@@ -44,6 +46,7 @@ pub(super) struct Service {
     pub(super) last_served: Option<Time>,
     /// When the latest successful op began.
     pub(super) last_success: Option<Time>,
+    /// True if an op was served before the first fault. The rejections of a read-only replica don't count.
     pub(super) was_served_before_faults: bool,
     /// The number of errors since the latest served op or heal.
     pub(super) errors: u64,
@@ -51,7 +54,7 @@ pub(super) struct Service {
     pub(super) rejections: u64,
     /// The number of definite failures since the first of these `rejections`. Earlier failures are left out,
     /// because the node may still have been starting.
-    pub(super) failures_among_rejections: u64,
+    failures_among_rejections: u64,
     /// The latest op that didn't succeed.
     pub(super) last_failed: Option<LoggedOp>,
     /// True if the test data seems to have run out, because ops were being rejected when no fault could
@@ -70,8 +73,11 @@ impl ServiceRecord {
         let of_node = Group::Node { node: op.node, is_write: op.is_write };
         for group in op.is_write.then_some(Group::Writes).into_iter().chain([Group::Name(op.name), of_node]) {
             let service = self.groups.entry(group).or_default();
-            service.was_served_before_faults |= is_served && !self.has_had_fault;
             service.observe(op, is_served);
+            if !self.has_had_fault {
+                let is_replica = op.is_write && service.last_success.is_none() && service.may_be_read_only();
+                service.was_served_before_faults = service.last_served.is_some() && !is_replica;
+            }
         }
     }
 
@@ -87,6 +93,12 @@ impl ServiceRecord {
 }
 
 impl Service {
+    /// True if the writes since the latest success or heal look like those of a read-only replica. A replica
+    /// can reject a `cas` whose value differs, but fails the writes that would change something.
+    pub(super) fn may_be_read_only(&self) -> bool {
+        self.failures_among_rejections >= READ_ONLY_FAILURES
+    }
+
     fn observe(&mut self, op: &LoggedOp, is_served: bool) {
         let is_success = op.answer == Answer::Success;
         if is_success {

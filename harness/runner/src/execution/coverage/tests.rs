@@ -322,6 +322,24 @@ fn read_only_replica_need_not_accept_a_write() {
 }
 
 #[test]
+fn read_only_replica_may_reject_any_number_of_writes() {
+    // The fault comes too early for n2 to be recognized as a replica before it.
+    let mut run = Recording::default();
+    run.competing_writes(&[Refusal]).inject().heal();
+    run.competing_writes(&[failure("read-only"), Refusal].repeat(200));
+    assert!(run.gaps(2, false, false).is_empty());
+}
+
+#[test]
+fn primary_may_become_a_read_only_replica() {
+    let at_replica = [failure("read-only"), Refusal].repeat(5);
+    let mut run = Recording::default();
+    run.competing_writes(&at_replica).inject().heal();
+    run.writes(1, &at_replica).op(2, &write(), Success);
+    assert_eq!(run.doubt(2, false), None);
+}
+
+#[test]
 fn script_may_have_only_rejected_writes_at_a_node() {
     let mut run = Recording { is_scripted: true, ..Recording::default() };
     assert!(run.competing_writes(&[Refusal; 3]).gaps(2, false, false).is_empty());
