@@ -313,7 +313,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
 
         // Record the outcome. A conflict or a logout affects the process's next operation, so also report
         // those two events to `self.clients`.
-        let meaning = Meaning { is_write: op.is_write(), is_read: op.is_read(), is_refused };
+        let meaning = Meaning { is_write: op.is_write(), is_read: op.is_read(), is_refused, is_conflict };
         let line = self.recorder.complete_as(process, outcome.map(|ret| op.answer(ret)), invalid, meaning)?;
         self.observe(line, outcome.into());
         if is_conflict {

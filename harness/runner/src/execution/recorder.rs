@@ -129,11 +129,14 @@ struct Open {
 
 /// The classification of a completed op, which its workload and its client supply.
 #[derive(Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "two describe the op, and two its outcome")]
 pub(crate) struct Meaning {
     pub(crate) is_write: bool,
     pub(crate) is_read: bool,
     /// True if the system rejected the op because of the current data.
     pub(crate) is_refused: bool,
+    /// True if the op failed because of a conflict with a concurrent op.
+    pub(crate) is_conflict: bool,
 }
 
 /// A client's history line, without the workload's types.
@@ -423,7 +426,8 @@ impl Inner {
         }
     }
 
-    fn log(&mut self, open: &Open, seen: &PlainLine, Meaning { is_write, is_read, is_refused }: Meaning) {
+    fn log(&mut self, open: &Open, seen: &PlainLine, meaning: Meaning) {
+        let Meaning { is_write, is_read, is_refused, is_conflict } = meaning;
         let (answer, error) = match &seen.kind {
             Kind::Fail(why) if is_refused => (Answer::Refusal, Some(why.as_str())),
             _ if is_refused => (Answer::Refusal, None),
@@ -447,6 +451,7 @@ impl Inner {
             is_read,
             phase,
             answer,
+            is_conflict,
             count: 1,
         };
         self.log.push(op, error);

@@ -76,6 +76,8 @@ pub(crate) struct LoggedOp {
     pub(crate) is_read: bool,
     pub(crate) phase: Phase,
     pub(crate) answer: Answer,
+    /// True if `answer` is a failure that only reports a conflict, such as a serialization failure.
+    pub(crate) is_conflict: bool,
     /// The number of ops that this entry represents. It is 1 unless old entries were
     /// [merged](super::thinning).
     pub(crate) count: u32,

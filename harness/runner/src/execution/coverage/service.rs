@@ -40,8 +40,8 @@ pub(crate) struct Requirement<'a> {
     pub(crate) login: Option<&'a str>,
 }
 
-/// A group of ops, such as the writes at one node, that worked earlier but hasn't been shown to work at the
-/// end of the run.
+/// A group of ops, such as the writes at one node, that should work but hasn't been shown to work at the end
+/// of the run.
 pub(crate) struct Gap {
     pub(crate) cause: Cause,
     /// The name of the op, if the gap is about one kind of op.
@@ -133,11 +133,16 @@ impl Requirement<'_> {
     }
 
     /// Returns the groups of ops that haven't been shown to work yet, most general first. Ops that never
-    /// worked are reported elsewhere.
+    /// worked at any node are reported elsewhere.
     pub(crate) fn gaps(&self, log: &OpLog) -> Vec<Gap> {
         let record = log.service(self.has_plain_refusals);
         let required = record.groups.iter().filter(|(group, _)| self.is_required(**group, record));
-        required.filter_map(|(group, service)| self.gap(*group, service, record, log)).collect()
+        let stopped = required.filter_map(|(group, service)| self.gap(*group, service, record, log));
+        let aborted = record
+            .groups
+            .iter()
+            .filter_map(|(group, service)| self.conflict_gap(*group, service, record, log));
+        stopped.chain(aborted).collect()
     }
 
     /// True if this group must work. A particular node must serve only if all nodes did before the faults,
@@ -196,14 +201,40 @@ impl Requirement<'_> {
         };
         let last_error = self.last_error(service, cause, log);
         let op = op.map(str::to_owned);
-        // Competition for a key explains rejections, but not errors.
+        // Competition for a key explains rejections and conflicts, but not other errors.
         let is_rejected = matches!(cause, Cause::Rejections | Cause::RejectionsAtNode);
-        let starved_node = if is_rejected { rejecting_node } else { None };
+        let starved_node = if is_rejected || service.conflicts > 0 { rejecting_node } else { None };
         Some(Gap { cause, op, starved_node, is_decisive, subject, since, attempts, last_error })
     }
 
-    /// Returns the group's node if it has rejected a write since its last success, and another node has
-    /// accepted a write more recently. This only applies to built-in clients, whose test data can't run out.
+    /// Returns a gap if a node has never served a write, and is aborting writes because of conflicts. Unlike
+    /// a read-only error, a conflict implies that the node would accept a write without competition.
+    fn conflict_gap(
+        &self,
+        group: Group,
+        service: &Service,
+        record: &ServiceRecord,
+        log: &OpLog,
+    ) -> Option<Gap> {
+        if service.last_served.is_some() || self.is_scripted {
+            return None;
+        }
+        let node = self.rejecting_node(group, service, record)?;
+        Some(Gap {
+            cause: Cause::RejectionsAtNode,
+            op: None,
+            starved_node: Some(node),
+            is_decisive: service.conflicts >= ENOUGH_FAILURES,
+            subject: format!("write at {node}"),
+            since: "the start of the run".to_owned(),
+            attempts: service.conflicts,
+            last_error: self.last_error(service, Cause::RejectionsAtNode, log),
+        })
+    }
+
+    /// Returns the group's node if it has rejected or aborted a write since its last success, and another
+    /// node has accepted a write more recently. This only applies to built-in clients, whose test data can't
+    /// run out.
     ///
     /// One rejection is enough, because errors also count toward the attempts that make a gap decisive.
     fn rejecting_node(&self, group: Group, service: &Service, record: &ServiceRecord) -> Option<NodeId> {
@@ -212,7 +243,8 @@ impl Requirement<'_> {
         let is_behind = service.last_success < record.groups.get(&Group::Writes)?.last_success;
         // One success after the main phase clears the node, even if it loses more races afterwards.
         let is_cleared = service.last_success >= Some(self.closing);
-        (is_built_in && is_behind && !is_cleared && service.rejections > 0).then_some(node)
+        let is_rejecting = service.rejections > 0 || service.conflicts > 0;
+        (is_built_in && is_behind && !is_cleared && is_rejecting).then_some(node)
     }
 
     /// True if a node that is rejecting writes must accept one, whether or not a fault preceded the

@@ -50,10 +50,12 @@ pub(super) struct Service {
     pub(super) was_served_before_faults: bool,
     /// The number of errors since the latest served op or heal.
     pub(super) errors: u64,
+    /// The number of those `errors` that were conflicts, since the latest definite failure of another kind.
+    pub(super) conflicts: u64,
     /// The number of rejections since the latest success or heal.
     pub(super) rejections: u64,
-    /// The number of definite failures since the first of these `rejections`. Earlier failures are left out,
-    /// because the node may still have been starting.
+    /// The number of definite failures since the first of these `rejections`. Conflicts don't count.
+    /// Earlier failures are left out too, because the node may still have been starting.
     failures_among_rejections: u64,
     /// The latest op that didn't succeed.
     pub(super) last_failed: Option<LoggedOp>,
@@ -85,6 +87,7 @@ impl ServiceRecord {
         self.has_had_fault = true;
         for service in self.groups.values_mut() {
             service.errors = 0;
+            service.conflicts = 0;
             service.rejections = 0;
             service.failures_among_rejections = 0;
             service.has_fault_since_success = true;
@@ -115,13 +118,19 @@ impl Service {
         let counts = u64::from(op.phase == Phase::Calm);
         if !is_served {
             self.errors += counts;
-            if self.rejections > 0 && matches!(op.answer, Answer::Failure(_)) {
-                self.failures_among_rejections += counts;
+            if op.is_conflict {
+                self.conflicts += counts;
+            } else if matches!(op.answer, Answer::Failure(_)) {
+                self.conflicts = 0;
+                if self.rejections > 0 {
+                    self.failures_among_rejections += counts;
+                }
             }
             return;
         }
         self.last_served = self.last_served.max(Some(op.began));
         self.errors = 0;
+        self.conflicts = 0;
         if !is_success {
             self.rejections += counts;
         }

@@ -30,6 +30,11 @@ fn failure(text: &str) -> Answer {
     Answer::Failure(Reason::of(text))
 }
 
+/// Returns the failure that a [`Recording`] marks as a conflict.
+fn conflict() -> Answer {
+    failure("could not serialize access")
+}
+
 /// Builds the op log of a fake run, in which ops execute one at a time.
 #[derive(Default)]
 struct Recording {
@@ -55,6 +60,7 @@ impl Recording {
             is_read: !is_write && name != "ping",
             phase: if self.fault.is_none() || self.healed.is_some() { Phase::Calm } else { Phase::Fault },
             answer,
+            is_conflict: answer == conflict(),
         };
         self.log.push(op, Some("boom"));
     }
@@ -337,6 +343,41 @@ fn primary_may_become_a_read_only_replica() {
     run.competing_writes(&at_replica).inject().heal();
     run.writes(1, &at_replica).op(2, &write(), Success);
     assert_eq!(run.doubt(2, false), None);
+}
+
+#[test]
+fn node_that_aborts_every_write_must_accept_one() {
+    let mut run = Recording::default();
+    run.competing_writes(&[conflict()]);
+    assert_eq!(run.gaps(2, false, false)[0].starved_node, Some(NodeId(2)));
+    assert_eq!(run.doubt(2, false), None, "one conflict only earns a head start");
+
+    run.competing_writes(&[conflict(); 2]);
+    assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded in the last 3 attempts"));
+
+    assert!(run.competing_writes(&[Success]).gaps(2, false, false).is_empty());
+}
+
+#[test]
+fn standby_may_report_conflicts() {
+    // A PostgreSQL standby reports a serialization failure if replication cancels a query.
+    let mut run = Recording::default();
+    run.competing_writes(&[conflict(), failure("read-only")].repeat(5));
+    assert!(run.gaps(2, false, false).is_empty());
+}
+
+#[test]
+fn conflicts_do_not_make_a_node_a_read_only_replica() {
+    let mut run = Recording::default();
+    run.competing_writes(&[conflict(), Refusal].repeat(5));
+    assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded in the last 5 attempts"));
+}
+
+#[test]
+fn node_that_starts_losing_every_conflict_gets_a_head_start() {
+    let mut run = Recording::default();
+    run.competing_writes(&[Success]).competing_writes(&[conflict(); 3]);
+    assert_eq!(run.gaps(2, false, false)[0].starved_node, Some(NodeId(2)));
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn merge(ops: &[LoggedOp]) -> Vec<LoggedOp> {
     // single entry.
     let mut latest: HashMap<_, Option<LoggedOp>> = HashMap::new();
     for &op in ops {
-        let kind = (op.node, op.name, op.is_write, op.is_read, op.phase, op.answer);
+        let kind = (op.node, op.name, op.is_write, op.is_read, op.phase, op.answer, op.is_conflict);
         match latest.get_mut(&kind) {
             _ if op.latency() > MAX_LATENCY => merged.push(op),
             Some(last) => {
@@ -83,6 +83,7 @@ mod tests {
                     is_read: false,
                     phase,
                     answer,
+                    is_conflict: false,
                     count: 1,
                 },
                 None,
