@@ -102,6 +102,8 @@ class Node:
     def execute(self, body: Json) -> Json:
         if BUG == "local" or (BUG == "blind" and self.name == "n0" and body["type"] == "read"):
             return apply(self.own_state, body)
+        if BUG == "conflicts" and self.name == "n0" and body["type"] in ("write", "cas"):
+            return {"type": "error", "code": 30}
         while True:
             before = self.ask({"type": "read"}).get("value", {})
             after = copy.deepcopy(before)

@@ -7,6 +7,7 @@
 //!
 //! We add one rule to both sets: a run that could not have revealed a violation is *unknown*, never *valid*.
 
+mod conflicts;
 pub(crate) mod hints;
 pub(crate) mod progress;
 mod rules;
@@ -88,8 +89,8 @@ pub struct Results {
     pub stack_trace: Option<String>,
     /// A note for each distinct stack trace in the nodes' logs, keyed by the trace's signature.
     pub stack_traces: BTreeMap<String, String>,
-    /// True if a checker gave up or had to ignore a response, so that an *unknown* verdict may hide a
-    /// violation.
+    /// True if an *unknown* verdict may hide a bug, for example because a checker gave up or had to ignore a
+    /// response.
     pub is_suspicious: bool,
     /// The violations besides the one in the verdict.
     other_findings: Vec<Finding>,
@@ -302,6 +303,10 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
         let seconds = progress::RECOVERY_TIME / crate::SECOND;
         results.is_suspicious = true;
         results.add(Verdict::Unknown(format!("{outage}, although clients continued for {seconds} s")));
+    }
+    if let Some(why) = conflicts::doubt(record) {
+        results.is_suspicious = true;
+        results.add(Verdict::Unknown(why));
     }
     results.remarks.extend(hints::closed_client(&record.journal));
     results.remarks.extend(hints::endless_messages(settings, &record.journal));

@@ -125,9 +125,15 @@ fn unserved<'a>(kind: String, mut ops: Vec<&'a PlainAttempt>, record: &Record) -
 }
 
 /// The time from the first invocation to the last completion.
-fn span(ops: &[&PlainAttempt]) -> u64 {
+pub(super) fn span(ops: &[&PlainAttempt]) -> u64 {
     let end = ops.iter().filter_map(|op| op.completed).map(|at| at.time).max();
     ops.first().zip(end).map_or(0, |(first, end)| end.saturating_sub(first.invoked.time))
+}
+
+/// True if a fault was active at some point between these two times.
+pub(super) fn has_fault(record: &Record, from: u64, until: u64) -> bool {
+    let mut faults = record.script.faults.iter();
+    faults.any(|fault| record.began + fault.from < until && from < record.began + fault.until)
 }
 
 impl Unserved<'_> {
@@ -161,20 +167,17 @@ impl Unserved<'_> {
 
     /// Returns the consecutive unserved ops that span the longest fault-free period.
     fn longest_calm(&self, record: &Record) -> &[&PlainAttempt] {
-        let has_fault = |from: u64, until: u64| {
-            let mut faults = record.script.faults.iter();
-            faults.any(|fault| record.began + fault.from < until && from < record.began + fault.until)
-        };
         let end = |op: &PlainAttempt| op.completed.unwrap_or(op.invoked).time;
-        let is_calm = |op: &PlainAttempt| !has_fault(op.invoked.time, end(op));
+        let is_calm = |op: &PlainAttempt| !has_fault(record, op.invoked.time, end(op));
 
-        let stretches = self.ops.chunk_by(|op, next| is_calm(op) && !has_fault(op.invoked.time, end(next)));
+        let stretches =
+            self.ops.chunk_by(|op, next| is_calm(op) && !has_fault(record, op.invoked.time, end(next)));
         stretches.filter(|ops| is_calm(ops[0])).max_by_key(|ops| span(ops)).unwrap_or_default()
     }
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use checker::Budget;
     use history::{Answered, Kind, Line, Observation, Pairing, Plain, Process};
     use strum::VariantNames as _;
@@ -191,14 +194,14 @@ mod tests {
 
     /// How an op ends: with success, with an error of this code, or without a reply.
     #[derive(Clone, Copy)]
-    enum Reply {
+    pub(crate) enum Reply {
         Ok,
         Error(i64),
         None,
     }
 
     /// Builds a record of sequential ops. `reply` chooses each op's outcome from its time and request.
-    fn recorded(workload: Workload, reply: impl Fn(u64, &Asked) -> Reply) -> (Settings, Record) {
+    pub(crate) fn recorded(workload: Workload, reply: impl Fn(u64, &Asked) -> Reply) -> (Settings, Record) {
         let mut settings = Settings::new(workload, 1);
         settings.needs_progress = true;
         let mut generator = Generator::new(&settings);
