@@ -194,7 +194,7 @@ pub(super) fn details(checked: &Checked) -> String {
     }
     if let Verdict::Invalid { witness } = verdict {
         if is_drawn_later(&checked.found, witness) {
-            describe_without_diagram(&mut out, witness);
+            out.add_evidence_without_diagram("first contradiction: ", witness);
         } else {
             out.add_evidence_after("first contradiction: ", verdict);
         }
@@ -221,31 +221,6 @@ fn is_drawn_later(found: &Findings, witness: &Witness) -> bool {
     let Some(diagnosis) = &found.diagnosis else { return has_enough_rows(&witness.synopsis()) };
     let mut anomalies = diagnosis.synopses().zip(diagnosis.op_indexes());
     anomalies.any(|(synopsis, drawn)| has_enough_rows(synopsis) && ops.iter().all(|op| drawn.contains(op)))
-}
-
-/// Adds the facts about the first contradiction that a diagram doesn't show.
-fn describe_without_diagram(out: &mut Lines, witness: &Witness) {
-    out.add(format_args!("first contradiction: {}", witness.sentence));
-    // List the ops of an invariant in full, because only the user knows which arguments matter.
-    if witness.by.engine == By::INVARIANT {
-        for op in &witness.ops {
-            let result = op.result.as_ref().map_or_else(String::new, |result| format!(" = {result}"));
-            out.add(format_args!("index {}: {} {}{result}", op.invoked, op.f, op.value));
-        }
-        return;
-    }
-    if !witness.minimal && witness.ops.iter().any(|op| op.needed) {
-        out.add("this example may not be minimal: there was no time to reduce it further");
-    }
-    let key = witness.key.as_ref().map_or_else(String::new, |key| format!(" of key {key}"));
-    let shortest = if witness.shortest { "; no shorter prefix fails" } else { "" };
-    out.add(format_args!(
-        "up to index {} the history{key} cannot be explained{shortest}",
-        witness.prefix_ends
-    ));
-    if !witness.states.is_empty() {
-        out.add(format_args!("possible values before: {}", witness.states.join(", ")));
-    }
 }
 
 /// Returns the checker algorithms that produced the verdict, each with the number of keys that it checked.

@@ -57,6 +57,13 @@ impl Lines {
             Verdict::Invalid { witness } => describe(self, start, witness),
         }
     }
+
+    /// Adds the same evidence as [`Lines::add_evidence_after`], for a witness that is drawn elsewhere.
+    #[doc(hidden)]
+    pub fn add_evidence_without_diagram(&mut self, start: &str, witness: &Witness) {
+        self.add(format_args!("{start}{}", witness.sentence));
+        add_facts(self, witness);
+    }
 }
 
 impl Display for Lines {
@@ -107,12 +114,6 @@ pub fn evidence(verdict: &Verdict) -> String {
 
 /// Lists the ops that an invariant reported. Only the user knows which arguments matter, so all are shown.
 fn list_ops(out: &mut Lines, witness: &Witness) {
-    if witness.ops.is_empty() {
-        return;
-    }
-    out.add("");
-    draw(witness).lines().for_each(|row| out.add(row));
-    out.add("");
     for op in &witness.ops {
         let result = op.result.as_ref().map_or_else(String::new, |result| format!(" = {result}"));
         let shown = truncate(&result, MAX_RESULT_CHARS);
@@ -122,13 +123,24 @@ fn list_ops(out: &mut Lines, witness: &Witness) {
 
 fn describe(out: &mut Lines, start: &str, witness: &Witness) {
     out.add(format_args!("{start}{}", witness.sentence));
-    if witness.by.engine == By::INVARIANT {
-        return list_ops(out, witness);
+    let is_invariant = witness.by.engine == By::INVARIANT;
+    if is_invariant && witness.ops.is_empty() {
+        return;
     }
     out.add("");
     draw(witness).lines().for_each(|row| out.add(row));
     out.add("");
-    out.add(caption(witness));
+    if !is_invariant {
+        out.add(caption(witness));
+    }
+    add_facts(out, witness);
+}
+
+/// Adds the facts about a witness that its diagram doesn't show.
+fn add_facts(out: &mut Lines, witness: &Witness) {
+    if witness.by.engine == By::INVARIANT {
+        return list_ops(out, witness);
+    }
     if !witness.minimal && witness.ops.iter().any(|op| op.needed) {
         out.add("this example may not be minimal: there was no time to reduce it further");
     }
