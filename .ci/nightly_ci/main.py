@@ -22,7 +22,7 @@ from .table import RED, print_table
 
 ROOT = Path(__file__).resolve().parents[2]
 # These variables make tests accept any output, test a different program, or print their skips in mid-line.
-TEST_OVERRIDES = ("UPDATE_GOLDENFILES", "HARNESS", "RAFT_NODE", "TOXIPROXY_URL", "RUST_TEST_NOCAPTURE")
+TEST_OVERRIDES = ("UPDATE_GOLDENFILES", "SNAPSHOTS", "HARNESS", "RAFT_NODE", "TOXIPROXY_URL", "RUST_TEST_NOCAPTURE")
 
 
 def main(all_parts: Sequence[Part], prepare: Callable[[Context], None], root: Path = ROOT) -> int:
