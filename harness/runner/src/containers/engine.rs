@@ -7,10 +7,10 @@ use std::io::{self, BufRead as _, BufReader, ErrorKind, Read, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
-use std::{env, fs, thread};
+use std::time::Duration;
+use std::{env, fs};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::error::ContainerError;
 
@@ -18,9 +18,7 @@ const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 /// The newest Docker Engine API version that this client supports, as the minor number in `1.N`.
 const API_MINOR: u32 = 44;
 /// The timeout for calls that don't wait for a container.
-const TIMEOUT: Duration = Duration::from_mins(1);
-/// How much of a command's output is kept, in bytes.
-const MAX_EXEC_OUTPUT: usize = 4096;
+pub(super) const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A client for the Docker daemon on this machine.
 #[derive(Clone, Debug)]
@@ -29,16 +27,6 @@ pub(crate) struct Engine {
     socket: PathBuf,
     /// The API version prefix for request paths, such as `/v1.41`.
     prefix: String,
-}
-
-/// A command to run in a container.
-#[derive(Clone, Default, Debug)]
-pub(crate) struct Exec {
-    pub(crate) words: Vec<String>,
-    pub(crate) user: String,
-    pub(crate) directory: String,
-    /// The command's environment variables, as `NAME=value` strings.
-    pub(crate) environment: Vec<String>,
 }
 
 impl Engine {
@@ -108,32 +96,6 @@ impl Engine {
         read_json(self.request("DELETE", path, "application/json", &[], Some(TIMEOUT))?).map(drop)
     }
 
-    /// Runs a command in a container. Returns whether it succeeded, and the beginning of its output.
-    pub(crate) fn exec(&self, container: &str, exec: &Exec, timeout: Duration) -> io::Result<(bool, String)> {
-        let request = json!({
-            "Cmd": exec.words, "User": exec.user, "WorkingDir": exec.directory, "Env": exec.environment,
-            "AttachStdout": true, "AttachStderr": true,
-        });
-        let created = self.post(&format!("/containers/{container}/exec"), &request)?;
-        let id = created["Id"].as_str().unwrap_or_default();
-        let stream = self.post_for_stream(&format!("/exec/{id}/start"), &json!({}), Some(TIMEOUT))?;
-        // Start the timeout only now, so that a slow engine doesn't use up the command's time.
-        let mut stream = ExecStream { stream, began: Instant::now(), timeout };
-        let mut output = Vec::new();
-        copy_output(&mut stream, |_, bytes| {
-            output.extend(bytes.iter().take(MAX_EXEC_OUTPUT - output.len()));
-        })?;
-
-        // Poll for the exit code, because the engine closes the stream shortly before it records the code.
-        loop {
-            let state = self.get(&format!("/exec/{id}/json"))?;
-            if state["Running"] != true {
-                return Ok((state["ExitCode"] == 0, String::from_utf8_lossy(&output).trim().to_owned()));
-            }
-            thread::sleep(stream.remaining()?.min(Duration::from_millis(10)));
-        }
-    }
-
     /// Sends a request, and returns the connection at the start of the response's body.
     fn request(
         &self,
@@ -156,7 +118,7 @@ impl Engine {
 
         let mut response = BufReader::new(stream);
         let mut line = String::new();
-        response.read_line(&mut line)?;
+        response.read_line(&mut line).map_err(explain_timeout)?;
         let status: Option<u16> = line.split(' ').nth(1).and_then(|status| status.parse().ok());
         let status = status.ok_or_else(|| io::Error::other("the response is not HTTP"))?;
         while !line.trim_end().is_empty() {
@@ -176,33 +138,12 @@ impl Engine {
     }
 }
 
-/// The output of a command, with one timeout for all reads together.
-struct ExecStream {
-    stream: BufReader<UnixStream>,
-    began: Instant,
-    timeout: Duration,
-}
-
-impl ExecStream {
-    fn remaining(&self) -> io::Result<Duration> {
-        let remaining = self.timeout.saturating_sub(self.began.elapsed());
-        if remaining.is_zero() {
-            return Err(io::Error::new(ErrorKind::TimedOut, format!("timed out after {:?}", self.timeout)));
-        }
-        Ok(remaining)
+/// Replaces the error for a socket's timeout, whose own message is "Resource temporarily unavailable".
+fn explain_timeout(error: io::Error) -> io::Error {
+    if error.kind() != ErrorKind::WouldBlock {
+        return error;
     }
-}
-
-impl Read for ExecStream {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
-            self.stream.get_ref().set_read_timeout(Some(self.remaining()?))?;
-            match self.stream.read(buffer) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                result => return result,
-            }
-        }
-    }
+    io::Error::new(ErrorKind::TimedOut, format!("the container engine did not respond within {TIMEOUT:?}"))
 }
 
 /// Demultiplexes the output stream of a container without a terminal. Calls `write(is_stderr, bytes)` for
@@ -268,6 +209,8 @@ fn check_kernel(info: &Value, own_kernel: &str) -> Result<(), ContainerError> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -291,14 +234,6 @@ mod tests {
     fn podman_is_recognized_by_its_version() {
         assert!(is_podman(&json!({ "Components": [{ "Name": "Podman Engine" }, { "Name": "Conmon" }] })));
         assert!(!is_podman(&json!({ "Components": [{ "Name": "Engine" }, { "Name": "containerd" }] })));
-    }
-
-    #[test]
-    fn command_that_hangs_times_out() {
-        let (socket, _peer) = UnixStream::pair().unwrap();
-        let timeout = Duration::from_millis(5);
-        let stream = ExecStream { stream: BufReader::new(socket), began: Instant::now(), timeout };
-        assert_eq!(copy_output(stream, |_, _| {}).unwrap_err().to_string(), "timed out after 5ms");
     }
 
     #[test]

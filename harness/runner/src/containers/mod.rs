@@ -16,6 +16,7 @@ mod copies;
 pub(crate) mod databases;
 mod engine;
 mod error;
+mod exec;
 mod health;
 mod images;
 mod keys;
@@ -34,8 +35,9 @@ use std::sync::Arc;
 use nemesis::NodeId;
 
 pub(crate) use self::copies::{COPIES_DIRECTORY, Copied, FILES_VOLUME};
-pub(crate) use self::engine::{Engine, Exec, copy_output};
+pub(crate) use self::engine::{Engine, copy_output};
 pub(crate) use self::error::ContainerError;
+pub(crate) use self::exec::Exec;
 pub(crate) use self::health::Health;
 pub(crate) use self::images::Image;
 pub(crate) use self::mounts::{Mount, Source};

@@ -9,8 +9,8 @@ use std::path::Path;
 
 use serde_json::{Map, Value};
 
-use super::engine::Exec;
 use super::error::{ContainerError, Reject};
+use super::exec::Exec;
 use super::health::HealthTiming;
 use super::keys;
 use super::mounts::{self, Mount, Source};

@@ -255,3 +255,16 @@ fn application_gets_a_draft_instead_of_a_verdict() {
     );
     assert_eq!(fs::read_to_string(&path).unwrap(), "edited");
 }
+
+#[test]
+#[ignore = "night: a long run in containers"]
+fn pause_during_a_health_check_does_not_hang_the_engine() {
+    let Some(image) = TestImage::import() else { return };
+    let service = etcd_service(&image.0, "a", "a=http://a:2380");
+    // With this interval, a health check is starting during most pauses.
+    let health_check = "healthcheck: { test: [CMD, sh, -c, ':'], interval: 1ms }";
+    let directory = test_dir(&[("compose.yaml", &format!("services:{service}\n    {health_check}"))]);
+
+    let flags = "--system compose.yaml --nemesis pause --interval 1,0.2 --time-limit 40";
+    survives(&directory, flags, &["pause"]);
+}

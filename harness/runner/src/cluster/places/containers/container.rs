@@ -22,7 +22,7 @@ use super::hosts::Host;
 use super::output::Output;
 use crate::cluster::places::Opening;
 use crate::cluster::supervision;
-use crate::containers::{Condition, Engine, Health, Image, Prepared, Project, Service};
+use crate::containers::{Condition, Engine, Exec, Health, Image, Prepared, Project, Service};
 use crate::error::Error;
 use crate::logs::quotes::excerpt;
 
@@ -50,6 +50,9 @@ pub(super) struct Container {
     /// True if DNS should resolve the container's names, which stops when it exits. Kept outside `state`,
     /// because a starting container may look itself up while that lock is held.
     resolves: Arc<AtomicBool>,
+    /// Held while a command starts and while the container is being paused, because the engine can deadlock if
+    /// the two overlap. Must be locked before `state`.
+    exec_lock: Mutex<()>,
     state: Mutex<State>,
     pub(super) changed: Condvar,
 }
@@ -108,6 +111,7 @@ impl Container {
             may_finish: settings.layout.without_port.contains(&host.id),
             has_had_fault: Arc::clone(has_had_fault),
             resolves: Arc::new(AtomicBool::new(true)),
+            exec_lock: Mutex::default(),
             state: Mutex::default(),
             changed: Condvar::new(),
         })
@@ -119,6 +123,19 @@ impl Container {
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until no command is starting, and keeps others from starting until the guard is dropped.
+    pub(super) fn lock_exec(&self) -> MutexGuard<'_, ()> {
+        self.exec_lock.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs a command in the container. Returns whether it succeeded, and the beginning of its output.
+    pub(super) fn exec(&self, command: &Exec, timeout: Duration) -> io::Result<(bool, String)> {
+        let guard = self.lock_exec();
+        let started = command.start(&self.engine, &self.name)?;
+        drop(guard);
+        started.wait(timeout)
     }
 
     pub(super) fn dns_entry(&self) -> DnsEntry {
@@ -261,7 +278,7 @@ impl Container {
     }
 
     fn run_hooks(&self) {
-        let run = |hook| match self.engine.exec(&self.name, hook, HOOK_TIMEOUT) {
+        let run = |hook| match self.exec(hook, HOOK_TIMEOUT) {
             Ok((is_success, output)) => (!is_success).then_some(output),
             Err(error) => Some(error.to_string()),
         };

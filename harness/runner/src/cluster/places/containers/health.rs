@@ -51,7 +51,7 @@ impl Container {
             } else if wait.is_zero() {
                 let timeout = health.begin_check(now);
                 drop(state);
-                result = Some(match self.engine.exec(&self.name, command, timeout) {
+                result = Some(match self.exec(command, timeout) {
                     Ok((true, _)) => Ok(()),
                     Ok((false, output)) => Err(output),
                     Err(error) => Err(error.to_string()),

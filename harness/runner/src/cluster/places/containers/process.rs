@@ -80,6 +80,7 @@ impl ContainerProcess {
 
     fn set_paused(&self, is_paused: bool) -> io::Result<()> {
         self.container.has_had_fault.store(true, Ordering::Relaxed);
+        let _no_exec = self.container.lock_exec();
         let mut state = self.container.state();
         let was_paused = std::mem::replace(&mut state.is_paused, is_paused);
         // Discard any health check in progress, because the pause freezes it too and may make it time out.
