@@ -390,9 +390,10 @@ pub(super) fn pause(&Observation { injected, healed, met, .. }: &Observation<'_>
             Effect::NotObserved("no process was still stopped when the pause ended".to_owned())
         }
         None => Effect::NotObserved("no stopped process continued".to_owned()),
-        Some(_) if met.lasted < MIN_PAUSE => {
-            Effect::NotObserved(format!("{:?} is too short to tell from a busy machine", met.lasted))
-        }
+        Some(_) if met.lasted < MIN_PAUSE => Effect::NotObserved(format!(
+            "{} ms is too short to tell from a busy machine",
+            met.lasted.as_millis()
+        )),
         Some(_) if met.outlived == 0 => {
             Effect::NotObserved("every op on the paused nodes was answered before the pause ended".to_owned())
         }
