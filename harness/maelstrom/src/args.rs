@@ -50,6 +50,10 @@ pub(crate) enum Command {
 }
 
 /// Run a workload against several copies of a program, and check the results.
+///
+/// With --nemesis and either --seed or --seeds, the defaults below don't all apply. Each seed samples the
+/// number of nodes and clients, the rate, the time limit, the latency and the fault interval. To keep one of
+/// them fixed, pass its flag. To keep all of them fixed, pass --no-mix.
 #[derive(Args, Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[command(args_override_self = true)]

@@ -13,10 +13,9 @@ use crate::test;
 
 /// Grade a solution of a Gossip Glomers challenge.
 #[derive(Args, Clone, Debug, Serialize, Deserialize)]
-#[command(
-    after_help = "Exit code: 0 valid, 1 invalid or a target is missed, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
-Example:   harness challenge 3c --bin ./node.py"
-)]
+#[command(after_help = "Exit code: 0 valid, 1 invalid or a target is missed, 2 unknown, 254 wrong arguments,
+           255 the harness itself failed.
+Example:   harness challenge 3c --bin ./node.py")]
 pub struct ChallengeArgs {
     /// Challenge to grade, from 1 to 6c [default: list all challenges]
     #[arg(value_name = "CHALLENGE")]

@@ -56,14 +56,15 @@ pub use terminal::simulated;
 #[command(after_help = "Exit code: 0 every bug was found and the control passed, 1 the control failed,
            2 a bug was not found, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness suite bugs-raft --method simulator --only forget-vote
-           harness suite bugs-raft --method model-checker,simulator --table docs/learning/bugs-raft.md
+           harness suite bugs-raft --method model-checker,simulator \\
+             --table docs/learning/bugs-raft.md
            harness suite bugs-event-store --only seal-drops-last")]
 pub struct SuiteArgs {
     /// Suite to run [see: harness list suites]
     #[arg(value_name = "NAME")]
     name: String,
 
-    /// Search methods, separated by commas and run in order [default: simulator]
+    /// Comma-separated search methods, which always run in the order listed here [default: simulator]
     #[arg(long, alias = "world", value_name = "METHOD", value_enum, value_delimiter = ',')]
     method: Vec<Method>,
 

@@ -57,7 +57,7 @@ pub(crate) struct RunFlags {
     pub(crate) failover_time: Option<f64>,
 
     /// How long the nodes typically take to recover from a fault. A chain waits up to twice that long between
-    /// faults [default: 5]
+    /// faults, or up to 10 s if that is longer [default: none]
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
     pub(crate) recovery_time: Option<f64>,
 

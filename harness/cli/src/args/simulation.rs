@@ -29,6 +29,10 @@ Example:   harness sim --workload cas-register --nemesis all --seeds 0..1000"
         "Simulated time in which clients run and faults are injected [default: 30; with --schedule, until the last \
          fault is healed]"
     )),
+    mut_arg("schedule", |arg| arg.help(
+        "Inject the faults in this schedule file instead of random ones. A failing run saves its own schedule as \
+         schedule.toml"
+    )),
     mut_arg("nemesis", |arg| arg.help("Comma-separated faults to inject, or `all` [see: harness list faults] [default: none]"))
 )]
 pub(crate) struct SimArgs {
@@ -110,7 +114,8 @@ pub(crate) struct ModelArgs {
     #[arg(long, value_name = "NAME", default_value = "ci")]
     pub(crate) bounds: String,
 
-    /// Check only this profile, from either set; repeatable [default: every profile in --bounds]
+    /// Check only this profile, which is a small scenario from either set; repeatable [see:
+    /// docs/learning/model-checker.md] [default: every profile in --bounds]
     #[arg(long, value_name = "NAME")]
     pub(crate) profile: Vec<String>,
 
@@ -118,7 +123,7 @@ pub(crate) struct ModelArgs {
     #[arg(long, value_name = "NAME")]
     pub(crate) bug: Vec<String>,
 
-    /// Time limit; the verdict is unknown if the search takes longer
+    /// Time limit; the verdict is unknown if the search takes longer [default: none]
     #[arg(long, alias = "seconds", value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
     pub(crate) time_limit: Option<f64>,
 

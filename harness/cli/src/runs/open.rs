@@ -19,8 +19,10 @@ pub(super) const INDEX: &str = "index.html";
 ///
 /// It uses $BROWSER, or xdg-open on a desktop. It always prints the path of the report.
 #[derive(Args, Debug)]
-#[command(after_help = "Exit code: 0 done, 254 there is no such report, 255 the harness itself failed.
-Example:   harness open latest")]
+#[command(
+    after_help = "Exit code: 0 done, 254 wrong arguments or no such report, 255 the harness itself failed.
+Example:   harness open latest"
+)]
 pub(crate) struct OpenArgs {
     /// A run directory, a name from `harness runs`, `latest` or `latest-search` [default: the index]
     #[arg(value_name = "RUN")]

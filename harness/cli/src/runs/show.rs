@@ -11,7 +11,7 @@ use crate::run_summary::summary;
 
 /// Print the summary of a past run again, without checking its history.
 #[derive(Args, Debug)]
-#[command(after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 there is no such run.
+#[command(after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments or no such run.
 Example:   harness show latest --verbose")]
 pub(crate) struct ShowArgs {
     /// A run directory, a name from `harness runs`, or `latest`

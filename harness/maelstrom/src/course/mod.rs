@@ -33,6 +33,12 @@ use crate::test::{self, Test};
 Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness course gossip"
 )]
+#[command(
+    mut_arg("seed", |arg| arg.help(
+        "Run only this seed in virtual time, where it repeats exactly [default: all seeds of the step]"
+    )),
+    mut_arg("strict", |arg| arg.help("Has no effect, because every step already applies the strict checks"))
+)]
 pub struct CourseArgs {
     /// Step to grade, by name or number [default: list all steps]
     #[arg(value_name = "STEP")]
@@ -46,7 +52,8 @@ pub struct CourseArgs {
 /// Run our Raft core as a node program for the workload lin-kv.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 the input has ended, 254 wrong arguments, 255 a message cannot be read.
-Example:   harness maelstrom test --bin harness --seeds 0..20 --nemesis all -- maelstrom example-node")]
+Example:   harness maelstrom test --bin harness --seeds 0..20 --nemesis all \\
+             -- maelstrom example-node")]
 pub(crate) struct ExampleArgs {
     /// Known Raft bugs to enable [see: harness list bugs] [default: none]
     #[arg(long, value_name = "BUGS", value_delimiter = ',')]

@@ -29,7 +29,7 @@ pub(crate) struct SeedArgs {
     #[arg(long, conflicts_with_all = ["seeds", "part"])]
     pub(crate) real_time: bool,
 
-    /// Don't vary the settings and faults by seed, as in a test without --seed
+    /// Use the same settings and mix of faults for every seed, instead of sampling them for each seed
     #[arg(long)]
     pub(crate) no_mix: bool,
 
@@ -42,7 +42,7 @@ pub(crate) struct SeedArgs {
     #[arg(long)]
     no_shrink: bool,
 
-    /// Reduce the case of --replay
+    /// Also reduce the case that --replay runs
     #[arg(long, requires = "replay", conflicts_with = "no_shrink")]
     shrink: bool,
 
