@@ -236,8 +236,10 @@ Examples:
   cache-server cluster                three nodes on this machine
   cache-server cluster --unsharded    three nodes for clients without Redis Cluster support
   cache-server --port 6380            then: redis-cli -p 6380
-  cache-server --aclfile users.acl    with lines such as: user shop on >PASSWORD ~shop:* +@all -@dangerous
-  cache-server --tls-port 6380 --tls-cert-file node.crt --tls-key-file node.key --tls-ca-cert-file ca.crt
+  cache-server --aclfile users.acl    with lines such as:
+                                      user shop on >PASSWORD ~shop:* +@all -@dangerous
+  cache-server --tls-port 6380 --tls-cert-file node.crt --tls-key-file node.key \\
+    --tls-ca-cert-file ca.crt
   cache-server --port 7001 --name n1 \\
     --initial-cluster n1=http://127.0.0.1:8001,n2=http://127.0.0.1:8002,n3=http://127.0.0.1:8003
   cache-server status --node 127.0.0.1:7001

@@ -174,8 +174,8 @@ const AFTER_HELP: &str = "Exit codes:
   1    anything else
 
 Examples:
-  event-store cluster                                    three nodes on this machine
-  event-store --port 2114 --data-dir /tmp/store          then connect to esdb://127.0.0.1:2114?tls=false";
+  event-store cluster                              three nodes on this machine
+  event-store --port 2114 --data-dir /tmp/store    then connect to esdb://127.0.0.1:2114?tls=false";
 
 /// The node's configuration, derived from the validated flags.
 #[derive(Clone, Debug)]

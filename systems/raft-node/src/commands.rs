@@ -27,7 +27,7 @@ pub(crate) enum Command {
 
 #[derive(clap::Args)]
 #[command(
-    after_help = "Exits with 0 if a leader and a majority of the voters respond, and with 1 otherwise."
+    after_help = "Exit codes: 0 a leader and a majority of the voters respond, 1 they don't, 254 wrong arguments."
 )]
 pub(crate) struct Status {
     /// Client addresses of one or more nodes

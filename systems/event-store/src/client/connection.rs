@@ -47,7 +47,7 @@ pub(crate) struct Node {
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:2113", value_parser = UrlParser)]
     url: NodeList,
 
-    /// User to log in as; a login in the connection string overrides the variable, but not the flag
+    /// User to log in as; a login in --url overrides the environment variable, but not this flag
     #[arg(long, value_name = "NAME", env = USER_VARIABLE, requires = "password_file")]
     user: Option<String>,
 

@@ -62,6 +62,9 @@ pub(crate) enum Command {
     /// Print records of a projection, as JSON
     Query(query::Query),
     /// Verify a node's data: event files, events and projection states
+    #[command(
+        after_help = "Exit codes: 0 no damage, 3 the data is damaged, 254 wrong arguments, 1 anything else."
+    )]
     Verify(verify::Verify),
     /// Back up all events of a running store to a directory, or update an existing backup
     Backup(Backup),

@@ -7,7 +7,7 @@ use super::{Failure, Node, print_exactly};
 
 #[derive(Args, Clone, Debug)]
 #[command(
-    after_help = "Exits with 0 if a leader and a majority of the voters respond, and with 1 otherwise."
+    after_help = "Exit codes: 0 a leader and a majority of the voters respond, 1 they don't, 254 wrong arguments."
 )]
 pub(crate) struct Status {
     #[command(flatten)]

@@ -16,7 +16,8 @@ use crate::auth::{DisableAuth, EnableAuth, GetAuthStatus, Secret, typos};
 
 pub(super) const USER_EXAMPLES: &str = "Examples:
   event-store user add admin --group '$admins' --new-password-file admin.password
-  event-store user add shop --new-password-file shop.password --user admin --password-file admin.password";
+  event-store user add shop --new-password-file shop.password \\
+    --user admin --password-file admin.password";
 
 pub(super) const AUTH_EXAMPLES: &str = "Example:
   event-store auth enable --user admin --password-file admin.password";
