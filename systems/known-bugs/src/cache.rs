@@ -19,7 +19,7 @@ crate::bugs! {
         => "a lost acknowledged write";
     /// (breaks rule D1 in `cache::replication`)
     IgnoreMapVersion "ignore-map-version":
-        "messages are accepted although their sender knows a newer map"
+        "messages are accepted although their sender knows a newer shard map"
         => "a response from a replaced primary";
     /// (breaks rule D2 in `cache::replication`)
     IgnoreSince "ignore-since":
@@ -59,7 +59,7 @@ crate::bugs! {
         => "a lost acknowledged write";
     /// (breaks rule C3 in `cache::map`)
     AddRestarted "add-restarted":
-        "a late proposal adds a node whose process has restarted since, without the copy"
+        "a late proposal adds a node that has since restarted and lost its copy of the shard"
         => "a member without data";
     /// (breaks rule D8 in `cache::replication`)
     DropCopy "drop-copy":
@@ -75,7 +75,7 @@ crate::bugs! {
         => "a member with records that no other has";
     /// (breaks rule C2 in `cache::map`)
     ShrinkBelowMinimum "shrink-below-minimum":
-        "members are removed until one is left"
+        "a shard's members are removed until only one is left"
         => "a shard that loses its last copy";
     RegisterLate "register-late":
         "a late registration of an exited process replaces the running one"
@@ -87,7 +87,7 @@ crate::bugs! {
         "in async mode, writes never wait for the replicas, however far they lag behind"
         => "a lost write that was older than the window";
     ReportAgain "report-again":
-        "in async mode, a second failover changes how many lost writes the first primary counts"
+        "in async mode, a second failover changes a replaced primary's count of its lost writes"
         => "a wrong number of lost writes";
     KeepExpired "keep-expired":
         "caching clients are not notified when a key in a cluster expires"

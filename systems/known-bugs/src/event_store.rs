@@ -60,7 +60,7 @@ crate::bugs! {
         "a projection uses the node's clock as the time of an event"
         => "nodes with different states of a projection";
     StateDependsOnMapOrder "state-depends-on-map-order":
-        "if a projection emits several events for one, their order differs between processes"
+        "if a projection emits several events for one input event, their order differs between processes"
         => "emitted events in another order";
     UpcastTwice "upcast-twice":
         "an event in an old schema version is converted twice before a projection gets it"
@@ -73,13 +73,13 @@ crate::bugs! {
          output stream"
         => "an event that is emitted twice";
     StateFileBeforeEmitted "state-file-before-emitted":
-        "a state file is written before the events that the projection has emitted are stored, and used as if they were"
+        "a projection's state file is written and used before its emitted events are stored"
         => "an event that is never emitted";
     AsOfIncludesNext "as-of-includes-next":
         "a historical query includes the next event"
         => "a response from another position";
     ReplacedTooEarly "replaced-too-early":
-        "a new version of a projection emits events from its creation on, while the old one still does"
+        "a new version of a projection starts to emit events before it has replaced the old version"
         => "an event that is emitted twice";
 }
 

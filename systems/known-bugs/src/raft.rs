@@ -119,7 +119,7 @@ crate::bugs! {
         "the name of a new segment is not synced, so a power failure may remove the file"
         => "a lost write";
     KeepMark "keep-mark":
-        "a truncation does not move back the mark of what was synced, so the log seems damaged"
+        "truncating the log does not reset its recorded synced position, so the log seems damaged"
         => "a node that does not start";
     /// (violates Raft dissertation §6.4.1)
     TrustClocks "trust-clocks" "R16":
