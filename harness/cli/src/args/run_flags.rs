@@ -98,7 +98,7 @@ pub(crate) struct RunFlags {
     pub(crate) expect: Vec<Expected>,
 
     /// On SQL databases, keep some transactions open while up to this many others commit; 0 disables
-    /// long-running transactions [default: 3000]
+    /// long-running transactions [default: 3000, or 0 on an external cluster]
     #[arg(long, value_name = "COMMITS")]
     pub(crate) stay_open: Option<u32>,
 
