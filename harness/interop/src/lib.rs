@@ -286,13 +286,14 @@ impl Script {
         if !are_there(&["node", "npm"]) {
             return None;
         }
-        let directory = tempfile::tempdir().expect("a temporary directory can be created");
-        let install = ["install", "--silent", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix"];
-        let made = succeeds(Command::new("npm").args(install).arg(directory.path()).args(package.split(' ')));
-        if !made && !succeeds(Command::new("npm").args(["ping", "--fetch-retries=0"])) {
+        // Ask first, because `npm install` retries an unreachable registry for over a minute per package.
+        if !succeeds(Command::new("npm").args(["ping", "--fetch-retries=0"])) {
             println!("skipped: {package} can't be installed, because its registry is unreachable");
             return None;
         }
+        let directory = tempfile::tempdir().expect("a temporary directory can be created");
+        let install = ["install", "--silent", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix"];
+        let made = succeeds(Command::new("npm").args(install).arg(directory.path()).args(package.split(' ')));
         assert!(made, "npm can't install {package}");
         let modules = ("NODE_PATH", directory.path().join("node_modules"));
         Some(Script::installed(script, "node".into(), Some(modules), directory))
