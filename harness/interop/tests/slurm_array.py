@@ -82,12 +82,12 @@ os.kill(int(process.name), signal.SIGKILL)
 until(lambda: output("squeue --noheader --format=%T") == "PENDING\n")
 finished = runs_of_third_part()
 assert 0 < finished < SEEDS / 8, finished
-whole = json.loads(output(f"harness {SEARCH} --part 1/1 --out whole --json"))
 # Otherwise Slurm lets a requeued task wait for two minutes.
 output(f"scontrol update JobId={job}_3 StartTime=now+2")
 until(lambda: not output("squeue --noheader"))
 
 assert f"; {finished} runs finished earlier" in Path(f"slurm-{job}_3.out").read_text()
+whole = json.loads(output(f"harness {SEARCH} --part 1/1 --out whole --json"))
 merged = json.loads(output("harness merge results --json"))
 for key in ["verdict", "runs", "ops", "checksum", "situations"]:
     assert merged[key] == whole[key], (merged, whole)
