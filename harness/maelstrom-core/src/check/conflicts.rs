@@ -41,9 +41,10 @@ pub(super) fn doubt(record: &Record) -> Option<String> {
 
     readers.difference(&writers).find_map(|&node| {
         let conflicts = unexplained_conflicts(record, &ops, node);
-        if conflicts.len() < MIN_CONFLICTS || span(&conflicts) < MIN_SPAN {
-            return None;
-        }
+        // Each fault can make the node fall behind again, so consider each fault-free period separately.
+        let conflicts = conflicts
+            .chunk_by(|op, next| !has_fault(record, op.invoked.time, next.invoked.time))
+            .find(|period| period.len() >= MIN_CONFLICTS && span(period) >= MIN_SPAN)?;
         Some(format!(
             "no write succeeded at {node}, although {writer} accepted writes: {node} reported {} conflicts \
              without a fault or a competing op; {}; if the node is read-only by design, reply with error 11",
@@ -182,6 +183,12 @@ mod tests {
         let mut faulty = broken.clone();
         faulty.script.faults.push(PlannedFault::new(0, 76 * SECOND, Fault::Loss { percent: 10 }));
         assert_eq!(doubt(&faulty), None, "the node had only 4 s to catch up");
+
+        let mut flapping = broken.clone();
+        let starts = (0..80).step_by(4).map(|second| second * SECOND);
+        let faults = starts.map(|from| PlannedFault::new(from, from + SECOND, Fault::Loss { percent: 10 }));
+        flapping.script.faults.extend(faults);
+        assert_eq!(doubt(&flapping), None, "the node never had more than 3 s to catch up");
 
         let mut contended = broken.clone();
         contended.history.attempts[0].completed.as_mut().unwrap().index = u64::MAX;

@@ -14,7 +14,7 @@ use engine::words::count;
 use nemesis::{NodeId, Nodes, Time};
 
 use super::op_log::{Answer, OpLog, Outcomes};
-use super::service_record::{Group, Service, ServiceRecord};
+use super::service_record::{Baseline, Group, Service, ServiceRecord};
 
 /// The number of consecutive failures needed to conclude that a kind of op or a node has stopped working.
 const ENOUGH_FAILURES: u64 = 3;
@@ -150,9 +150,18 @@ impl Requirement<'_> {
     fn is_required(&self, group: Group, record: &ServiceRecord) -> bool {
         let Group::Node { is_write, .. } = group else { return true };
         self.nodes.iter().all(|&node| {
-            let service = record.groups.get(&Group::Node { node, is_write });
-            service.is_some_and(|service| service.was_served_before_faults)
+            let Some(service) = record.groups.get(&Group::Node { node, is_write }) else { return false };
+            match service.before_faults {
+                Baseline::NotServed => false,
+                // Infer a replica only for built-in clients. Other errors can mean anything.
+                Baseline::ReadOnly => !self.has_built_in_client(),
+                Baseline::Served => true,
+            }
         })
+    }
+
+    fn has_built_in_client(&self) -> bool {
+        !self.is_application && !self.has_plain_refusals
     }
 
     fn gap(&self, group: Group, service: &Service, record: &ServiceRecord, log: &OpLog) -> Option<Gap> {
@@ -239,12 +248,11 @@ impl Requirement<'_> {
     /// One rejection is enough, because errors also count toward the attempts that make a gap decisive.
     fn rejecting_node(&self, group: Group, service: &Service, record: &ServiceRecord) -> Option<NodeId> {
         let Group::Node { node, is_write: true } = group else { return None };
-        let is_built_in = !self.is_application && !self.has_plain_refusals;
         let is_behind = service.last_success < record.groups.get(&Group::Writes)?.last_success;
         // One success after the main phase clears the node, even if it loses more races afterwards.
         let is_cleared = service.last_success >= Some(self.closing);
         let is_rejecting = service.rejections > 0 || service.conflicts > 0;
-        (is_built_in && is_behind && !is_cleared && is_rejecting).then_some(node)
+        (self.has_built_in_client() && is_behind && !is_cleared && is_rejecting).then_some(node)
     }
 
     /// True if a node that is rejecting writes must accept one, whether or not a fault preceded the

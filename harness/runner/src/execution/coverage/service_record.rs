@@ -38,6 +38,16 @@ pub(super) struct ServiceRecord {
     has_had_fault: bool,
 }
 
+/// How a [`Group`] behaved before the first fault.
+#[derive(Clone, Copy, Default)]
+pub(super) enum Baseline {
+    #[default]
+    NotServed,
+    /// Writes were only rejected or failed. See [`Service::may_be_read_only`].
+    ReadOnly,
+    Served,
+}
+
 /// The recent outcomes of one [`Group`]. An op counts as *served* if it succeeded or was rejected because of
 /// its data.
 #[derive(Default)]
@@ -46,8 +56,7 @@ pub(super) struct Service {
     pub(super) last_served: Option<Time>,
     /// When the latest successful op began.
     pub(super) last_success: Option<Time>,
-    /// True if an op was served before the first fault. The rejections of a read-only replica don't count.
-    pub(super) was_served_before_faults: bool,
+    pub(super) before_faults: Baseline,
     /// The number of errors since the latest served op or heal.
     pub(super) errors: u64,
     /// The number of those `errors` that were conflicts, since the latest definite failure of another kind.
@@ -76,9 +85,9 @@ impl ServiceRecord {
         for group in op.is_write.then_some(Group::Writes).into_iter().chain([Group::Name(op.name), of_node]) {
             let service = self.groups.entry(group).or_default();
             service.observe(op, is_served);
-            if !self.has_had_fault {
-                let is_replica = op.is_write && service.last_success.is_none() && service.may_be_read_only();
-                service.was_served_before_faults = service.last_served.is_some() && !is_replica;
+            if !self.has_had_fault && service.last_served.is_some() {
+                let is_read_only = op.is_write && service.may_be_read_only();
+                service.before_faults = if is_read_only { Baseline::ReadOnly } else { Baseline::Served };
             }
         }
     }
@@ -96,10 +105,11 @@ impl ServiceRecord {
 }
 
 impl Service {
-    /// True if the writes since the latest success or heal look like those of a read-only replica. A replica
-    /// can reject a `cas` whose value differs, but fails the writes that would change something.
+    /// True if no write has succeeded, and the writes since the latest heal look like those of a read-only
+    /// replica. A replica can reject a `cas` whose value differs, but fails the writes that would change
+    /// something.
     pub(super) fn may_be_read_only(&self) -> bool {
-        self.failures_among_rejections >= READ_ONLY_FAILURES
+        self.last_success.is_none() && self.failures_among_rejections >= READ_ONLY_FAILURES
     }
 
     fn observe(&mut self, op: &LoggedOp, is_served: bool) {

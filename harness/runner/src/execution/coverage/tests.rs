@@ -337,6 +337,14 @@ fn read_only_replica_may_reject_any_number_of_writes() {
 }
 
 #[test]
+fn errors_do_not_exempt_a_node_that_has_accepted_a_write() {
+    let mut run = Recording::default();
+    run.competing_writes(&[Success]);
+    run.competing_writes(&[Refusal, failure("busy")].repeat(3)).competing_writes(&[Refusal; 200]);
+    assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded"));
+}
+
+#[test]
 fn primary_may_become_a_read_only_replica() {
     let at_replica = [failure("read-only"), Refusal].repeat(5);
     let mut run = Recording::default();
