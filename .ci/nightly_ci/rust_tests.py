@@ -129,10 +129,21 @@ def _run(context: Context, binary: Binary, selection: str, env: Mapping[str, str
     variables = {
         # As under Cargo, the user's environment overrides the configuration.
         **{name: os.environ.get(name, value) for name, value in config["env"].items()},
-        "CARGO": shutil.which("cargo") or "cargo",
-        "CARGO_MANIFEST_DIR": str(binary.crate),
+        **_cargo_variables(context, binary.crate),
         "HARNESS_NIGHT": "long" if context.is_long else "1",
         **env,
     }
     command = f"{quote(binary.path)} --include-ignored --show-output --exact {selection}"
     return context.shell.run(command, binary.crate, variables)
+
+
+def _cargo_variables(context: Context, crate: Path) -> dict[str, str]:
+    """Returns the variables that Cargo would set for a test of this crate, as far as our tests read them."""
+    name = tomllib.loads((crate / "Cargo.toml").read_text())["package"]["name"]
+    version = tomllib.loads((context.root / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+    return {
+        "CARGO": shutil.which("cargo") or "cargo",
+        "CARGO_MANIFEST_DIR": str(crate),
+        "CARGO_PKG_NAME": name,
+        "CARGO_PKG_VERSION_MAJOR": version.split(".")[0],
+    }
