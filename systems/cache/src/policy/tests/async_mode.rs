@@ -195,11 +195,20 @@ impl Cluster {
         true
     }
 
+    fn serves_all_shards(&self) -> bool {
+        let mut shards = self.map.shards.iter().enumerate();
+        shards.all(|(index, shard)| self.servers[&shard.primary.unwrap()].node.serves(index, false))
+    }
+
     /// Lets the cluster settle, and returns the appended numbers of each shard.
     fn read(&mut self) -> Vec<BTreeSet<u64>> {
         self.run(9_000);
         self.is_writing = false;
         self.run(1_000);
+        // The cluster may still be rebalancing, and a shard doesn't serve reads during its handover.
+        if !self.serves_all_shards() {
+            self.run(1_000);
+        }
         let read = |(shard, key): (usize, &Bytes)| {
             let primary = self.map.shards[shard].primary.unwrap();
             let mut reply = Vec::new();
@@ -295,6 +304,26 @@ fn planned_handover_loses_nothing() {
     }
     assert_eq!(cluster.check(), Ok(0));
     assert_eq!(cluster.map.async_mode.unknown_losses(), 0);
+}
+
+#[test]
+fn rebalancing_long_after_the_last_failure_loses_no_uncounted_write() {
+    use Failure::{Cut, Pause};
+    let mut cluster = Cluster::new(true, Bugs::none());
+    for (rest, node, failure, millis) in [
+        (0, 3, Pause, 449),
+        (1432, 1, Pause, 1353),
+        (1264, 2, Pause, 1757),
+        (558, 1, Pause, 789),
+        (1248, 1, Pause, 966),
+        (1182, 2, Cut, 2488),
+        (1047, 2, Pause, 2182),
+        (1317, 1, Cut, 1586),
+    ] {
+        cluster.run(rest);
+        cluster.fail(node, failure, millis);
+    }
+    assert_eq!(cluster.check().err(), None);
 }
 
 fn failure() -> impl Strategy<Value = (u64, u16, Failure, u64)> {
