@@ -299,8 +299,11 @@ impl Clients {
         let marks = ["*2\r\n$4\r\npong\r\n$5\r\n<end>\r\n", "$5\r\n<end>\r\n"];
         let number = format!(":{}\r\n", self.last);
         let plain = |text: String| {
-            let text =
-                marks.iter().fold(text, |text, mark| text.replace(mark, "")).replace(&number, ":ID\r\n");
+            let mut text = marks.iter().fold(text, |text, mark| text.replace(mark, ""));
+            // Mask the client ID only where it can occur, because another command may return the same number.
+            if command.starts_with("CLIENT") {
+                text = text.replace(&number, ":ID\r\n");
+            }
             // Normalize the null in an invalidate-all message. Redis encodes it for the protocol of the
             // redirecting client, not the receiver.
             let text = text.replace("invalidate\r\n_\r\n", "invalidate\r\n$-1\r\n");
