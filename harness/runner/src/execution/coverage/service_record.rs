@@ -105,9 +105,9 @@ impl ServiceRecord {
 }
 
 impl Service {
-    /// True if no write has succeeded, and the writes since the latest heal look like those of a read-only
-    /// replica. A replica can reject a `cas` whose value differs, but fails the writes that would change
-    /// something.
+    /// True if the node may be a read-only replica: no write has ever succeeded, and several have failed
+    /// since the latest heal. A replica can reject a `cas` whose value differs, but fails the writes that
+    /// would change something.
     pub(super) fn may_be_read_only(&self) -> bool {
         self.last_success.is_none() && self.failures_among_rejections >= READ_ONLY_FAILURES
     }
