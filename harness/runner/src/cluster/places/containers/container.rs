@@ -50,8 +50,8 @@ pub(super) struct Container {
     /// True if DNS should resolve the container's names, which stops when it exits. Kept outside `state`,
     /// because a starting container may look itself up while that lock is held.
     resolves: Arc<AtomicBool>,
-    /// Held while a command starts and while the container is being paused, because the engine can deadlock if
-    /// the two overlap. Must be locked before `state`.
+    /// Held while a command starts and while the container is being paused, because the engine can deadlock
+    /// if the two overlap. Must be locked before `state`.
     exec_lock: Mutex<()>,
     state: Mutex<State>,
     pub(super) changed: Condvar,
