@@ -1,7 +1,7 @@
-//! Detects a node that serves reads, but reports a conflict for every write.
+//! Detects a node that serves reads, but from some point on reports a conflict for every write.
 //!
 //! Such a node violates no safety property, and the other nodes satisfy the [progress](super::progress) check
-//! for it. The run never tested its writes, so the verdict is *unknown*.
+//! for it. Its writes may be broken for good, so the verdict is *unknown*.
 //!
 //! A correct node can lose every race too, so a conflict counts only if nothing explains it. No fault was
 //! active, no other op was in flight, and no write can have taken effect since the node's previous conflict.
@@ -10,7 +10,8 @@
 //! Only errors 22 (precondition failed) and 30 (transaction conflict) report a conflict. A follower or a
 //! read-only replica may reject every write with another error, such as 11 (unavailable) or 14 (abort).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use history::{NodeId, Outcome};
 
@@ -25,29 +26,42 @@ const MIN_CONFLICTS: usize = 5;
 /// The minimum time that those conflicts span. A node may need a moment to catch up after a fault.
 const MIN_SPAN: u64 = 5 * SECOND;
 
-/// Returns the reason for an *unknown* verdict, if some node reports a conflict for every write.
+/// Returns the reason for an *unknown* verdict, if some node ends the run rejecting writes with conflicts.
 pub(super) fn doubt(record: &Record) -> Option<String> {
     let mut ops: Vec<&PlainAttempt> = record.history.attempts.iter().collect();
     ops.sort_by_key(|op| op.invoked.index);
 
     let mut readers = BTreeSet::new();
-    let mut writers = BTreeSet::new();
+    // The invocation of each node's last successful write.
+    let mut last_writes = BTreeMap::new();
     for op in ops.iter().filter(|op| op.ret().is_some()) {
-        let nodes = if is_write(&op.op.0) { &mut writers } else { &mut readers };
-        nodes.extend(op.node);
+        let Some(node) = op.node else { continue };
+        if is_write(&op.op.0) {
+            last_writes.insert(node, op.invoked);
+        } else {
+            readers.insert(node);
+        }
     }
-    // Other rules report a run in which no write succeeded at all.
-    let writer = writers.first()?;
+    // Other rules report a run in which all nodes stop accepting writes.
+    let (writer, _) = last_writes.iter().max_by_key(|(_, invoked)| invoked.index)?;
+    readers.remove(writer);
 
-    readers.difference(&writers).find_map(|&node| {
-        let conflicts = unexplained_conflicts(record, &ops, node);
+    readers.into_iter().find_map(|node| {
+        let mut conflicts = unexplained_conflicts(record, &ops, node);
+        let mut since = String::new();
+        // A successful write shows that the node has recovered from any earlier conflicts.
+        if let Some(last_write) = last_writes.get(&node) {
+            conflicts.retain(|op| op.invoked.index > last_write.index);
+            since = format!(" after second {:.1}", Duration::from_nanos(last_write.time).as_secs_f64());
+        }
         // Each fault can make the node fall behind again, so consider each fault-free period separately.
         let conflicts = conflicts
             .chunk_by(|op, next| !has_fault(record, op.invoked.time, next.invoked.time))
             .find(|period| period.len() >= MIN_CONFLICTS && span(period) >= MIN_SPAN)?;
         Some(format!(
-            "no write succeeded at {node}, although {writer} accepted writes: {node} reported {} conflicts \
-             without a fault or a competing op; {}; if the node is read-only by design, reply with error 11",
+            "no write succeeded at {node}{since}, although {writer} accepted writes: {node} reported {} \
+             conflicts without a fault or a competing op; {}; if the node is read-only by design, reply \
+             with error 11",
             conflicts.len(),
             most_common_failure(record, conflicts.iter().copied())
         ))
@@ -169,9 +183,22 @@ mod tests {
     }
 
     #[test]
-    fn node_that_accepted_a_write_is_not_a_doubt() {
+    fn node_that_stops_accepting_writes_is_a_doubt() {
         let reply =
             |time, op: &Asked| if time >= 20 * SECOND && is_write(op) { Reply::Error(30) } else { Reply::Ok };
+        let (_, record) = two_nodes(Workload::TxnListAppend, reply);
+        let why = doubt(&record).unwrap();
+        assert!(why.starts_with("no write succeeded at n1 after second 19."), "{why}");
+    }
+
+    #[test]
+    fn node_that_recovers_from_conflicts_is_not_a_doubt() {
+        // n1 has conflicts in its first turn, and accepts writes until it becomes a follower in its last.
+        let reply = |time, op: &Asked| match time / SECOND {
+            ..20 if is_write(op) => Reply::Error(30),
+            70.. if is_write(op) => Reply::Error(11),
+            _ => Reply::Ok,
+        };
         let (_, record) = two_nodes(Workload::TxnListAppend, reply);
         assert_eq!(doubt(&record), None);
     }

@@ -131,6 +131,17 @@ fn summary_warns_of_a_wrong_program_that_maelstrom_passes() {
 }
 
 #[test]
+fn node_that_reports_a_conflict_for_every_write_does_not_pass() {
+    // Only conflicts without a concurrent op count, so the result would depend on the load in real time.
+    if super::virtual_time::is_skipped() {
+        return;
+    }
+    let run = test("lin-kv conflicts", "--rate 10 --time-limit 20");
+    run.assert_verdict("unknown");
+    assert!(run.report["reason"].as_str().unwrap().starts_with("no write succeeded at n0"), "{run}");
+}
+
+#[test]
 fn values_that_never_arrive_have_no_latency() {
     for node in ["broadcast local", "broadcast blind"] {
         let (text, _) = printed(node, &format!("{SHORT} --verbose"));
