@@ -11,7 +11,7 @@ use workload::application::RETRY_OF;
 use workload::redis::{Command, Commands, Dialect, Reply as RedisReply};
 use workload::registry::{Exchange, Translations};
 use workload::sql::Terms;
-use workload::store::{Call, InvalidResponse, Reply, Request};
+use workload::store::{Call, InvalidResponse, OVERTAKEN, Reply, Request};
 
 use super::ops::AnyOp;
 use crate::cluster::interface::protocol::{ClientError, PendingOp};
@@ -42,6 +42,9 @@ pub(super) struct Open<W: Workload> {
 pub(super) enum Cause {
     /// The op conflicted with concurrent ops.
     Conflict,
+    /// An etcd-style transaction found that a key had changed since the op read it. This is a conflict too,
+    /// but the client backs off afterward, because saved virtual-time cases depend on that timing.
+    FailedCondition,
     /// The system rejected the op because of the current data.
     Refusal,
     /// The client's login session ended.
@@ -73,6 +76,11 @@ impl<W: Workload> Open<W> {
             outcome: None,
             cause: None,
         }
+    }
+
+    /// True if the client reported that the op lost a race against concurrent ops.
+    pub(super) fn has_conflict(&self) -> bool {
+        matches!(self.cause, Some(Cause::Conflict | Cause::FailedCondition))
     }
 
     /// Replaces the secrets in a response with placeholders, so that it can be recorded in the history.
@@ -178,6 +186,10 @@ impl<W: Workload> PendingOp for Open<W> {
         match exchange.advance(&self.workload, &self.op, self.key.as_ref(), reply)? {
             ControlFlow::Continue(call) => Ok(Some(call)),
             ControlFlow::Break(outcome) => {
+                // The released `Asking` trait can mark a conflict only with this constant.
+                if matches!(&outcome, Outcome::Fail(why) if why == OVERTAKEN) {
+                    self.cause = Some(Cause::FailedCondition);
+                }
                 self.outcome = Some(outcome);
                 Ok(None)
             }
@@ -225,4 +237,31 @@ pub(crate) async fn ask<W: workload::Askable>(
     let mut open = Open::new(workload, Translations::of_askable(), key, op, sql, workload::PATIENCE);
     client.ask(&mut open).await?;
     Ok(open.outcome.expect("a client records an outcome or returns an error"))
+}
+
+#[cfg(test)]
+mod tests {
+    use checker::bank;
+    use workload::Banks;
+    use workload::store::{Answer, Revision, TxnAnswer};
+
+    use super::*;
+
+    #[test]
+    fn failed_condition_of_a_transaction_is_a_conflict() {
+        for succeeded in [true, false] {
+            let banks = Arc::new(Banks::default());
+            let op = bank::Op::Transfer { from: 0, to: 1, amount: 4 };
+            let mut open = Open::new(banks, Translations::of_askable(), None, op, None, workload::PATIENCE);
+            open.request();
+
+            let accounts = Answer::Range(Vec::new());
+            let update = Answer::Txn(TxnAnswer { succeeded, answers: Vec::new() });
+            for answer in [accounts, update] {
+                open.advance(Reply { revision: Revision(1), answer }).unwrap();
+            }
+
+            assert_eq!(open.has_conflict(), !succeeded);
+        }
+    }
 }

@@ -281,8 +281,9 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         invalid: Option<InvalidResponse>,
     ) -> Result<(), Error> {
         let op: Box<dyn Any> = op;
-        let Open { op, outcome, since, cause, .. } =
-            *op.downcast::<Open<W>>().expect("an op returns to its workload");
+        let open = op.downcast::<Open<W>>().expect("an op returns to its workload");
+        let has_conflict = open.has_conflict();
+        let Open { op, outcome, since, cause, .. } = *open;
 
         // An invalid response is quoted in the history, so remove any secrets from it.
         let invalid = invalid.map(|response| match &self.secrets {
@@ -301,7 +302,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         // `cause` explains why the client reported `fail`. The workload may have changed that outcome to
         // `info` above, in which case the operation doesn't count as a conflict or a rejection.
         let has_failed = matches!(outcome, Outcome::Fail(_));
-        let is_conflict = has_failed && cause == Some(Cause::Conflict);
+        let is_conflict = has_failed && has_conflict;
         let is_refused = match &outcome {
             Outcome::Ok(ret) => op.is_write() && op.is_refused(ret),
             _ => has_failed && cause == Some(Cause::Refusal),
@@ -316,7 +317,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         let meaning = Meaning { is_write: op.is_write(), is_read: op.is_read(), is_refused, is_conflict };
         let line = self.recorder.complete_as(process, outcome.map(|ret| op.answer(ret)), invalid, meaning)?;
         self.observe(line, outcome.into());
-        if is_conflict {
+        if has_failed && cause == Some(Cause::Conflict) {
             self.clients.conflicted(process);
         }
         if cause == Some(Cause::Logout) {

@@ -212,12 +212,14 @@ impl Requirement<'_> {
         let op = op.map(str::to_owned);
         // Competition for a key explains rejections and conflicts, but not other errors.
         let is_rejected = matches!(cause, Cause::Rejections | Cause::RejectionsAtNode);
-        let starved_node = if is_rejected || service.conflicts > 0 { rejecting_node } else { None };
+        // A healthy node loses a race now and then, which is no reason to stop the other clients.
+        let keeps_conflicting = service.conflicts > 0 && is_decisive;
+        let starved_node = if is_rejected || keeps_conflicting { rejecting_node } else { None };
         Some(Gap { cause, op, starved_node, is_decisive, subject, since, attempts, last_error })
     }
 
-    /// Returns a gap if a node has never served a write, and is aborting writes because of conflicts. Unlike
-    /// a read-only error, a conflict implies that the node would accept a write without competition.
+    /// Returns a gap if a node has never accepted a write, and is aborting writes because of conflicts.
+    /// Unlike a read-only error, a conflict implies that the node would accept a write without competition.
     fn conflict_gap(
         &self,
         group: Group,
@@ -225,7 +227,7 @@ impl Requirement<'_> {
         record: &ServiceRecord,
         log: &OpLog,
     ) -> Option<Gap> {
-        if service.last_served.is_some() || self.is_scripted {
+        if service.conflicts == 0 || service.last_success.is_some() || self.is_scripted {
             return None;
         }
         let node = self.rejecting_node(group, service, record)?;
@@ -262,7 +264,7 @@ impl Requirement<'_> {
             return false;
         }
         let needs_first_success = service.last_success.is_none() && !self.is_scripted;
-        needs_first_success || service.rejections >= SUSPICIOUS_REJECTIONS
+        needs_first_success || service.rejections + service.conflicts >= SUSPICIOUS_REJECTIONS
     }
 
     fn last_error(&self, service: &Service, cause: Cause, log: &OpLog) -> String {

@@ -59,7 +59,7 @@ pub(super) struct Service {
     pub(super) before_faults: Baseline,
     /// The number of errors since the latest served op or heal.
     pub(super) errors: u64,
-    /// The number of those `errors` that were conflicts, since the latest definite failure of another kind.
+    /// The number of conflicts since the latest success, heal, or definite failure of another kind.
     pub(super) conflicts: u64,
     /// The number of rejections since the latest success or heal.
     pub(super) rejections: u64,
@@ -96,7 +96,9 @@ impl ServiceRecord {
         self.has_had_fault = true;
         for service in self.groups.values_mut() {
             service.errors = 0;
-            service.conflicts = 0;
+            // Keep one conflict until the first success. Otherwise, the run could end before a node that
+            // aborts every write is asked again.
+            service.conflicts = if service.last_success.is_none() { service.conflicts.min(1) } else { 0 };
             service.rejections = 0;
             service.failures_among_rejections = 0;
             service.has_fault_since_success = true;
@@ -117,6 +119,7 @@ impl Service {
         if is_success {
             self.last_success = self.last_success.max(Some(op.began));
             self.rejections = 0;
+            self.conflicts = 0;
             self.failures_among_rejections = 0;
             self.has_fault_since_success = false;
         } else {
@@ -130,17 +133,16 @@ impl Service {
             self.errors += counts;
             if op.is_conflict {
                 self.conflicts += counts;
-            } else if matches!(op.answer, Answer::Failure(_)) {
+            } else if op.phase == Phase::Calm && matches!(op.answer, Answer::Failure(_)) {
                 self.conflicts = 0;
                 if self.rejections > 0 {
-                    self.failures_among_rejections += counts;
+                    self.failures_among_rejections += 1;
                 }
             }
             return;
         }
         self.last_served = self.last_served.max(Some(op.began));
         self.errors = 0;
-        self.conflicts = 0;
         if !is_success {
             self.rejections += counts;
         }

@@ -367,6 +367,23 @@ fn node_that_aborts_every_write_must_accept_one() {
 }
 
 #[test]
+fn rejection_after_a_fault_does_not_hide_conflicts() {
+    let mut run = Recording::default();
+    run.competing_writes(&[conflict()]).inject().heal();
+    run.competing_writes(&[conflict(), Refusal].repeat(3));
+    assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded"));
+}
+
+#[test]
+fn node_that_aborted_every_write_is_asked_again_after_a_fault() {
+    let mut run = Recording::default();
+    run.competing_writes(&[conflict(); 5]).inject();
+    run.competing_writes(&[failure("no leader")]).heal().writes(1, &[Success]);
+    assert_eq!(run.gaps(2, false, false)[0].starved_node, Some(NodeId(2)));
+    assert_eq!(run.doubt(2, false), None, "it hasn't had its head start yet");
+}
+
+#[test]
 fn standby_may_report_conflicts() {
     // A PostgreSQL standby reports a serialization failure if replication cancels a query.
     let mut run = Recording::default();
@@ -384,7 +401,10 @@ fn conflicts_do_not_make_a_node_a_read_only_replica() {
 #[test]
 fn node_that_starts_losing_every_conflict_gets_a_head_start() {
     let mut run = Recording::default();
-    run.competing_writes(&[Success]).competing_writes(&[conflict(); 3]);
+    run.competing_writes(&[Success, conflict()]);
+    assert_eq!(run.gaps(2, false, false)[0].starved_node, None, "one lost race is normal");
+
+    run.competing_writes(&[conflict(); 2]);
     assert_eq!(run.gaps(2, false, false)[0].starved_node, Some(NodeId(2)));
 }
 

@@ -194,6 +194,12 @@ impl Run {
             } else if last_failure.elapsed() >= short_limit {
                 break gaps;
             }
+            // A starved node's clients may have to wait for a lease, so allow the longer timeout even
+            // without faults.
+            let starved_node = gaps.iter().find_map(|gap| gap.starved_node);
+            if starved_node.is_some() {
+                limit = limit.max(layout.timeouts.for_recovery());
+            }
             if began.elapsed() >= limit {
                 let stalled = &cluster.nodes_stalled_by_disk_errors() - &repaired;
                 if stalled.is_empty() {
@@ -209,11 +215,9 @@ impl Run {
             drive.prefer(&wanted);
             let mut round = AFTER_HEAL;
             // Without competition from other nodes, a slow node accepts a write, but a broken one doesn't.
-            if let Some(node) = gaps.iter().find_map(|gap| gap.starved_node) {
+            if let Some(node) = starved_node {
                 drive.give_head_start(node, HEAD_START);
                 round += HEAD_START;
-                // Its clients may have to wait for a lease, so allow the longer timeout even without faults.
-                limit = limit.max(layout.timeouts.for_recovery());
             }
             drive.go_on();
             can_continue = drive.run(Instant::now() + round, &self.cancel).await? != End::Done;
@@ -227,7 +231,7 @@ impl Run {
         // the first usually explains the rest.
         let Some(gap) = gaps.iter().find(|gap| gap.is_decisive) else {
             if has_had_faults && !gaps.is_empty() {
-                let subjects = gaps.iter().map(|gap| &gap.subject).join(", ");
+                let subjects = gaps.iter().map(|gap| &gap.subject).unique().join(", ");
                 self.ending.coverage_notes.push(format!("not tested after the last fault: {subjects}"));
             }
             return;
