@@ -114,7 +114,12 @@ pub fn store_plans() -> Vec<Plan> {
 /// Returns the plans for cache bugs.
 pub fn cache_plans() -> Vec<Plan> {
     let workloads = [Name::Register, Name::CasRegister, Name::Counter, Name::Set, Name::AsyncSet];
-    let plans = mixed(&workloads, System::Cache.faults());
+    let mut plans = mixed(&workloads, System::Cache.faults());
+    // Planned handovers are rare in a mix of all faults, and last only milliseconds. These plans cause many
+    // of them, and prolong them with slow links and disks.
+    let slow_handovers = [Kind::Membership, Kind::Restart, Kind::Packets, Kind::SlowDisk];
+    let has_many_handovers = |plan: &Plan| plan.nodes == 5 && plan.kinds != Kinds::default();
+    plans.extend(mixed(&workloads, &slow_handovers).into_iter().filter(has_many_handovers));
     plans.into_iter().map(|plan| Plan { system: Some(System::Cache), ..plan }).collect()
 }
 

@@ -19,16 +19,15 @@ const NOT_FOUND_IN_RAFT: [&str; 4] =
 
 /// The cache bugs that have no stored seed for the suite's plans, and are tested elsewhere:
 ///
-/// - The first four are covered by the model checker's tests.
+/// - The first three are covered by the model checker's tests.
 /// - `require-after-proposal` is covered by a run with the schedule [`FAILOVER_AFTER_COPY`].
 /// - `split-transaction` is covered by a recorded history.
 /// - `repeat-script` is covered by a run with real processes.
 /// - `report-again` is covered by a test of the cluster map.
-const NOT_FOUND_IN_CACHE: [&str; 8] = [
+const NOT_FOUND_IN_CACHE: [&str; 7] = [
     "ignore-since",
     "skip-takeover",
     "reuse-copy",
-    "expire-during-handover",
     "require-after-proposal",
     "split-transaction",
     "repeat-script",
