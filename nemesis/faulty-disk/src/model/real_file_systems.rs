@@ -5,8 +5,8 @@
 //! outcome of the model.
 //!
 //! Writes that a disk's cache reorders or tears aren't tested, because a loop device has no such cache. The
-//! programs also avoid one known state of XFS that the model lacks: see
-//! [`Program::write_back_truncated_page`].
+//! programs also avoid two known states that the model lacks: see [`Program::write_back_truncated_page`] for
+//! XFS, and [`Program::write_back_length`] for ext4.
 //!
 //! The tests need root and xfsprogs: `cargo test -p faulty-disk real_file_systems -- --ignored`.
 
@@ -91,6 +91,8 @@ struct Program {
     is_xfs: bool,
     /// The length to which each file was last shortened.
     truncations: BTreeMap<Inode, u64>,
+    /// Every length that each file has had. The length on the disk may still be one of these.
+    lengths: BTreeMap<Inode, Vec<u64>>,
 }
 
 impl Program {
@@ -105,7 +107,15 @@ impl Program {
         nix::unistd::syncfs(File::open(&top).unwrap()).unwrap();
         let model = FileSystem::new(Rules::default(), &Image::load(&top, u64::MAX).unwrap());
         let rng = ChaCha8Rng::seed_from_u64(seed);
-        Program { top, model, rng, calls: Vec::new(), is_xfs, truncations: BTreeMap::new() }
+        Program {
+            top,
+            model,
+            rng,
+            calls: Vec::new(),
+            is_xfs,
+            truncations: BTreeMap::new(),
+            lengths: BTreeMap::new(),
+        }
     }
 
     fn run(&mut self) {
@@ -138,6 +148,7 @@ impl Program {
 
     fn change_data(&mut self, path: &str, inode: Inode) {
         let len = self.model.node(inode).content().len();
+        self.lengths.entry(inode).or_default().push(len);
         let offset = if self.rng.random_ratio(1, 4) { len } else { self.pick(&OFFSETS) };
         let bytes = offset..offset + self.pick(&SIZES);
         match self.rng.random_range(0..10) {
@@ -158,6 +169,9 @@ impl Program {
             }
             4 => {
                 let flag = self.pick(&[libc::O_DSYNC, libc::O_SYNC]);
+                if !self.is_xfs {
+                    self.write_back_length(path, inode, bytes.end);
+                }
                 self.write(path, flag, inode, bytes.clone());
                 self.apply(&Op::PartialSync { inode, bytes, is_data_only: flag == libc::O_DSYNC });
             }
@@ -187,6 +201,21 @@ impl Program {
         if len < page_end && page_end < end {
             self.write_back(path, inode, page_end - PAGE..page_end);
             self.truncations.remove(&inode);
+        }
+    }
+
+    /// Writes back the file's last page, if a synchronous write up to `end` would fill more of a page in
+    /// which the file used to end.
+    ///
+    /// On ext4, such a write neither extends the file nor allocates a block, so the length on the disk stays
+    /// the same, and a power failure cuts off the write. That violates `O_SYNC`, so the model must not allow
+    /// it: correct programs would be blamed.
+    fn write_back_length(&mut self, path: &str, inode: Inode, end: u64) {
+        let len = self.model.node(inode).content().len();
+        let is_in_former_last_page =
+            self.lengths[&inode].iter().any(|&former| former < end && end <= former.next_multiple_of(PAGE));
+        if is_in_former_last_page && end.next_multiple_of(PAGE) < len {
+            self.write_back(path, inode, len - 1..len);
         }
     }
 
