@@ -293,12 +293,14 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
 
         // Record an invalid response as `info`. For any other response, let the workload adjust the outcome
         // that the client reported. For example, the lock workload turns a failed release into `info`.
+        let was_ok = invalid.is_none() && matches!(outcome, Some(Outcome::Ok(_)));
         let outcome = if let Some(what) = &invalid {
             invalid_outcome(what)
         } else {
             let outcome = outcome.expect("a client records an outcome or returns an error");
             self.workload.taken(&op, outcome, since.elapsed()).map_err(Error::Client)?
         };
+        let is_late_success = was_ok && matches!(outcome, Outcome::Info(_));
         // `cause` explains why the client reported `fail`. The workload may have changed that outcome to
         // `info` above, in which case the operation doesn't count as a conflict or a rejection.
         let has_failed = matches!(outcome, Outcome::Fail(_));
@@ -314,7 +316,13 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
 
         // Record the outcome. A conflict or a logout affects the process's next operation, so also report
         // those two events to `self.clients`.
-        let meaning = Meaning { is_write: op.is_write(), is_read: op.is_read(), is_refused, is_conflict };
+        let meaning = Meaning {
+            is_write: op.is_write(),
+            is_read: op.is_read(),
+            is_refused,
+            is_conflict,
+            is_late_success,
+        };
         let line = self.recorder.complete_as(process, outcome.map(|ret| op.answer(ret)), invalid, meaning)?;
         self.observe(line, outcome.into());
         if has_failed && cause == Some(Cause::Conflict) {

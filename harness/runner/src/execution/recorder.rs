@@ -129,7 +129,7 @@ struct Open {
 
 /// The classification of a completed op, which its workload and its client supply.
 #[derive(Clone, Copy, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "two describe the op, and two its outcome")]
+#[expect(clippy::struct_excessive_bools, reason = "two describe the op, and three its outcome")]
 pub(crate) struct Meaning {
     pub(crate) is_write: bool,
     pub(crate) is_read: bool,
@@ -137,6 +137,8 @@ pub(crate) struct Meaning {
     pub(crate) is_refused: bool,
     /// True if the op failed because of a conflict with a concurrent op.
     pub(crate) is_conflict: bool,
+    /// True if the client reported a success, but the workload recorded `info` because it came too late.
+    pub(crate) is_late_success: bool,
 }
 
 /// A client's history line, without the workload's types.
@@ -427,7 +429,7 @@ impl Inner {
     }
 
     fn log(&mut self, open: &Open, seen: &PlainLine, meaning: Meaning) {
-        let Meaning { is_write, is_read, is_refused, is_conflict } = meaning;
+        let Meaning { is_write, is_read, is_refused, is_conflict, is_late_success } = meaning;
         let (answer, error) = match &seen.kind {
             Kind::Fail(why) if is_refused => (Answer::Refusal, Some(why.as_str())),
             _ if is_refused => (Answer::Refusal, None),
@@ -452,6 +454,7 @@ impl Inner {
             phase,
             answer,
             is_conflict,
+            is_late_success,
             count: 1,
         };
         self.log.push(op, error);

@@ -64,6 +64,7 @@ impl Reason {
 
 /// The timing and outcome of a completed op.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "two describe the op, and two its outcome")]
 pub(crate) struct LoggedOp {
     pub(crate) began: Time,
     pub(crate) ended: Time,
@@ -78,6 +79,9 @@ pub(crate) struct LoggedOp {
     pub(crate) answer: Answer,
     /// True if `answer` is a failure that only reports a conflict, such as a serialization failure.
     pub(crate) is_conflict: bool,
+    /// True if `answer` is unknown only because the success came too late, as for a lock that may have
+    /// expired in the meantime.
+    pub(crate) is_late_success: bool,
     /// The number of ops that this entry represents. It is 1 unless old entries were
     /// [merged](super::thinning).
     pub(crate) count: u32,

@@ -84,7 +84,13 @@ impl ServiceRecord {
         let of_node = Group::Node { node: op.node, is_write: op.is_write };
         for group in op.is_write.then_some(Group::Writes).into_iter().chain([Group::Name(op.name), of_node]) {
             let service = self.groups.entry(group).or_default();
-            service.observe(op, is_served);
+            // A late success shows that its node works, although the checker learns nothing from it. The
+            // other groups still need a timely one.
+            if op.is_late_success && group == of_node {
+                service.observe(&LoggedOp { answer: Answer::Success, ..*op }, true);
+            } else {
+                service.observe(op, is_served);
+            }
             if !self.has_had_fault && service.last_served.is_some() {
                 let is_read_only = op.is_write && service.may_be_read_only();
                 service.before_faults = if is_read_only { Baseline::ReadOnly } else { Baseline::Served };

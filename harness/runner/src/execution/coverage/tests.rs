@@ -44,6 +44,8 @@ struct Recording {
     fault: Option<Time>,
     healed: Option<Time>,
     is_scripted: bool,
+    /// True if every unknown outcome stands for a success that came too late.
+    is_slow: bool,
 }
 
 impl Recording {
@@ -61,6 +63,7 @@ impl Recording {
             phase: if self.fault.is_none() || self.healed.is_some() { Phase::Calm } else { Phase::Fault },
             answer,
             is_conflict: answer == conflict(),
+            is_late_success: self.is_slow && answer == Unknown,
         };
         self.log.push(op, Some("boom"));
     }
@@ -381,6 +384,19 @@ fn node_that_aborted_every_write_is_asked_again_after_a_fault() {
     run.competing_writes(&[failure("no leader")]).heal().writes(1, &[Success]);
     assert_eq!(run.gaps(2, false, false)[0].starved_node, Some(NodeId(2)));
     assert_eq!(run.doubt(2, false), None, "it hasn't had its head start yet");
+}
+
+#[test]
+fn late_success_clears_its_node_but_not_the_whole_system() {
+    for is_slow in [true, false] {
+        let mut run = Recording { is_slow, ..Recording::default() };
+        run.competing_writes(&[Success]).inject().heal();
+        run.competing_writes(&[Refusal, conflict(), Unknown].repeat(5));
+        assert_eq!(run.doubt(2, false).is_none(), is_slow);
+
+        run.inject().heal().writes(3, &[Unknown]);
+        assert!(run.doubt(2, false).unwrap().starts_with("no write succeeded after the last fault"));
+    }
 }
 
 #[test]

@@ -38,7 +38,16 @@ fn merge(ops: &[LoggedOp]) -> Vec<LoggedOp> {
     // single entry.
     let mut latest: HashMap<_, Option<LoggedOp>> = HashMap::new();
     for &op in ops {
-        let kind = (op.node, op.name, op.is_write, op.is_read, op.phase, op.answer, op.is_conflict);
+        let kind = (
+            op.node,
+            op.name,
+            op.is_write,
+            op.is_read,
+            op.phase,
+            op.answer,
+            op.is_conflict,
+            op.is_late_success,
+        );
         match latest.get_mut(&kind) {
             _ if op.latency() > MAX_LATENCY => merged.push(op),
             Some(last) => {
@@ -84,6 +93,7 @@ mod tests {
                     phase,
                     answer,
                     is_conflict: false,
+                    is_late_success: false,
                     count: 1,
                 },
                 None,
