@@ -84,13 +84,12 @@ impl ServiceRecord {
         let of_node = Group::Node { node: op.node, is_write: op.is_write };
         for group in op.is_write.then_some(Group::Writes).into_iter().chain([Group::Name(op.name), of_node]) {
             let service = self.groups.entry(group).or_default();
-            // A late success shows that its node works, although the checker learns nothing from it. The
-            // other groups still need a timely one.
+            // A late success shows that its node accepts writes. It still counts as an error, because the
+            // checker learns nothing from it: the node could be granting locks that others hold.
             if op.is_late_success && group == of_node {
-                service.observe(&LoggedOp { answer: Answer::Success, ..*op }, true);
-            } else {
-                service.observe(op, is_served);
+                service.note_success(op.began);
             }
+            service.observe(op, is_served);
             if !self.has_had_fault && service.last_served.is_some() {
                 let is_read_only = op.is_write && service.may_be_read_only();
                 service.before_faults = if is_read_only { Baseline::ReadOnly } else { Baseline::Served };
@@ -120,14 +119,18 @@ impl Service {
         self.last_success.is_none() && self.failures_among_rejections >= READ_ONLY_FAILURES
     }
 
+    fn note_success(&mut self, began: Time) {
+        self.last_success = self.last_success.max(Some(began));
+        self.rejections = 0;
+        self.conflicts = 0;
+        self.failures_among_rejections = 0;
+        self.has_fault_since_success = false;
+    }
+
     fn observe(&mut self, op: &LoggedOp, is_served: bool) {
         let is_success = op.answer == Answer::Success;
         if is_success {
-            self.last_success = self.last_success.max(Some(op.began));
-            self.rejections = 0;
-            self.conflicts = 0;
-            self.failures_among_rejections = 0;
-            self.has_fault_since_success = false;
+            self.note_success(op.began);
         } else {
             self.last_failed = Some(*op);
         }

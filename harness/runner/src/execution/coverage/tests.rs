@@ -400,6 +400,24 @@ fn late_success_clears_its_node_but_not_the_whole_system() {
 }
 
 #[test]
+fn node_with_nothing_but_late_successes_is_a_doubt() {
+    let mut run = Recording { is_slow: true, ..Recording::default() };
+    run.competing_writes(&[Success]).inject().heal();
+    run.competing_writes(&[Unknown; 3]);
+    let doubt = run.doubt(2, false).unwrap();
+    assert!(doubt.starts_with("no write at n2 succeeded after the last fault"), "{doubt}");
+    assert!(doubt.ends_with("the last error: boom"), "{doubt}");
+}
+
+#[test]
+fn client_program_at_a_slow_node_may_lose_every_race_after_a_fault() {
+    let mut run = Recording { is_slow: true, ..Recording::default() };
+    run.competing_writes(&[Refusal, Refusal, Refusal, Unknown]).inject().heal();
+    run.competing_writes(&[Refusal; 10]);
+    assert_eq!(run.doubt(2, true), None);
+}
+
+#[test]
 fn standby_may_report_conflicts() {
     // A PostgreSQL standby reports a serialization failure if replication cancels a query.
     let mut run = Recording::default();
