@@ -22,6 +22,7 @@ class Bug:
     finds: Sequence[str]
     evidence: str = ""
     unless: str = ""
+    unless_precondition: str = ""
     cluster: bool | None = None
     flags: Sequence[str] = ()
     faults: Sequence[str] = ()
@@ -37,7 +38,7 @@ class Bug:
         return self._matches_finding(found) and self._matches_run(found)
 
     def _matches_finding(self, found: Occurrence) -> bool:
-        if found.precondition == FLIPPED_BIT:
+        if found.precondition and found.precondition in (FLIPPED_BIT, self.unless_precondition):
             return False
         if not any(fnmatchcase(found.plain_name, pattern) for pattern in self.finds):
             return False

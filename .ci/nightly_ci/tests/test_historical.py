@@ -76,10 +76,12 @@ class Historical(unittest.TestCase):
         self.assertEqual(list(self.score(system, *runs).found), ["single"])
 
     def test_same_symptom_with_another_cause_does_not_count(self):
+        out_of_range = "state.commit 902 is out of range [263, 266]"
         impostors = [
             ("etcd", run(LOST, precondition="after a flipped bit")),
             ("etcd", run(LOST, faults=["pause"])),
             ("etcd", run("crash: panic", nodes=3, sentence="nil pointer")),
+            ("etcd", run("crash: panic", nodes=3, sentence=out_of_range, precondition=POSIX)),
             ("redis", run(LOST)),
             ("redis", run("failed restart: exit 1: Bad file format", flags=["--crash-model=posix"])),
             ("nats", run("history: message delivered after ack", nodes=3, faults=["kill", "power"])),
