@@ -22,7 +22,7 @@ use crate::quick_build::IS_QUICK_BUILD;
 pub(crate) const COMMANDS: [(&str, &str); 7] = [
     ("maelstrom", "Test node programs that were written for Maelstrom, with the same flags"),
     ("challenge", "Grade a solution of a Gossip Glomers challenge"),
-    ("crash", "Check every state in which a power failure can leave a program's files"),
+    ("crash", "Check the states in which a power failure can leave a program's files"),
     ("course", "Grade a step of the course in which you write a node"),
     ("suite", "Search for known bugs, and print a table of the results"),
     ("bench", "Benchmark a system or the checker, optionally against another one"),

@@ -25,7 +25,7 @@ const MAX_STATES: usize = 1_000_000;
 /// The maximum number of characters of the program's name to use in a directory name.
 const MAX_NAME: usize = 40;
 
-/// Check every state in which a power failure can leave a program's files.
+/// Check the states in which a power failure can leave a program's files.
 ///
 /// Runs the program and records what it does in {data}, a new directory. Then builds the states that a power
 /// failure could have left, and runs your check on each of them.
