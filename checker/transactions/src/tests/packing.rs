@@ -1,10 +1,11 @@
 //! Tests that packing a history is lossless and preserves its verdict.
 
-use checker::{Budget, Verdict};
-use history::{History, Kind, Line, NemesisOp, Observation, Pairing, Txn, TxnRead};
+use checker::{Budget, KeyOrder, Verdict};
+use history::{History, Key, Kind, Line, NemesisOp, Observation, Pairing, Seen, Txn, TxnRead};
 
 use super::random::{self, Data, Shape};
-use crate::{Check, Isolation, Packed};
+use crate::graph::Node;
+use crate::{Check, Isolation, Packed, replay};
 
 /// Converts a history to lines, with one process per transaction. A fault replaces the last line, so one
 /// transaction stays open.
@@ -47,7 +48,9 @@ fn packed_history_has_the_same_ops_and_verdict() {
         }
         let history = pairing.finish();
         if let Some(verdict) = check.prove(&packed, &budget) {
-            assert_eq!(lines_by_key(&verdict), lines_by_key(&check.find(&history, &budget).verdict));
+            // The two orders can differ, because each may omit different indeterminate transactions.
+            let full_verdict = check.find(&history, &budget).verdict;
+            assert_eq!(verified_keys(&verdict, &history), verified_keys(&full_verdict, &history));
             proven[usize::from(has_keys)] += 1;
         }
         assert_eq!(packed.unpack(), history);
@@ -55,13 +58,16 @@ fn packed_history_has_the_same_ops_and_verdict() {
     assert!(proven.iter().all(|count| *count > 50), "{proven:?}");
 }
 
-/// Returns, for each key of a *valid* verdict, the sorted line indexes of the transactions in its
-/// linearization.
-fn lines_by_key(verdict: &Verdict) -> Vec<(Option<history::Key>, Vec<u64>)> {
+/// Asserts that the verdict is *valid* and that its order for each key explains the history. Returns the keys.
+fn verified_keys(verdict: &Verdict, history: &History<Txn, TxnRead>) -> Vec<Option<Key>> {
     let Verdict::Valid { linearization: Some(witness) } = verdict else { panic!("{verdict:?}") };
-    let mut keys: Vec<_> = witness.keys.iter().map(|one| (one.key.clone(), one.order.clone())).collect();
-    for (_, order) in &mut keys {
-        order.sort_unstable();
+    let strict = Isolation::StrictSerializable.into();
+    for KeyOrder { key, order, .. } in &witness.keys {
+        let transactions: Vec<_> = history.attempts.iter().filter(|one| one.key == *key).collect();
+        let invoked_at = |line: u64| transactions.iter().position(|one| one.invoked.index == line).unwrap();
+        let nodes: Vec<_> = order.iter().map(|line| Node::try_from(invoked_at(*line)).unwrap()).collect();
+        let is_witness = replay::explains(&nodes, &transactions[..], strict, &Seen::Nothing);
+        assert!(is_witness, "{order:?} doesn't explain {key:?} in {history:?}");
     }
-    keys
+    witness.keys.iter().map(|one| one.key.clone()).collect()
 }
