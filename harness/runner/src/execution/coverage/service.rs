@@ -165,7 +165,11 @@ impl Requirement<'_> {
     }
 
     fn gap(&self, group: Group, service: &Service, record: &ServiceRecord, log: &OpLog) -> Option<Gap> {
-        let last_served = service.last_served?;
+        if !service.has_ever_worked() {
+            return None;
+        }
+        // If every success came too late, the gap begins at the start of the run.
+        let last_served = service.last_served.unwrap_or_default();
         let op = if let Group::Name(name) = group { Some(log.name(name)) } else { None };
         let is_before_heal = |time: Time| self.healed.is_some_and(|healed| time < healed);
 

@@ -90,7 +90,7 @@ impl ServiceRecord {
                 service.note_success(op.began);
             }
             service.observe(op, is_served);
-            if !self.has_had_fault && service.last_served.is_some() {
+            if !self.has_had_fault && service.has_ever_worked() {
                 let is_read_only = op.is_write && service.may_be_read_only();
                 service.before_faults = if is_read_only { Baseline::ReadOnly } else { Baseline::Served };
             }
@@ -112,6 +112,11 @@ impl ServiceRecord {
 }
 
 impl Service {
+    /// True if an op was served, or succeeded too late to count as served. A standby node does neither.
+    pub(super) fn has_ever_worked(&self) -> bool {
+        self.last_served.is_some() || self.last_success.is_some()
+    }
+
     /// True if the node may be a read-only replica: no write has ever succeeded, and several have failed
     /// since the latest heal. A replica can reject a `cas` whose value differs, but fails the writes that
     /// would change something.

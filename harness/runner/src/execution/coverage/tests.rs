@@ -400,7 +400,31 @@ fn late_success_clears_its_node_but_not_the_whole_system() {
 }
 
 #[test]
-fn node_with_nothing_but_late_successes_is_a_doubt() {
+fn node_with_late_successes_from_the_start_is_a_doubt() {
+    for has_fault in [false, true] {
+        let mut run = Recording { is_slow: true, ..Recording::default() };
+        run.competing_writes(&[Unknown; 3]);
+        if has_fault {
+            run.inject().heal().competing_writes(&[Unknown; 3]);
+        }
+        let doubt = run.doubt(2, false).unwrap();
+        assert!(doubt.starts_with("no write at n2 succeeded after "), "{doubt}");
+
+        run.competing_writes(&[Refusal, Unknown, Refusal]);
+        assert_eq!(run.doubt(2, false), None, "a correct slow node also rejects held locks");
+    }
+}
+
+#[test]
+fn slow_node_does_not_exempt_the_other_nodes() {
+    let mut run = Recording { is_slow: true, ..Recording::default() };
+    run.competing_writes(&[Unknown]).inject().heal();
+    run.writes(3, &[failure("disk full")]).op(2, &write(), Success);
+    assert!(run.doubt(2, false).unwrap().starts_with("no write at n1 succeeded after the last fault"));
+}
+
+#[test]
+fn node_with_only_late_successes_after_a_fault_is_a_doubt() {
     let mut run = Recording { is_slow: true, ..Recording::default() };
     run.competing_writes(&[Success]).inject().heal();
     run.competing_writes(&[Unknown; 3]);
