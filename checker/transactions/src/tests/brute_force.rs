@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use checker::{Budget, Verdict};
 use history::{History, Key, MicroOp, Seen, Txn, TxnRead};
+use rand_chacha::ChaCha8Rng;
 
 use super::random::{self, Data, Shape};
 use crate::level::{Timing, Visibility};
@@ -176,14 +177,32 @@ fn cases() -> u32 {
     std::env::var("TRANSACTIONS_CASES").map_or(400, |cases| cases.parse().unwrap())
 }
 
+/// Compares verdicts until each isolation level has rejected a different number of histories, which shows
+/// that the generator exercises the differences between the levels. Some differences, such as write skew
+/// without a stale read, are so rare that one batch can miss them.
 fn assert_agreement(data: Data, repeats_values: bool) {
+    const MAX_BATCHES: usize = 20;
     let mut rng = random::rng();
-    let mut refuted: BTreeMap<&str, u32> = BTreeMap::new();
+    let mut refuted = BTreeMap::new();
+    for _ in 0..MAX_BATCHES {
+        compare_batch(&mut rng, data, repeats_values, &mut refuted);
+        let mut counts: Vec<u32> = refuted.values().copied().collect();
+        counts.sort_unstable();
+        if counts[0] > 0 && counts.is_sorted_by(|one, next| one < next) {
+            return;
+        }
+    }
+    panic!("the histories don't distinguish all levels: {refuted:?}");
+}
+
+/// Asserts that the checker agrees with brute force on a batch of histories, and counts the invalid
+/// histories of each level in `refuted`.
+fn compare_batch(rng: &mut ChaCha8Rng, data: Data, repeats_values: bool, refuted: &mut BTreeMap<&str, u32>) {
     for (has_initial, has_keys) in [(false, false), (true, false), (false, true)] {
         let shape = Shape { data, repeats_values, has_initial, has_keys };
         for case in 0..cases() {
             crate::search::ALWAYS_SATURATES.set(case % 2 == 1);
-            let (history, initial) = random::history(&mut rng, shape);
+            let (history, initial) = random::history(rng, shape);
             for level in Level::ALL.iter().copied().filter(|level| level.name() != "repeatable-read") {
                 let found =
                     Check::new(level).starting_from(initial.clone()).find(&history, &Budget::default());
@@ -209,11 +228,6 @@ fn assert_agreement(data: Data, repeats_values: bool) {
             }
         }
     }
-    // Each isolation level must reject a different number of histories, which shows that the generator
-    // exercises the differences between the levels.
-    let mut counts: Vec<u32> = refuted.values().copied().collect();
-    counts.sort_unstable();
-    assert!(counts[0] > 0 && counts.is_sorted_by(|one, next| one < next), "{refuted:?}");
 }
 
 #[test]
