@@ -155,6 +155,8 @@ impl Requirement<'_> {
                 Baseline::NotServed => false,
                 // Infer a replica only for built-in clients. Other errors can mean anything.
                 Baseline::ReadOnly => !self.has_built_in_client(),
+                // A slow node may lose every race later. Only built-in clients can then run alone.
+                Baseline::OnlyLate => self.has_built_in_client() && !self.is_scripted,
                 Baseline::Served => true,
             }
         })
@@ -203,6 +205,8 @@ impl Requirement<'_> {
 
         let since = if worked_until_fault || is_before_heal(last_served) {
             "the last fault".to_owned()
+        } else if service.last_served.is_none() {
+            "the start of the run".to_owned()
         } else {
             format!("second {:.1}", last_served.since(Time::default()).as_secs_f64())
         };

@@ -45,6 +45,8 @@ pub(super) enum Baseline {
     NotServed,
     /// Writes were only rejected or failed. See [`Service::may_be_read_only`].
     ReadOnly,
+    /// No op was served, but some succeeded too late.
+    OnlyLate,
     Served,
 }
 
@@ -90,9 +92,8 @@ impl ServiceRecord {
                 service.note_success(op.began);
             }
             service.observe(op, is_served);
-            if !self.has_had_fault && service.has_ever_worked() {
-                let is_read_only = op.is_write && service.may_be_read_only();
-                service.before_faults = if is_read_only { Baseline::ReadOnly } else { Baseline::Served };
+            if !self.has_had_fault {
+                service.before_faults = service.baseline(op.is_write);
             }
         }
     }
@@ -122,6 +123,18 @@ impl Service {
     /// would change something.
     pub(super) fn may_be_read_only(&self) -> bool {
         self.last_success.is_none() && self.failures_among_rejections >= READ_ONLY_FAILURES
+    }
+
+    fn baseline(&self, is_write: bool) -> Baseline {
+        if !self.has_ever_worked() {
+            Baseline::NotServed
+        } else if self.last_served.is_none() {
+            Baseline::OnlyLate
+        } else if is_write && self.may_be_read_only() {
+            Baseline::ReadOnly
+        } else {
+            Baseline::Served
+        }
     }
 
     fn note_success(&mut self, began: Time) {

@@ -408,7 +408,11 @@ fn node_with_late_successes_from_the_start_is_a_doubt() {
             run.inject().heal().competing_writes(&[Unknown; 3]);
         }
         let doubt = run.doubt(2, false).unwrap();
-        assert!(doubt.starts_with("no write at n2 succeeded after "), "{doubt}");
+        let since = if has_fault { "the last fault" } else { "the start of the run" };
+        assert!(
+            doubt.starts_with(&format!("no write at n2 succeeded after {since}, in 3 attempts")),
+            "{doubt}"
+        );
 
         run.competing_writes(&[Refusal, Unknown, Refusal]);
         assert_eq!(run.doubt(2, false), None, "a correct slow node also rejects held locks");
@@ -435,10 +439,12 @@ fn node_with_only_late_successes_after_a_fault_is_a_doubt() {
 
 #[test]
 fn client_program_at_a_slow_node_may_lose_every_race_after_a_fault() {
-    let mut run = Recording { is_slow: true, ..Recording::default() };
-    run.competing_writes(&[Refusal, Refusal, Refusal, Unknown]).inject().heal();
-    run.competing_writes(&[Refusal; 10]);
-    assert_eq!(run.doubt(2, true), None);
+    for before_fault in [&[Refusal, Refusal, Refusal, Unknown][..], &[Unknown]] {
+        let mut run = Recording { is_slow: true, ..Recording::default() };
+        run.competing_writes(before_fault).inject().heal();
+        run.competing_writes(&[Refusal; 10]);
+        assert_eq!(run.doubt(2, true), None);
+    }
 }
 
 #[test]
