@@ -58,7 +58,8 @@ fn packed_history_has_the_same_ops_and_verdict() {
     assert!(proven.iter().all(|count| *count > 50), "{proven:?}");
 }
 
-/// Asserts that the verdict is *valid* and that its order for each key explains the history. Returns the keys.
+/// Asserts that the verdict is *valid* and that the order of each key explains the history. Returns the
+/// keys.
 fn verified_keys(verdict: &Verdict, history: &History<Txn, TxnRead>) -> Vec<Option<Key>> {
     let Verdict::Valid { linearization: Some(witness) } = verdict else { panic!("{verdict:?}") };
     let strict = Isolation::StrictSerializable.into();
