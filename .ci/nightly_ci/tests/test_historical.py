@@ -75,6 +75,15 @@ class Historical(unittest.TestCase):
         runs = [run(LOST, nodes=3), run(LOST, nodes=3, precondition=POSIX), run(LOST)]
         self.assertEqual(list(self.score(system, *runs).found), ["single"])
 
+    def test_redelivery_counts_as_a_lost_ack_only_if_no_deposed_leader_keeps_running(self):
+        name = "history: message delivered after ack"
+        for fault in ["partition", "pause", "packets", "slow-disk"]:
+            with self.subTest(fault):
+                self.assertFalse(self.score(SYSTEMS["nats"], run(name, nodes=3, faults=["kill", fault])).found)
+        for fault in ["kill", "restart"]:
+            with self.subTest(fault):
+                self.assertTrue(self.score(SYSTEMS["nats"], run(name, nodes=3, faults=[fault])).found)
+
     def test_same_symptom_with_another_cause_does_not_count(self):
         out_of_range = "state.commit 902 is out of range [263, 266]"
         impostors = [
