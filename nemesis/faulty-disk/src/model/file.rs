@@ -20,7 +20,8 @@ pub(super) struct File {
     pub(super) unsynced: u64,
     /// The pages that a failed sync has marked as clean.
     dropped: BTreeSet<u64>,
-    /// The pages that were written with only zeros. Unlike other blank pages, they have a block on the disk.
+    /// The pages that a write or a truncation has left with only zeros. Unlike other blank pages, they have a
+    /// block on the disk.
     pub(super) zeroed: BTreeSet<u64>,
     /// The end offsets of `fallocate` calls made inside the file while it had unsynced edits. On ext4, such
     /// an offset can become the file's length after a crash.
@@ -118,7 +119,7 @@ impl File {
         !self.current.is_blank(page) || self.zeroed.contains(&page)
     }
 
-    /// Returns the pages below `len` that were written with zeros and whose blocks survive any power failure.
+    /// Returns the `zeroed` pages below `len` whose blocks survive any power failure.
     pub(super) fn durably_zeroed(&self, len: u64) -> BTreeSet<u64> {
         let new_pages: BTreeSet<u64> =
             self.writes().flat_map(|(_, write)| &write.new_pages).copied().collect();
@@ -127,9 +128,12 @@ impl File {
 
     pub(super) fn resize(&mut self, op: u64, now: Duration, len: u64) {
         let cleared = len..len.next_multiple_of(PAGE).min(self.current.len());
+        // A page that is cut in the middle keeps its block, even if only zeros remain in it.
+        let cut_page = Some(len / PAGE).filter(|page| !cleared.is_empty() && self.has_block(*page));
         self.current.resize(len);
         self.dropped.split_off(&len.div_ceil(PAGE));
         self.zeroed.split_off(&len.div_ceil(PAGE));
+        self.zeroed.extend(cut_page.filter(|page| self.current.is_blank(*page)));
         self.push(op, now, Edit::Resize { len, cleared });
     }
 

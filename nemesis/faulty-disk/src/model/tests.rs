@@ -181,6 +181,25 @@ fn lost_truncation_can_clear_the_rest_of_its_page() {
 }
 
 #[test]
+fn page_keeps_its_block_if_a_truncation_leaves_only_zeros_in_it() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", b"\0oo");
+    disk.apply(&Op::Resize(file, 1));
+    disk.write(file, 1, b"n");
+    // In `0n0`, the write has survived although the truncation was lost.
+    assert_eq!(disk.states(), ["f=0", "f=0n", "f=0n0", "f=0o"]);
+
+    // The same truncation doesn't give a block to a hole.
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", b"");
+    disk.apply(&Op::Resize(file, 3));
+    disk.apply(&Op::SyncAll);
+    disk.apply(&Op::Resize(file, 1));
+    disk.write(file, 1, b"n");
+    assert_eq!(disk.states(), ["f=0", "f=0n"]);
+}
+
+#[test]
 fn write_into_a_hole_survives_only_with_earlier_names() {
     let mut disk = Scenario::journal();
     let file = disk.existing("f", b"");
