@@ -123,7 +123,9 @@ impl File {
     pub(super) fn durably_zeroed(&self, len: u64) -> BTreeSet<u64> {
         let new_pages: BTreeSet<u64> =
             self.writes().flat_map(|(_, write)| &write.new_pages).copied().collect();
-        self.zeroed.difference(&new_pages).copied().take_while(|page| page * PAGE < len).collect()
+        // A failed sync may have dropped the only write that gave a page its block.
+        let uncertain = &new_pages | &self.dropped;
+        self.zeroed.difference(&uncertain).copied().take_while(|page| page * PAGE < len).collect()
     }
 
     pub(super) fn resize(&mut self, op: u64, now: Duration, len: u64) {

@@ -200,6 +200,23 @@ fn page_keeps_its_block_if_a_truncation_leaves_only_zeros_in_it() {
 }
 
 #[test]
+fn hole_stays_a_hole_if_a_failed_sync_drops_its_only_write() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", b"");
+    disk.apply(&Op::Resize(file, PAGE));
+    disk.apply(&Op::SyncAll);
+    disk.write(file, 100, b"x");
+    disk.apply(&Op::FailedSync(file));
+    disk.apply(&Op::Resize(file, 50));
+    let everything_lost = disk.outcomes().remove(0).image;
+    disk.files.reset(&everything_lost);
+
+    disk.create("g");
+    disk.write(file, 0, &pages("a"));
+    assert_eq!(disk.states(), ["f=0", "f=0 g=", "f=a g="]);
+}
+
+#[test]
 fn write_into_a_hole_survives_only_with_earlier_names() {
     let mut disk = Scenario::journal();
     let file = disk.existing("f", b"");
