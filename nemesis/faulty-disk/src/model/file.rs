@@ -20,6 +20,8 @@ pub(super) struct File {
     pub(super) unsynced: u64,
     /// The pages that a failed sync has marked as clean.
     dropped: BTreeSet<u64>,
+    /// The dropped pages that still have no block, because the write that would have allocated it was lost.
+    unallocated: BTreeSet<u64>,
     /// The pages that a write or a truncation has left with only zeros. Unlike other blank pages, they have a
     /// block on the disk.
     pub(super) zeroed: BTreeSet<u64>,
@@ -95,6 +97,7 @@ impl File {
     pub(super) fn write(&mut self, op: u64, now: Duration, offset: u64, data: Arc<[u8]>, is_store: bool) {
         let pages = pages_of(offset..offset + data.len() as u64);
         let new_pages = pages.clone().filter(|page| !self.has_block(*page)).collect();
+        self.unallocated.extract_if(pages.clone(), |_| true).for_each(drop);
         self.current.write(offset, &data);
         self.zeroed.extend(pages.clone().filter(|page| self.current.is_blank(*page)));
 
@@ -116,15 +119,18 @@ impl File {
     }
 
     fn has_block(&self, page: u64) -> bool {
-        !self.current.is_blank(page) || self.zeroed.contains(&page)
+        let was_written = !self.current.is_blank(page) || self.zeroed.contains(&page);
+        was_written && !self.unallocated.contains(&page)
+    }
+
+    /// Returns the pages that got their block from an unsynced write.
+    fn new_pages(&self) -> BTreeSet<u64> {
+        self.writes().flat_map(|(_, write)| &write.new_pages).copied().collect()
     }
 
     /// Returns the `zeroed` pages below `len` whose blocks survive any power failure.
     pub(super) fn durably_zeroed(&self, len: u64) -> BTreeSet<u64> {
-        let new_pages: BTreeSet<u64> =
-            self.writes().flat_map(|(_, write)| &write.new_pages).copied().collect();
-        // A failed sync may have dropped the only write that gave a page its block.
-        let uncertain = &new_pages | &self.dropped;
+        let uncertain = &self.new_pages() | &self.unallocated;
         self.zeroed.difference(&uncertain).copied().take_while(|page| page * PAGE < len).collect()
     }
 
@@ -134,6 +140,7 @@ impl File {
         let cut_page = Some(len / PAGE).filter(|page| !cleared.is_empty() && self.has_block(*page));
         self.current.resize(len);
         self.dropped.split_off(&len.div_ceil(PAGE));
+        self.unallocated.split_off(&len.div_ceil(PAGE));
         self.zeroed.split_off(&len.div_ceil(PAGE));
         self.zeroed.extend(cut_page.filter(|page| self.current.is_blank(*page)));
         self.push(op, now, Edit::Resize { len, cleared });
@@ -209,8 +216,10 @@ impl File {
     /// `docs/testing/disks.md`).
     pub(super) fn fail_sync(&mut self, op: u64, now: Duration) {
         let pages: BTreeSet<u64> = self.writes().flat_map(|(_, write)| pages_of(write.bytes())).collect();
+        let existing = ..self.current.len().div_ceil(PAGE);
+        self.dropped.extend(pages.range(existing));
+        self.unallocated.extend(self.new_pages().range(existing));
         self.edits.retain(|(_, edit)| matches!(edit, Edit::Resize { .. }));
-        self.dropped.extend(pages.range(..self.current.len().div_ceil(PAGE)));
 
         // Keep the new length as a pending change. It is metadata, so it can reach the disk even though the
         // data was dropped.

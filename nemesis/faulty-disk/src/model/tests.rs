@@ -217,6 +217,39 @@ fn hole_stays_a_hole_if_a_failed_sync_drops_its_only_write() {
 }
 
 #[test]
+fn rewrite_of_a_dropped_append_depends_on_the_journal_and_commits_it() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", b"");
+    disk.write(file, 0, &pages("x"));
+    disk.apply(&Op::FailedSync(file));
+
+    disk.create("g");
+    disk.write(file, 0, &pages("a"));
+    assert_eq!(disk.states(), ["f=", "f=0", "f=0 g=", "f=a g="]);
+    disk.apply(&Op::Sync(file));
+    assert_eq!(disk.states(), ["f=a g="]);
+
+    // The page has its block now, so an overwrite is independent of the journal.
+    disk.create("h");
+    disk.write(file, 0, &pages("b"));
+    assert_eq!(disk.states(), ["f=a g=", "f=a g= h=", "f=b g=", "f=b g= h="]);
+}
+
+#[test]
+fn synced_zeros_keep_their_block_if_a_failed_sync_drops_an_overwrite() {
+    let mut disk = Scenario::journal();
+    let file = disk.existing("f", &pages("\0"));
+    disk.write(file, 0, &pages("x"));
+    disk.apply(&Op::FailedSync(file));
+    let everything_lost = disk.outcomes().remove(0).image;
+    disk.files.reset(&everything_lost);
+
+    disk.create("g");
+    disk.write(file, 0, &pages("a"));
+    assert_eq!(disk.states(), ["f=0", "f=0 g=", "f=a", "f=a g="]);
+}
+
+#[test]
 fn write_into_a_hole_survives_only_with_earlier_names() {
     let mut disk = Scenario::journal();
     let file = disk.existing("f", b"");
