@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use nemesis::{ConnectionCounts, Link, LinkConditions, NodeId, Sever, Span};
 use nemesis_net::{Network, Port};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -380,6 +381,10 @@ async fn closed_client_then_stranger() {
 
 #[tokio::test]
 async fn full_held_link_leaves_room_for_others() {
+    // Each of the 256 connections takes four descriptors here, which exceeds the usual soft limit of 1,024.
+    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, hard, hard).unwrap();
+
     let network = shared().await;
     network.owns(N1_TO_N2.from, std::process::id());
     network.sever(&only(N1_TO_N2), Sever::Hold).unwrap();

@@ -62,6 +62,8 @@ async fn idle_clients_leave_descriptors_to_the_node() {
 
 #[tokio::test]
 async fn silent_clients_do_not_keep_others_out() {
+    // This test opens 1,200 connections, which exceeds the usual soft limit of 1,024.
+    node::raise_descriptor_limit();
     let mut cluster = few_descriptors();
     put_with_retry(&cluster.nodes[0], "a", "1").await;
     let mut idle = Vec::new();
