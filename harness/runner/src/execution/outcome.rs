@@ -62,8 +62,8 @@ pub(crate) struct Ending {
     pub(crate) upgrades: Vec<String>,
     /// A description of the faults and resources that could not be healed or removed.
     pub(crate) left: Option<String>,
-    /// A failure of the harness's file system or of the nodes' environment, after which the nodes' behavior
-    /// isn't a finding.
+    /// A failure of the harness's file system, of its connections or of the nodes' environment, after which
+    /// the nodes' behavior isn't a finding.
     pub(crate) own_failure: Option<String>,
     /// Describes a node that may hang only because its environment lacks a feature.
     pub(crate) suspected_hang: Option<String>,

@@ -39,6 +39,7 @@ mod links;
 pub(crate) mod machine;
 mod maelstrom;
 mod manual;
+mod open_files;
 mod orders;
 mod orders_in_containers;
 mod other_systems;

@@ -1,5 +1,5 @@
 //! The steps that follow an early end of the main phase: a violation under `--fail-fast`, or a
-//! [shortage](crate::execution::resources) of memory or disk space.
+//! [shortage](crate::execution::resources) of memory, disk space or file descriptors.
 //!
 //! A read that misses a write doesn't show whether the write is lost. So after a violation the run stops
 //! writing, heals the cluster and does its final reads. No write may happen in between, because it could
@@ -17,15 +17,23 @@ use crate::error::Error;
 use crate::execution::doubt::Reason;
 use crate::execution::drive::Drive;
 use crate::execution::recorder::Recorder;
+use crate::execution::resources::Shortage;
 
 /// A run that stops for lack of memory or disk space is *unknown* if it lasted less than this, and less than
 /// half of its time limit.
 const MIN_MEANINGFUL_RUN: Duration = Duration::from_secs(10);
 
 impl Run {
-    /// Records that the main phase is ending early for lack of memory or disk space. The run then heals and
-    /// checks as usual.
-    pub(super) fn note_shortage(&mut self, why: &str, recorder: &Recorder) {
+    /// Records that the main phase is ending early for lack of resources. The run then heals and checks as
+    /// usual.
+    pub(super) fn note_shortage(&mut self, shortage: Shortage, recorder: &Recorder) {
+        let why = match shortage {
+            Shortage::Space(why) => why,
+            Shortage::Descriptors(why) => {
+                self.ending.own_failure = Some(why);
+                return;
+            }
+        };
         let lasted = recorder.time().since(Time::default());
         let planned = self.settings.plan.time_limit;
         let note =

@@ -13,7 +13,7 @@
 //! 11. Clean up, stop all nodes, and check the history.
 //!
 //! Steps 5 to 7 each have a timeout. A violation under `--fail-fast` ends step 4 early, and so does a
-//! shortage of memory or disk space: see [`early_stop`]. An interruption skips to the cleanup.
+//! shortage of resources, such as memory: see [`early_stop`]. An interruption skips to the cleanup.
 
 mod early_stop;
 mod final_reads;
@@ -444,7 +444,7 @@ impl Run {
             end = drive.run_beside_faults(deadline, follows_system, self.online.ending()) => driven = end,
             // The nemesis ends early only if it fails, or if a crash has decided the verdict.
             ended = &mut nemesis => failed = Some(ended),
-            why = shortage(self.folder.file("history.jsonl")) => self.note_shortage(&why, recorder),
+            lack = shortage(self.folder.file("history.jsonl")) => self.note_shortage(lack, recorder),
         }
         let lasted = recorder.time().since(Time::default());
         self.ending.lasted = lasted;

@@ -1,10 +1,11 @@
-//! Makes sure that a run has the memory, the disk space and the time to reach a verdict.
+//! Makes sure that a run has the memory, disk space, file descriptors and time to reach a verdict.
 //!
 //! A history grows for as long as clients run, and checking it takes more memory still. A run that is killed
 //! for lack of memory proves nothing. So we end the main phase while there is still room for the final reads,
 //! the check and the report.
 
 mod memory;
+mod open_files;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ use nemesis_net::process::is_in_virtual_time;
 use nix::sys::statvfs::statvfs;
 
 const MIB: u64 = 1 << 20;
-/// The interval between checks of the free memory and disk space.
+/// The interval between checks of the free resources.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The memory to reserve for the final check and the report, as a multiple of the harness's memory growth
 /// during the main phase.
@@ -38,16 +39,26 @@ fn memory() -> Option<Memory> {
     if is_in_virtual_time() { None } else { Memory::read(Path::new("/")) }
 }
 
-/// Waits until the run must end to keep enough memory and disk space for its verdict. Returns the
-/// explanation.
-pub(crate) async fn shortage(history: PathBuf) -> String {
+/// A lack of resources that ends the main phase, with an explanation for the user.
+pub(crate) enum Shortage {
+    /// Continuing would leave too little memory or disk space for the verdict. The run so far is unaffected.
+    Space(String),
+    /// The harness is out of file descriptors, so connections may already have failed for that reason.
+    Descriptors(String),
+}
+
+/// Waits until the run must end for lack of resources.
+pub(crate) async fn shortage(history: PathBuf) -> Shortage {
     let Some(start) = memory() else { return std::future::pending().await };
     loop {
         tokio::time::sleep(INTERVAL).await;
+        if let Some(explanation) = open_files::shortage() {
+            return Shortage::Descriptors(explanation);
+        }
         let of_memory = memory().and_then(|now| memory_shortage(start.used, now));
         let of_disk = || disk_shortage(fs::metadata(&history).ok()?.len(), free_disk_space(&history)?);
         if let Some(explanation) = of_memory.or_else(of_disk) {
-            return explanation;
+            return Shortage::Space(explanation);
         }
     }
 }
