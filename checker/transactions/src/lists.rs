@@ -3,6 +3,9 @@
 //! A read of a list returns all appends so far. The longest read therefore gives the version order, and every
 //! other read must be a prefix of it. An element that was never read comes after all elements that were.
 //!
+//! If reads of a list disagree, for example because a failover lost its most recent appends, the list has
+//! diverged into branches. The appends that the longest read lacks then get no edges from this list.
+//!
 //! If an element was appended more than once, a read doesn't identify its writer. The edges for that element
 //! are omitted, and the [search](crate::search) decides them.
 
@@ -26,6 +29,8 @@ struct List<'a> {
     writers: Vec<Option<Append>>,
     /// True if some element has several candidate appends.
     is_ambiguous: bool,
+    /// True if some read is not a prefix of `order`.
+    has_diverged: bool,
     /// The range of this list's appends in `Lists::appends`.
     appends: Range<usize>,
 }
@@ -183,6 +188,11 @@ impl<'a> List<'a> {
             }
         }
 
+        // The remaining appends may be on another branch, so their edges could form false cycles.
+        if self.has_diverged {
+            return inferred.edges.before_each(&[]);
+        }
+
         let mut shown = self.order.to_vec();
         shown.sort_unstable();
         let is_unseen = |append: &&Append| {
@@ -231,6 +241,7 @@ impl<'a> Lists<'a> {
                 if let Some((own, _)) = elements.iter().zip(list.order).find(|(own, longest)| own != longest)
                 {
                     inferred.found(Kind::IncompatibleOrder, key, Some(*own), vec![by, list.longest]);
+                    self.all[key as usize].has_diverged = true;
                     continue;
                 }
                 let last_writer = list.writers[..elements.len()].last().copied().flatten();

@@ -5,7 +5,7 @@ use history::{History, NemesisOp, Txn, TxnRead};
 use serde_json::json;
 
 use super::history;
-use crate::{Check, Level};
+use crate::{Check, Isolation, Kind, Level, Transactions};
 
 const APPEND: &str = r#"[["append","x",1]]"#;
 const MISSES: &str = r#"[["r","x",[]]]"#;
@@ -78,4 +78,35 @@ fn independent_anomalies_are_all_named_with_the_worst_first() {
         serial(&[write_skew[0], write_skew[1], r#"[["r","a",[1]],["r","b",[2]]]"#, r#"[["r","y",[7]]]"#]);
     assert_eq!(names("serializable", &history), ["garbage read", "G2-item"]);
     assert_eq!(names("snapshot-isolation", &history), ["garbage read"]);
+}
+
+#[test]
+fn diverged_lists_do_not_form_a_cycle() {
+    // A failover loses the first three transactions. The longest read of `x` is from before the failover, and
+    // that of `y` is from after it, but neither says anything about the appends on the other side.
+    let before = [
+        r#"[["append","x",1],["append","x",2]]"#,
+        r#"[["append","x",3],["append","y",1]]"#,
+        r#"[["r","x",[1,2,3]],["r","y",[1]]]"#,
+    ];
+    let after = [
+        r#"[["append","y",2]]"#,
+        r#"[["append","x",4],["append","y",3]]"#,
+        r#"[["r","x",[4]],["r","y",[2,3]]]"#,
+    ];
+    let diverged = with_final_read(&[before, after].concat());
+    assert_eq!(names("read-committed", &diverged), ["lost write (incompatible order)"]);
+    assert_eq!(Transactions(Isolation::Serializable).find(&diverged).anomalies, [Kind::IncompatibleOrder]);
+}
+
+#[test]
+fn write_cycle_is_still_named_next_to_a_diverged_list() {
+    let history = serial(&[
+        r#"[["append","x",1],["append","y",1]]"#,
+        r#"[["append","x",2],["append","y",2]]"#,
+        r#"[["append","x",3]]"#,
+        r#"[["r","x",[1,2]],["r","y",[2,1]]]"#,
+        r#"[["r","x",[3]]]"#,
+    ]);
+    assert!(names("read-committed", &history).contains(&"G0".to_owned()));
 }
