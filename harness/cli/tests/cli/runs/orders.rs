@@ -305,7 +305,7 @@ fn double_charge_reduces_to_one_request_and_is_known() {
 fn outbox_fixes_a_kill_at_a_request() {
     let project = project_with_named_step(NO_OUTBOX, "kill-at-response:api");
     project.fix(NO_OUTBOX);
-    project.harness("recheck known --for 5m").assert_verdict("valid");
+    project.harness("recheck known").assert_verdict("valid");
 }
 
 #[test]
@@ -322,7 +322,7 @@ fn renamed_table_is_not_a_fix() {
     project.assert_recheck(1, "still-fails");
 
     project.fix(DONE_BEFORE_WORK);
-    let recheck = project.harness("recheck known --for 5m");
+    let recheck = project.harness("recheck known");
     recheck.assert_verdict("valid");
     assert!(
         recheck.report["findings"][0]["reason"].as_str().unwrap().contains("no longer occurs"),
