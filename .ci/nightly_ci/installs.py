@@ -1,15 +1,18 @@
 """Installs third-party software. Any error fails the part, so that a mistyped version can't pass for a skip."""
 
+import fcntl
 import os
 import shutil
+import time
 from collections.abc import Callable
 from pathlib import Path
+from typing import IO
 from urllib.parse import urlsplit
 
 from .checks import SetupError
 from .context import Context
 from .ledger import short_hash
-from .shell import quote
+from .shell import POLL_SECONDS, quote
 
 DEBIAN_KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 DEBIAN_MIRROR = "http://deb.debian.org/debian/"
@@ -77,9 +80,25 @@ def install_once(context: Context, request: str, install: Callable[[Path], None]
     """Returns the directory that `install` has created for this request, now or in an earlier run."""
     directory = context.target / "databases" / short_hash(request.encode())
     marker = directory / "installed.txt"
-    if not marker.exists():
-        # An interrupted installation may have left some of its files.
-        shutil.rmtree(directory, ignore_errors=True)
-        install(directory)
-        marker.write_text(f"{request}\n")
+    directory.parent.mkdir(parents=True, exist_ok=True)
+    with directory.with_suffix(".lock").open("w") as lock:
+        # A concurrent part may be installing the same packages.
+        _wait_for_lock(context, lock)
+        if not marker.exists():
+            # An interrupted installation may have left some of its files.
+            shutil.rmtree(directory, ignore_errors=True)
+            install(directory)
+            marker.write_text(f"{request}\n")
     return directory
+
+
+def _wait_for_lock(context: Context, file: IO[str]) -> None:
+    # A blocking call would ignore Ctrl-C, because the signal handler only sets a flag.
+    while True:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            context.shell.raise_if_stopped()
+            time.sleep(POLL_SECONDS)
+        else:
+            return
