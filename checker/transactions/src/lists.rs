@@ -167,7 +167,7 @@ impl<'a> List<'a> {
     }
 
     /// Adds the write-write edges of this list. Returns a handle for ordering a transaction before all
-    /// committed appends that no read observed.
+    /// committed appends that no read observed. The handle is empty if the list has diverged.
     fn order_writers(&self, inferred: &mut Inferred<'_>, key: u32, appends: &[Append]) -> BeforeEach {
         let mut before: Option<Append> = None;
         // Track the appends seen so far, to check that each transaction's appends appear in program order.

@@ -82,8 +82,8 @@ fn independent_anomalies_are_all_named_with_the_worst_first() {
 
 #[test]
 fn diverged_lists_do_not_form_a_cycle() {
-    // A failover loses the first three transactions. The longest read of `x` is from before the failover, and
-    // that of `y` is from after it, but neither says anything about the appends on the other side.
+    // A failover loses the first three transactions. The longest read of `x` comes before the failover, and
+    // the longest read of `y` comes after it. Neither read orders the appends on the other branch.
     let before = [
         r#"[["append","x",1],["append","x",2]]"#,
         r#"[["append","x",3],["append","y",1]]"#,
