@@ -86,7 +86,8 @@ assert 0 < finished < SEEDS / 8, finished
 output(f"scontrol update JobId={job}_3 StartTime=now+2")
 until(lambda: not output("squeue --noheader"))
 
-assert f"; {finished} runs finished earlier" in Path(f"slurm-{job}_3.out").read_text()
+runs = "run" if finished == 1 else "runs"
+assert f"; {finished} {runs} finished earlier" in Path(f"slurm-{job}_3.out").read_text()
 whole = json.loads(output(f"harness {SEARCH} --part 1/1 --out whole --json"))
 merged = json.loads(output("harness merge results --json"))
 for key in ["verdict", "runs", "ops", "checksum", "situations"]:
