@@ -8,11 +8,12 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::Run;
 use super::machine::PYTHON_PATH;
+use super::outcome::BAD_LUCK;
 
 const CHARGED_TWICE: &str = "no order is charged twice";
 pub(super) const UNPAID: &str = "each order is paid";
@@ -109,11 +110,20 @@ impl Project {
     }
 
     /// Runs `harness search` for one seed with this schedule, and with the known findings in `known/`.
+    /// Asserts that the run showed a bug, whether known or new.
+    #[track_caller]
     fn search(&self, schedule: &str) -> Run {
         let flags = schedule_flags(schedule);
-        self.harness(&format!(
+        let search = self.harness(&format!(
             "search {flags} --seeds 0..1 --rate 5 --link-delay 0 --no-shrink --known known"
-        ))
+        ));
+
+        // A timed fault can miss its bug. For example, if the link is cut after the provider has received a
+        // charge, then the worker dies while it retries an order that is already paid.
+        let is_conclusive = search.report["series"]["conclusive"] == 1;
+        let has_no_bug = search.report["findings"] == json!([]) && search.report["known"][0]["runs"] == 0;
+        assert!(!(is_conclusive && has_no_bug), "{BAD_LUCK}the bug did not appear: {search}");
+        search
     }
 
     #[track_caller]
