@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v7
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
       - run: cargo install --locked mdbook --version 0.5.2
       - run: mdbook build docs && python3 docs/book/check_links.py target/book
       - uses: actions/upload-pages-artifact@v5

@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7
-      - run: rustup toolchain install 1.95 --profile minimal --component rustfmt --component clippy && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal --component rustfmt --component clippy && rustup default 1.100
       - uses: Swatinem/rust-cache@v2
       - name: remove the image's MySQL, whose packages and data directory conflict with MariaDB
         run: sudo apt-get purge --yes 'mysql-server*' 'mysql-client*' && sudo rm -rf /var/lib/mysql

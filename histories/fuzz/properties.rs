@@ -33,7 +33,7 @@ fn check_untimed(bytes: &[u8]) {
         (Some(_), None) => opening.read_steps(),
         (Some(_), Some(format)) => opening.into_reader::<Txn>(format).read_completions(),
     };
-    let attempts = history.map(|history| history.attempts).unwrap_or_default();
+    let attempts = history.map_or_default(|history| history.attempts);
     let last = attempts.last().map(|attempt| attempt.invoked);
     assert!(attempts.iter().all(|attempt| attempt.completed > last));
 }

@@ -239,7 +239,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
 
     /// Takes the extra fields that are needed to [copy](crate::Writer::copy) the last line.
     pub fn take_extras(&mut self) -> Extras {
-        self.extras.as_mut().map(std::mem::take).unwrap_or_default()
+        self.extras.as_mut().map_or_default(std::mem::take)
     }
 
     /// The modifier fields, such as `final?`, that were ignored because an op does not support them. Each

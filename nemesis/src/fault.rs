@@ -209,7 +209,7 @@ impl Fault {
             Fault::Partition { grudge, .. } => grudge.nodes(),
             Fault::Packets { links, .. } => links.iter().flat_map(|link| [link.from, link.to]).collect(),
             Fault::Membership { node } => [*node].into(),
-            _ => self.harm().map(|(_, nodes)| nodes.clone()).unwrap_or_default(),
+            _ => self.harm().map_or_default(|(_, nodes)| nodes.clone()),
         }
     }
 

@@ -359,7 +359,7 @@ mod tests {
                 prop_assert!(until <= Time::seconds(limit));
                 calm_since = until;
             }
-            for round in schedule.steps.chunks_exact(Kind::ALL.len()) {
+            for round in schedule.steps.as_chunks::<{ Kind::ALL.len() }>().0 {
                 let kinds = round.iter().map(|step| step.aim.kind());
                 prop_assert!(kinds.clone().all_unique(), "each kind once in a round");
             }

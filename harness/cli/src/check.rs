@@ -310,9 +310,7 @@ impl Context<'_> {
         let flag = self.args.flags().into_iter().find(|flag| !takes(*flag));
         let flag = flag.filter(|_| self.args.model_name == Model::Auto.name());
         let owner = flag.and_then(|flag| registry::entries().iter().find(|entry| entry.takes(flag)));
-        owner
-            .map(|owner| format!("; if the inferred model is wrong, add --model {owner}"))
-            .unwrap_or_default()
+        owner.map_or_default(|owner| format!("; if the inferred model is wrong, add --model {owner}"))
     }
 
     /// Checks the history against a user-supplied model. `command` is the shell command from

@@ -146,8 +146,8 @@ fn wait_for(moment: &Moment, roles: &Roles) -> String {
         _ if pattern == "*" => format!("{} of any file", which(activity)),
         _ => format!("{} of `{pattern}`", which(activity)),
     };
-    let place = node.map(|node| format!(" on {}", label(node, roles))).unwrap_or_default();
-    let limit = max_wait.map(|limit| format!(" up to {}", length(limit))).unwrap_or_default();
+    let place = node.map_or_default(|node| format!(" on {}", label(node, roles)));
+    let limit = max_wait.map_or_default(|limit| format!(" up to {}", length(limit)));
     format!("wait{limit} for {event}{place}")
 }
 
@@ -206,7 +206,7 @@ fn target_of_step(step: &AnyStep, roles: &Roles) -> String {
         Who::All => format!("all nodes{in_role}"),
         Who::These(nodes) => labels(nodes, roles),
     };
-    let Some(aim) = step.aim.built_in() else { return step.aim.who().map(nodes).unwrap_or_default() };
+    let Some(aim) = step.aim.built_in() else { return step.aim.who().map_or_default(nodes) };
     match aim {
         Aim::Exactly(fault) => target_of_fault(fault, roles),
         Aim::Harm { harm, .. } if step.hits_previous => format!("{PREVIOUS_NODE}{harm}"),

@@ -109,7 +109,7 @@ pub(crate) fn model(args: &ModelArgs) -> Result<Exit, Refusal> {
     }
     let search = Search { core: &*core, bounds: &args.bounds, chosen: &args.profile, time_limit };
     let searched = search.run(&args.output);
-    let cases = searched.as_ref().map(|searched| search.cases(searched)).unwrap_or_default();
+    let cases = searched.as_ref().map_or_default(|searched| search.cases(searched));
     let printed = searched.and_then(|searched| search.print(&searched, &args.output));
     args.output.report(&format!("model of {}", core.name()), cases, printed)
 }
@@ -176,8 +176,8 @@ impl Search<'_> {
             }
             // Print the counterexample even without `--verbose`, because a search can take a long time and
             // doesn't save it.
-            output.print(&counterexample.map(table::Counterexample::path).unwrap_or_default())?;
-            let script = counterexample.map(table::Counterexample::script_text).unwrap_or_default();
+            output.print(&counterexample.map_or_default(table::Counterexample::path))?;
+            let script = counterexample.map_or_default(table::Counterexample::script_text);
             output.print_summary(&script, &self.summary(searched))?;
         }
         Ok(verdict.into())

@@ -238,7 +238,7 @@ impl CheckFailure {
         let words: Vec<&str> = message.split_whitespace().filter(is_general).collect();
         // Group by crash site too, because different bugs can panic with the same message, such as
         // `index out of range`.
-        let site = Crash::find_all(output).last().map(Crash::signature).unwrap_or_default();
+        let site = Crash::find_all(output).last().map_or_default(Crash::signature);
         let kind =
             if is_undecided { ending.to_string() } else { format!("{ending}: {} {site}", words.join(" ")) };
         CheckFailure { ending, is_undecided, output: last_lines(output.as_bytes()), message, kind }

@@ -13,7 +13,7 @@ pub(crate) fn convert(broken: &maelstrom_core::Finding, record: &Record) -> Find
     finding.former_signatures.extend(broken.former_signature());
     finding.evidence = broken.output.join("\n");
 
-    let ops = broken.witness.as_ref().map(|witness| &witness.ops[..]).unwrap_or_default();
+    let ops = broken.witness.as_ref().map_or_default(|witness| &witness.ops[..]);
     finding.ops = ops.iter().map(|op| op.invoked).collect();
     let nodes = ops.iter().filter_map(|op| op.node).chain(broken.node);
     finding.nodes = nodes.sorted().dedup().map(|node| node.to_string()).collect();

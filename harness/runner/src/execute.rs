@@ -187,7 +187,7 @@ fn leave_machine(
     create_folder: impl FnOnce(SystemTime) -> Result<Folder, Error>,
 ) -> Result<(Outcome, Folder), Error> {
     let inspection: Inspection = Request::Inspect.send().map_err(machine_failed)?;
-    let gaps = inspection.note_on_gaps().map(|note| format!("; {note}")).unwrap_or_default();
+    let gaps = inspection.note_on_gaps().map_or_default(|note| format!("; {note}"));
     let Inspection { started, obstacle, suspected_hang, .. } = inspection;
     let obstacle = obstacle.or(suspected_hang);
     let lasting = create_folder(started)?.filled_from(folder)?;

@@ -29,13 +29,13 @@ pub struct BadNodeCount {
 
 impl Default for NodeLimits {
     fn default() -> NodeLimits {
-        NodeLimits { allowed: vec![1..=MAX_NODES], why: String::new() }
+        NodeLimits { allowed: vec![RangeInclusive::new(1, MAX_NODES)], why: String::new() }
     }
 }
 
 impl NodeLimits {
     pub(crate) fn exactly(count: u16, why: &str) -> NodeLimits {
-        NodeLimits { allowed: vec![count..=count], why: why.to_owned() }
+        NodeLimits { allowed: vec![RangeInclusive::new(count, count)], why: why.to_owned() }
     }
 
     /// Parses numbers and ranges, separated by commas.

@@ -150,7 +150,7 @@ impl Settings {
 
     pub(crate) fn set(&mut self, key: Key, value: &str) {
         if key == Key::Password {
-            self.password = Some(value.to_owned().into()).filter(|_| !value.is_empty());
+            self.password = (!value.is_empty()).then(|| value.to_owned().into());
             self.has_empty_password = false;
         } else {
             self.values.insert(key, value.to_owned());

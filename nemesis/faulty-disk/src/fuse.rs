@@ -12,18 +12,18 @@ use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use fuser::{
-    BsdFileFlags, Config, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
-    LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
-    ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, Session, SessionACL, TimeOrNow, WriteFlags,
+    Config, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
+    InitFlags, KernelConfig, LockOwner, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate,
+    ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request,
+    SecurityContext, Session, SessionACL, SetAttr, TimeOrNow, WriteFlags,
 };
 use nix::errno::Errno;
 use nix::libc;
 
 use crate::calls::{self, Listing, MAX_NAME};
-use crate::image_io::permissions;
 use crate::mappings::Processes;
 use crate::model::content::PAGE;
 use crate::model::{Inode, Kind, Name, Op, WHOLE_FILE};
@@ -109,17 +109,17 @@ impl Mount {
         self.attributes(state, inode)
     }
 
-    fn make(&self, request: &Request, name: Name, kind: Kind, mode: u32, target: &[u8], reply: ReplyEntry) {
+    fn make(&self, request: &Request, name: Name, kind: Kind, mode: Mode, target: &[u8], reply: ReplyEntry) {
         let mut state = state_or_fail!(self, request, reply);
-        match calls::create(&mut state, Some(name), kind, permissions(mode), target) {
+        match calls::create(&mut state, Some(name), kind, mode.bits(), target) {
             Ok(inode) => reply.entry(&CACHE_TIME, &self.introduce(&mut state, inode), Generation(0)),
             Err(error) => reply.error(errno(error)),
         }
     }
 
-    fn make_and_open(&self, request: &Request, name: Option<Name>, mode: u32, reply: ReplyCreate) {
+    fn make_and_open(&self, request: &Request, name: Option<Name>, mode: Mode, reply: ReplyCreate) {
         let mut state = state_or_fail!(self, request, reply);
-        match calls::create(&mut state, name, Kind::File, permissions(mode), &[]) {
+        match calls::create(&mut state, name, Kind::File, mode.bits(), &[]) {
             Ok(inode) => {
                 let attributes = self.introduce(&mut state, inode);
                 reply.created(
@@ -203,6 +203,12 @@ impl Mount {
 }
 
 impl Filesystem for Mount {
+    fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
+        // The pieces of a direct write must arrive in order, so that a program records the same ops each time.
+        config.remove_capabilities(InitFlags::FUSE_ASYNC_DIO);
+        Ok(())
+    }
+
     fn lookup(&self, request: &Request, folder: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let mut state = state_or_fail!(self, request, reply);
         if name.len() > MAX_NAME {
@@ -235,32 +241,22 @@ impl Filesystem for Mount {
         &self,
         request: &Request,
         inode: INodeNo,
-        mode: Option<u32>,
-        _user: Option<u32>,
-        _group: Option<u32>,
-        size: Option<u64>,
-        _accessed: Option<TimeOrNow>,
-        modified: Option<TimeOrNow>,
-        _changed: Option<SystemTime>,
+        changes: SetAttr,
         _: Option<FileHandle>,
-        _created: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
         _: bool,
         reply: ReplyAttr,
     ) {
         let mut state = state_or_fail!(self, request, reply);
         let inode = Inode(inode.0);
-        let new_len = size.filter(|len| *len != state.files.node(inode).content().len());
+        let new_len = changes.size.filter(|len| *len != state.files.node(inode).content().len());
         if let Some(len) = new_len {
             state.note_newer(inode, len..u64::MAX);
             state.apply(&Op::Resize(inode, len));
         }
-        if let Some(mode) = mode {
-            state.apply(&Op::SetMode(inode, permissions(mode)));
+        if let Some(mode) = changes.mode {
+            state.apply(&Op::SetMode(inode, mode.bits()));
         }
-        let time = match modified {
+        let time = match changes.mtime {
             Some(TimeOrNow::SpecificTime(time)) => Some(time.duration_since(UNIX_EPOCH).unwrap_or_default()),
             // Skip the update if the file was resized above, because resizing already set the modification
             // time.
@@ -283,16 +279,18 @@ impl Filesystem for Mount {
         request: &Request,
         folder: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
+        kind: FileType,
+        mode: Mode,
+        _umask: Mode,
         _: u32,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
-        let kind = match mode & libc::S_IFMT {
-            libc::S_IFREG => Kind::File,
-            libc::S_IFSOCK => Kind::Socket,
-            libc::S_IFIFO => Kind::Fifo,
+        let kind = match kind {
+            FileType::RegularFile => Kind::File,
+            FileType::Socket => Kind::Socket,
+            FileType::NamedPipe => Kind::Fifo,
             _ => return reply.error(fuser::Errno::EPERM),
         };
         self.make(request, named(folder, name), kind, mode, &[], reply);
@@ -303,9 +301,10 @@ impl Filesystem for Mount {
         request: &Request,
         folder: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
+        mode: Mode,
+        _umask: Mode,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         self.make(request, named(folder, name), Kind::Folder, mode, &[], reply);
@@ -318,9 +317,11 @@ impl Filesystem for Mount {
         name: &OsStr,
         target: &Path,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
-        self.make(request, named(folder, name), Kind::Symlink, 0o777, target.as_os_str().as_bytes(), reply);
+        let mode = Mode::from_bits_truncate(0o777);
+        self.make(request, named(folder, name), Kind::Symlink, mode, target.as_os_str().as_bytes(), reply);
     }
 
     fn create(
@@ -328,11 +329,12 @@ impl Filesystem for Mount {
         request: &Request,
         folder: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _umask: u32,
-        _flags: i32,
+        mode: Mode,
+        _umask: Mode,
+        _: OpenFlags,
         _: bool,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         self.make_and_open(request, Some(named(folder, name)), mode, reply);
@@ -342,11 +344,12 @@ impl Filesystem for Mount {
         &self,
         request: &Request,
         _: INodeNo,
-        mode: u32,
-        _: u32,
-        _: i32,
+        mode: Mode,
+        _umask: Mode,
+        _: OpenFlags,
         _: bool,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         self.make_and_open(request, None, mode, reply);
@@ -475,12 +478,12 @@ impl Filesystem for Mount {
         _: FileHandle,
         offset: u64,
         len: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
         let mut state = state_or_fail!(self, request, reply);
         state.note_newer(Inode(inode.0), offset..offset + len);
-        answer(reply, calls::allocate(&mut state, Inode(inode.0), offset..offset + len, mode));
+        answer(reply, calls::allocate(&mut state, Inode(inode.0), offset..offset + len, mode.bits()));
     }
 
     fn fsync(

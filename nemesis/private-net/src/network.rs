@@ -179,7 +179,7 @@ impl Network {
     /// excerpt is available once its connection is released.
     pub fn take_excerpts(&self) -> BTreeMap<u64, Excerpt> {
         let mut state = self.forwarder.lock();
-        state.switch.follower.as_mut().map(|follower| mem::take(&mut follower.excerpts)).unwrap_or_default()
+        state.switch.follower.as_mut().map_or_default(|follower| mem::take(&mut follower.excerpts))
     }
 
     /// Returns the IDs of the trap hits whose connections are still held.

@@ -176,7 +176,7 @@ fn refusal(healed: &Evidence, node: NodeId) -> Option<&str> {
 /// Returns a clause that describes why the node failed to restart, or an empty string if it reported no
 /// failure.
 fn refused_start(healed: &Evidence, node: NodeId) -> String {
-    refusal(healed, node).map(|words| format!(", and refused to start again: {words}")).unwrap_or_default()
+    refusal(healed, node).map_or_default(|words| format!(", and refused to start again: {words}"))
 }
 
 pub(super) fn kill(&Observation { injected, healed, .. }: &Observation<'_>) -> Effect {
@@ -226,7 +226,7 @@ pub(super) fn membership(&Observation { fault, injected, healed, .. }: &Observat
         return Effect::NotObserved(format!("member {successor} joined on {node} and never got a vote"));
     }
     let leading = if *led { ", which led," } else { "" };
-    let learned = learned.map(|span| format!(" after {span} as a learner")).unwrap_or_default();
+    let learned = learned.map_or_default(|span| format!(" after {span} as a learner"));
     Effect::Observed(format!(
         "member {member}{leading} was removed from {node}, and member {successor} became a voter{learned}"
     ))

@@ -33,7 +33,7 @@ impl Fault {
             // Weaken a member replacement to a kill, which also stops the process but keeps the membership
             // unchanged.
             Fault::Membership { node } => vec![Fault::Kill { nodes: [*node].into() }],
-            _ => self.harm().map(|(harm, nodes)| weaker_harm(harm, nodes)).unwrap_or_default(),
+            _ => self.harm().map_or_default(|(harm, nodes)| weaker_harm(harm, nodes)),
         }
     }
 }

@@ -57,7 +57,7 @@ impl Roles {
             }
             Fault::Packets { links, weather } => format!("{} ({weather})", arrows(links)),
             _ => {
-                let details = fault.harm().map(|(harm, _)| harm.to_string()).unwrap_or_default();
+                let details = fault.harm().map_or_default(|(harm, _)| harm.to_string());
                 self.label(&fault.nodes()) + &details
             }
         };

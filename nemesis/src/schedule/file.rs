@@ -319,7 +319,7 @@ impl Reader<'_> {
         if step.aim.is_maintenance() {
             let field = entry.get_ref().command.as_ref();
             let command = field.map(|name| name.get_ref().as_str());
-            let nodes = step.example_fault(self.roles).map(|fault| fault.nodes()).unwrap_or_default();
+            let nodes = step.example_fault(self.roles).map_or_default(|fault| fault.nodes());
             let checked = self.roles.check_maintenance(&nodes, command);
             checked.map_err(|error| self.error(&field.unwrap_or(name).span(), error.to_string()))?;
             step.aim = step.aim.with_command(command);

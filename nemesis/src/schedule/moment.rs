@@ -110,8 +110,8 @@ impl Moment {
     /// Formats this trigger as the value of a step's `on` field, such as `{ sync = "*.wal", nth = 3 }`.
     pub(crate) fn to_toml(&self, name_of: impl Fn(NodeId) -> String) -> String {
         let pattern = toml::Value::String(self.pattern.clone());
-        let node = self.node.map(name_of).map(|node| format!(", node = \"{node}\"")).unwrap_or_default();
-        let peer = self.peer.as_ref().map(|peer| format!(", peer = \"{peer}\"")).unwrap_or_default();
+        let node = self.node.map(name_of).map_or_default(|node| format!(", node = \"{node}\""));
+        let peer = self.peer.as_ref().map_or_default(|peer| format!(", peer = \"{peer}\""));
         format!("{{ {} = {pattern}{peer}, nth = {}{node} }}", self.activity, self.nth)
     }
 }

@@ -25,6 +25,7 @@ use std::sync::Arc;
 
 use cache::reply;
 use hashbrown::{HashMap, HashSet};
+use itertools::Itertools as _;
 use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, LuaOptions, RegistryKey, StdLib, Table, Value};
 use sha1::{Digest as _, Sha1};
@@ -239,7 +240,7 @@ impl fmt::Debug for Scripts {
 }
 
 fn sha1(bytes: &[u8]) -> String {
-    format!("{:x}", Sha1::digest(bytes))
+    format!("{:02x}", Sha1::digest(bytes).iter().format(""))
 }
 
 /// Parses a shebang such as `#!lua flags=no-writes`. Returns the flags and the remaining code.

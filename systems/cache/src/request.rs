@@ -23,7 +23,7 @@ const UNBALANCED: Malformed = Malformed::new("unbalanced quotes in request");
 
 /// A protocol error. The client's connection must be closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("ERR Protocol error: {what}{}", got.map(|byte| format!(", got '{}'", char::from(byte))).unwrap_or_default())]
+#[error("ERR Protocol error: {what}{}", got.map_or_default(|byte| format!(", got '{}'", char::from(byte))))]
 pub struct Malformed {
     what: &'static str,
     /// The unexpected byte, if any.

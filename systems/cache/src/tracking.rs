@@ -215,7 +215,7 @@ impl Tracking {
         if had(Mode::OptIn) && has(Mode::OptOut) || had(Mode::OptOut) && has(Mode::OptIn) {
             return Err(switched("OPTIN/OPTOUT mode"));
         }
-        let mut all = before.map(|before| before.prefixes.clone()).unwrap_or_default();
+        let mut all = before.map_or_default(|before| before.prefixes.clone());
         if has(Mode::Broadcast) {
             add_prefixes(&mut all, prefixes)?;
         }

@@ -24,8 +24,8 @@ pub(crate) fn id(given: Option<&Uuid>) -> Result<EventId, Error> {
         uuid::Value::Structured(halves) => {
             let halves = [halves.most_significant_bits, halves.least_significant_bits];
             let mut bytes = [0; 16];
-            for (half, bytes) in halves.iter().zip(bytes.chunks_exact_mut(8)) {
-                bytes.copy_from_slice(&half.to_be_bytes());
+            for (half, bytes) in halves.iter().zip(bytes.as_chunks_mut().0) {
+                *bytes = half.to_be_bytes();
             }
             Ok(EventId(bytes))
         }

@@ -206,7 +206,7 @@ impl StreamsService for Service {
                 fits
             });
             let first = violations.first().and_then(|violation| violation.stream_state.as_ref());
-            let message = first.map(sentence).unwrap_or_default();
+            let message = first.map_or_default(sentence);
             detailed(
                 Code::FailedPrecondition,
                 message,

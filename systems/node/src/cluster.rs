@@ -370,7 +370,7 @@ pub async fn join_secured<M: Machine>(
     hooks: Hooks<M>,
     tune: impl FnOnce(&mut Config),
 ) -> Result<(NodeId, Handle<M>), JoinError> {
-    let peer_urls = cluster.members.named(&cluster.name).map(|own| own.peer_urls.clone()).unwrap_or_default();
+    let peer_urls = cluster.members.named(&cluster.name).map_or_default(|own| own.peer_urls.clone());
     let start = place::Start {
         node: cluster.node,
         name: cluster.name.clone(),

@@ -227,7 +227,7 @@ impl<O: Operation> Evidence<'_, O> {
 
         let key = key_of(&miss.place).map(|key| show_key(&key));
         let preposition = if miss.fate == Fate::Survived { "of" } else { "to" };
-        let of_key = key.map(|key| format!(" {preposition} {key}")).unwrap_or_default();
+        let of_key = key.map_or_default(|key| format!(" {preposition} {key}"));
         let mut account =
             self.account_of_ops(format!("{}{of_key}", miss.fate.name()), miss.read, &ops, clock);
         account.omitted = figure.omitted;

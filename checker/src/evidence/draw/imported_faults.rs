@@ -186,7 +186,7 @@ pub(super) fn bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
 
 /// Groups lines into ops. Jepsen writes two lines for each op, but other recorders may write only one.
 fn actions<'a>(lines: &[&'a NemesisOp]) -> Vec<Action<'a>> {
-    let are_paired = lines.chunks_exact(2).all(|pair| pair[0].f == pair[1].f) && lines.len() > 2;
+    let are_paired = lines.as_chunks::<2>().0.iter().all(|pair| pair[0].f == pair[1].f) && lines.len() > 2;
     let mut actions: Vec<Action<'a>> = Vec::new();
     for &line in lines {
         let incomplete =
@@ -239,7 +239,7 @@ mod tests {
             }
         }
         let described = faults(&lines).into_iter().map(|fault| {
-            let end = fault.ended.map(|end| end.to_string()).unwrap_or_default();
+            let end = fault.ended.map_or_default(|end| end.to_string());
             format!("{} {}..{end}", fault.label.split(' ').next().unwrap(), fault.began)
         });
         described.collect::<Vec<_>>().join(", ")

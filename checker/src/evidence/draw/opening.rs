@@ -145,7 +145,7 @@ fn story_table(story: Option<&Story>) -> String {
             None if event.op.is_some() => "op",
             None => "output",
         };
-        let op = event.op.map(|index| format!(" data-op=\"{index}\"")).unwrap_or_default();
+        let op = event.op.map_or_default(|index| format!(" data-op=\"{index}\""));
         let _ = writeln!(
             html,
             "<div class=\"row {class}\" data-ms=\"{}\"{op}><span class=\"time\">{}</span>\

@@ -185,7 +185,7 @@ struct Latencies(BTreeMap<u64, u64>);
 
 impl Latencies {
     fn add(&mut self, latency: u64) {
-        let dropped_bits = (u64::BITS - latency.leading_zeros()).saturating_sub(LATENCY_BITS);
+        let dropped_bits = latency.bit_width().saturating_sub(LATENCY_BITS);
         *self.0.entry(latency >> dropped_bits << dropped_bits).or_default() += 1;
     }
 

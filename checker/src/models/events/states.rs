@@ -79,7 +79,7 @@ impl Stream {
     /// Iterates over the stream's states, starting with its state at the global `position`.
     pub(super) fn states_from(&self, position: Head) -> impl Iterator<Item = State> {
         let later = self.0.partition_point(|state| state.position <= position);
-        let first = later.checked_sub(1).map(|last| self.0[last]).unwrap_or_default();
+        let first = later.checked_sub(1).map_or_default(|last| self.0[last]);
         [State { position, ..first }].into_iter().chain(self.0[later..].iter().copied())
     }
 }

@@ -101,7 +101,7 @@ fn overview(harness: &Command) -> String {
     for (heading, names) in GROUPS {
         let _ = writeln!(text, "\n{heading}:");
         for command in names.iter().filter_map(|name| harness.find_subcommand(name)) {
-            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            let about = command.get_about().map_or_default(ToString::to_string);
             let _ = writeln!(text, "  {:12} {about}", command.get_name());
         }
     }

@@ -172,7 +172,7 @@ pub(super) fn check_whole<O: Operation>(
     let mut of_checker = std::mem::take(&mut assessment.remarks);
     of_checker.extend(run.and_then(RunRecord::note_on_service));
     assessment.verdict = with_impossible_answer(assessment.verdict, &remarks);
-    assessment.names = run.map(RunRecord::names).unwrap_or_default();
+    assessment.names = run.map_or_default(RunRecord::names);
     let verdict = &assessment.verdict;
     let ignored_field = guesses::ignored_field(checker.name(), args, verdict, &remarks);
 
@@ -305,7 +305,7 @@ fn write_page(
     run: Option<&RunRecord>,
 ) -> Result<(), Refusal> {
     let (verdict, reason) = report::summary(found, run);
-    let said = run.map(|run| run.summary.clone()).unwrap_or_default();
+    let said = run.map_or_default(|run| run.summary.clone());
     let reason = reason.map(str::to_owned);
     let summary = RunSummary { verdict: verdict.to_string(), reason, remarks, ..said };
     let diagnosis = found.diagnosis.as_ref();

@@ -101,7 +101,7 @@ fn meaning(step: cache_model::Step) -> String {
         S::Copy(node, shard, to) => format!("{node} begins to copy shard {shard} to {to}"),
         S::GiveUp(node, shard) => format!("{node} gives up copying shard {shard}"),
         S::Add(node, shard, without) => {
-            let replaced = without.map(|old| format!(", in place of {old}")).unwrap_or_default();
+            let replaced = without.map_or_default(|old| format!(", in place of {old}"));
             format!("{node} proposes the node with the copy as a member of shard {shard}{replaced}")
         }
         S::HandOver(node, shard, to) => {

@@ -130,7 +130,7 @@ impl Calibration {
         let duration = |seconds: f64| rounded(Duration::try_from_secs_f64(seconds).unwrap_or_default());
         Calibration {
             startup: duration(run.details.startup_s),
-            warmup: run.faults.first().map(|fault| fault.began.since(Time::default())).unwrap_or_default(),
+            warmup: run.faults.first().map_or_default(|fault| fault.began.since(Time::default())),
             failover,
             recovery: run.details.recovery_s.map(duration),
         }

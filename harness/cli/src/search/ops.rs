@@ -52,6 +52,6 @@ pub(super) fn in_words(
     let client = process % clients as u64;
     let seconds = std::time::Duration::from_nanos(*time).as_secs_f64();
     let value = if value.is_null() { String::new() } else { format!(" {value}") };
-    let key = key.as_ref().map(|key| format!(" for key {key}")).unwrap_or_default();
+    let key = key.as_ref().map_or_default(|key| format!(" for key {key}"));
     format!("At {seconds:.3} s, client {client} sends `{f}{value}`{key}.")
 }

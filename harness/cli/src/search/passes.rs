@@ -71,8 +71,7 @@ fn drop_faults(reducer: &mut Reducer<'_, Tries<'_>>) {
 /// Removes as many steps of the fault schedule as possible, possibly all of them.
 fn drop_steps(reducer: &mut Reducer<'_, Tries<'_>>) {
     let steps = reducer.case().steps.clone();
-    let durations =
-        reducer.run().failed.iter().map(|run| hints_of(run).as_ref().map(duration).unwrap_or_default());
+    let durations = reducer.run().failed.iter().map(|run| hints_of(run).as_ref().map_or_default(duration));
     let longest_failed_run = durations.max().unwrap_or_default();
     reducer.drop_items(&steps, |_| 1, |case, kept| keep_steps(case, kept, longest_failed_run));
 }

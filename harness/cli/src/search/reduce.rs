@@ -367,7 +367,7 @@ pub(super) fn first_candidate(
     } else if faults.is_empty() || case.ops.is_some() {
         // Keep the requested schedule instead of the recorded one. A case with scripted operations invokes
         // them at fixed times, so its faults must not move.
-        faults.schedule().map(|schedule| schedule.steps.clone()).unwrap_or_default()
+        faults.schedule().map_or_default(|schedule| schedule.steps.clone())
     } else {
         let path = run.join(SCHEDULE);
         let text = history::read_text(&path);

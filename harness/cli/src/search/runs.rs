@@ -380,7 +380,7 @@ impl Engine for Search<'_> {
         let mut kinds = BTreeSet::new();
         match &mut ended {
             Ended::Outcome(outcome) => {
-                kinds = outcome.folder.as_deref().map(line_kinds).unwrap_or_default();
+                kinds = outcome.folder.as_deref().map_or_default(line_kinds);
                 outcome.notes.extend(self.unsupported.notes());
                 self.ignored.apply(outcome);
                 is_kept = self.is_worth_keeping(outcome);
@@ -434,8 +434,7 @@ impl Engine for Search<'_> {
         if outcome.finding.is_some() && !matches!(ended, Ended::Interrupted) {
             outcome.repeat = self
                 .case_of(seed, None)
-                .map(|case| run_command(&case.with_absolute_paths().words()))
-                .unwrap_or_default();
+                .map_or_default(|case| run_command(&case.with_absolute_paths().words()));
         }
         Some(outcome)
     }

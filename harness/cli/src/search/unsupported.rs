@@ -225,7 +225,7 @@ fn operation_that_always_fails(figures: &runner::report::Figures) -> Option<Stri
 
     let (name, _) =
         figures.by_f.iter().find(|(_, ops)| ops.ok == 0 && ops.fail + ops.info >= MIN_FAILURES)?;
-    let error = figures.reasons.first().map(|(error, _)| format!(" ({error:.200})")).unwrap_or_default();
+    let error = figures.reasons.first().map_or_default(|(error, _)| format!(" ({error:.200})"));
     Some(format!("no `{name}` succeeded{error}"))
 }
 

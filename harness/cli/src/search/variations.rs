@@ -81,7 +81,7 @@ impl RunVariations {
         let schedule =
             case.schedule.as_deref().map(|text| parse_schedule(text, None, settings.layout.roles()));
         let schedule = schedule.transpose()?;
-        let steps = schedule.as_ref().map(|schedule| schedule.steps.as_slice()).unwrap_or_default();
+        let steps = schedule.as_ref().map_or_default(|schedule| schedule.steps.as_slice());
         let survey = Survey::new(steps, settings.layout.roles().clone());
         Ok(RunVariations {
             schedule,

@@ -206,7 +206,7 @@ fn available_faults(system: System) -> Vec<Kind> {
 /// Returns the kinds of fault that `--nemesis all` selects for this number of nodes.
 pub(super) fn possible_faults(system: System, nodes: u16) -> Kinds {
     let all = Kinds::parse_for("all", &available_faults(system), nodes.into());
-    all.map(|(possible, _)| possible).unwrap_or_default()
+    all.map_or_default(|(possible, _)| possible)
 }
 
 /// Rejects a rate that would exceed the op limit. A run without a rate stops when it reaches that limit.

@@ -80,8 +80,7 @@ pub(super) fn investigate(
     board.end();
     let synopsis =
         synopsis(shown, shrunk.as_ref().map(|shrunk| &shrunk.file.settings)).map_err(Refusal::broken)?;
-    let steps =
-        shrunk.as_ref().map(|shrunk| describe::steps(&shrunk.file, &shown.result)).unwrap_or_default();
+    let steps = shrunk.as_ref().map_or_default(|shrunk| describe::steps(&shrunk.file, &shown.result));
     let mut record = record::of_failure(arguments, seed, result, selected);
     record.reason = Some(reason.clone());
     record.folder = Some(folder.path().to_owned());

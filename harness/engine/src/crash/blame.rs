@@ -53,10 +53,7 @@ fn explains_exit(trace: &Trace, lines: &[Line], outputs: &[Vec<Line>], exit: Exi
         // failed assertion may trap. The exception is a trace of an error that the process can survive.
         Exit::Signal(signal) if signal.is_fatal() && trace.signal.is_none() => {
             let is_survivable_error = trace.cause.is_some() && trace.effect != Effect::Exits;
-            if is_survivable_error {
-                return false;
-            }
-            true
+            !is_survivable_error
         }
         Exit::Signal(_) | Exit::OtherSignal(_) => return false,
     };

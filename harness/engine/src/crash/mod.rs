@@ -72,7 +72,7 @@ impl Crash {
         // the crash.
         let Some(lines) = blame::find_message(&outputs, exit) else {
             let lines = outputs.iter().find(|lines| !lines.is_empty());
-            let last_lines = lines.map(|lines| blame::last_lines(lines)).unwrap_or_default();
+            let last_lines = lines.map_or_default(|lines| blame::last_lines(lines));
             return Crash::new(&exit.to_string(), last_lines, exit.is_fatal_signal());
         };
         let words = message::stable_words(lines[0].text());

@@ -211,6 +211,6 @@ pub(crate) fn version() -> String {
     let read = File::open("/proc/self/exe").and_then(|mut program| program.read_exact(&mut start));
     let id =
         read.ok().and_then(|()| start.windows(NOTE.len() + 4).find_map(|bytes| bytes.strip_prefix(NOTE)));
-    let id = id.map(|id| format!("+{:02x}", id.iter().format(""))).unwrap_or_default();
+    let id = id.map_or_default(|id| format!("+{:02x}", id.iter().format("")));
     format!("{}{id}", env!("CARGO_PKG_VERSION"))
 }

@@ -130,7 +130,7 @@ pub(super) fn finding(rule: &'static str, sentence: String, ops: &[&PlainAttempt
 /// Describes an op, for example `process 3's read at n1 (index 17)`.
 pub(super) fn named(attempt: &PlainAttempt) -> String {
     let Asked { f, .. } = &attempt.op.0;
-    let node = attempt.node.map(|node| format!(" at {node}")).unwrap_or_default();
+    let node = attempt.node.map_or_default(|node| format!(" at {node}"));
     format!(
         "process {}'s {f}{node} (index {})",
         attempt.process,

@@ -35,7 +35,7 @@ pub(super) fn results(settings: &Settings, record: &Record, results: &Results) -
         pair("valid?", true),
     ];
 
-    let mut workload = results.set.as_ref().map(set).unwrap_or_default();
+    let mut workload = results.set.as_ref().map_or_default(set);
     workload.push(pair("valid?", validity(&results.workload)));
     let mut all = vec![
         pair("stats", map(stats)),

@@ -114,7 +114,7 @@ pub(crate) fn grade(test: &Test, record: &Record, results: &mut Results) -> Vec<
             }
         }
     }
-    let targets = test.targets.map(|targets| targets.grade(record, results)).unwrap_or_default();
+    let targets = test.targets.map_or_default(|targets| targets.grade(record, results));
     if let Some(Grade { name, unit, value, below, .. }) = targets.iter().find(|grade| !grade.met)
         && results.verdict == Verdict::Valid
     {
@@ -208,7 +208,7 @@ impl Report {
             signature: finding.map(Finding::signature),
             other_findings: other_findings.map(BrokenRule::from).collect(),
             witness: finding.and_then(|finding| finding.witness.clone()),
-            node_output: finding.map(|finding| finding.output.clone()).unwrap_or_default(),
+            node_output: finding.map_or_default(|finding| finding.output.clone()),
             strict: test.settings.strict,
             stricter: stricter.map(BrokenRule::from).collect(),
             remarks,

@@ -134,7 +134,7 @@ impl Report {
         let Counts { count, ok, fail, info, .. } = self.ops;
         let mut figures =
             vec![("ops", format!("{count} invoked: {ok} ok, {fail} failed, {info} with an unknown outcome"))];
-        let per_op = self.messages.per_op.map(|per_op| format!(", {per_op:.1} per op")).unwrap_or_default();
+        let per_op = self.messages.per_op.map_or_default(|per_op| format!(", {per_op:.1} per op"));
         figures.push(("messages", format!("{} between servers{per_op}", self.messages.servers.sent)));
         if self.missing_values > 0 {
             // Omit the latency. For a value that never reached every node, it would only reflect the length

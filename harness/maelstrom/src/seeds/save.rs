@@ -257,7 +257,7 @@ fn steps(case: &Case) -> Vec<String> {
     }
     for op in case.ops() {
         let value = if op.value.is_null() { String::new() } else { format!(" {}", op.value) };
-        let key = op.key.as_ref().map(|key| format!(" for key {key}")).unwrap_or_default();
+        let key = op.key.as_ref().map_or_default(|key| format!(" for key {key}"));
         events.push((op.time, format!("send `{}{value}`{key} to {}", op.f, nodes[op.client % nodes.len()])));
     }
     events.sort_by_key(|(time, _)| *time);

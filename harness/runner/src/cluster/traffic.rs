@@ -76,11 +76,11 @@ impl Cluster {
     }
 
     pub(crate) fn take_excerpts(&self) -> BTreeMap<u64, Excerpt> {
-        self.place.private_network().map(Network::take_excerpts).unwrap_or_default()
+        self.place.private_network().map_or_default(Network::take_excerpts)
     }
 
     pub(crate) fn reset_held_connections(&self) -> Result<(), Error> {
-        let held = self.place.private_network().map(Network::held).unwrap_or_default();
+        let held = self.place.private_network().map_or_default(Network::held);
         held.into_iter().try_for_each(|hit| self.release(hit, Release::Reset))
     }
 }

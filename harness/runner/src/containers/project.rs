@@ -226,7 +226,7 @@ impl Project {
 
     /// Returns a note for each mount that starts empty although it may hold configuration.
     pub(crate) fn unclassified_mounts(&self) -> Vec<String> {
-        self.prepared.get().map(|prepared| prepared.copies.guesses.clone()).unwrap_or_default()
+        self.prepared.get().map_or_default(|prepared| prepared.copies.guesses.clone())
     }
 
     pub(crate) fn long_running(&self) -> impl Iterator<Item = &Service> {

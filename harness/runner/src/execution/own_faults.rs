@@ -65,7 +65,7 @@ impl OwnFaults {
 impl Player {
     /// Describes a user's fault for a progress line, such as `drain db (n2)`.
     pub(super) fn describe_own(&self, fault: &AnyFault) -> String {
-        let command = fault.command().map(|name| format!(" ({name})")).unwrap_or_default();
+        let command = fault.command().map_or_default(|name| format!(" ({name})"));
         format!("{} {}{command}", fault.name(), self.roles().label(&fault.nodes()))
     }
 

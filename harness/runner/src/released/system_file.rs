@@ -72,7 +72,7 @@ impl SystemFile {
     pub fn read(path: &Path) -> Result<SystemFile, Error> {
         let file = load::read(path)?;
         let role = file.default_client_role().clone();
-        let start = role.start().map(|start| start.words.clone()).unwrap_or_default();
+        let start = role.start().map_or_default(|start| start.words.clone());
         let ready = role.ready.map(|ready| match ready {
             Check::Http { url, .. } => Ready::Http(url),
             Check::Command(command) => Ready::Command(command.words),

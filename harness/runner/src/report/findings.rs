@@ -63,7 +63,7 @@ impl Timeline<'_> {
             [started, noticed].map(|instant| instant.saturating_duration_since(self.origin));
         let node = finding.nodes.iter().map(|node| self.names.node(node)).join(" and ");
         let event = if finding.kind == Kind::Crash { "crashed" } else { "failed to restart" };
-        let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+        let cause = cause.map_or_default(|cause| format!(": {cause}"));
 
         let mut synopsis = Synopsis::new(format!("{node} {event}{cause}"));
         synopsis.add_sentence(&format!("By {:.2} s, {node} {state}", noticed.as_secs_f64()));

@@ -105,7 +105,7 @@ fn title(Program { system, path, .. }: &Program, workload: &str, faults: &str, s
     // which may contain several system files.
     let file = path.as_deref().map(Path::new).filter(|path| path.extension() == Some("toml".as_ref()));
     let file = file.and_then(Path::file_name).filter(|name| *name != "system.toml");
-    let file = file.map(|name| format!(" ({})", name.display())).unwrap_or_default();
+    let file = file.map_or_default(|name| format!(" ({})", name.display()));
     format!("{system}{file}, {workload}, faults: {faults}, seed {seed}")
 }
 

@@ -220,7 +220,7 @@ fn explain(violation: &application::Finding, at: Moment, query: Option<&QueryRec
         return synopsis;
     };
 
-    let before = last_held.map(|time| format!("held at {}, and ", seconds(time.0))).unwrap_or_default();
+    let before = last_held.map_or_default(|time| format!("held at {}, and ", seconds(time.0)));
     synopsis.add_sentence(&format!("it {before}first failed at {time}: {reason}"));
     synopsis.sentences.extend(query.and_then(QueryRecord::describe_count));
     synopsis.add_sentence(match final_state {

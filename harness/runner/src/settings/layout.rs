@@ -131,7 +131,7 @@ impl Layout {
     /// Returns the files and directories of the Compose project. The bool is true if the path holds secrets
     /// or data.
     pub fn compose_paths(&self) -> Vec<(PathBuf, bool)> {
-        self.containers.as_ref().map(|deployment| deployment.project.paths()).unwrap_or_default()
+        self.containers.as_ref().map_or_default(|deployment| deployment.project.paths())
     }
 
     /// Returns the name and a description of each invariant in the system file. The description includes the

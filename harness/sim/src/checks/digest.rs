@@ -44,11 +44,10 @@ impl Hasher for Digest {
     }
 
     fn write(&mut self, bytes: &[u8]) {
-        let mut words = bytes.chunks_exact(8);
-        for word in &mut words {
-            self.take(u64::from_le_bytes(word.try_into().expect("a chunk has eight bytes")));
+        let (words, rest) = bytes.as_chunks();
+        for word in words {
+            self.take(u64::from_le_bytes(*word));
         }
-        let rest = words.remainder();
         let mut last = [0; 8];
         last[..rest.len()].copy_from_slice(rest);
         // Hash the length too, to distinguish trailing zeros from padding.

@@ -719,8 +719,8 @@ impl<'a, M: Machine> Run<'a, M> {
         } else {
             String::new()
         };
-        let copies = self.missing_copies().map(|missing| format!("{missing}; ")).unwrap_or_default();
-        let outstanding = self.outstanding().map(|what| format!("{what}; ")).unwrap_or_default();
+        let copies = self.missing_copies().map_or_default(|missing| format!("{missing}; "));
+        let outstanding = self.outstanding().map_or_default(|what| format!("{what}; "));
         format!("{open}{unanswered_reads}{copies}{outstanding}{}", nodes.join("; "))
     }
 

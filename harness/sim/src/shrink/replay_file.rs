@@ -495,7 +495,7 @@ mod tests {
             (changed(|file| file.ops = vec![ask(0, 1), ask(1_000_000_000, 0)]), "op 2 of 2: `time` is 1s"),
             (changed(|file| file.ops = vec![ReplayOp { f: "dance".into(), ..ask(0, 0) }]), "dance"),
         ] {
-            let said = bad.err().map(|error| error.to_string()).unwrap_or_default();
+            let said = bad.err().map_or_default(|error| error.to_string());
             assert!(said.contains(word), "should speak of `{word}`: {said}");
         }
     }

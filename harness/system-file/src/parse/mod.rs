@@ -252,9 +252,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
             Some(([_, _, ..], span)) if has_running_nodes => {
                 return Err(reader.error(span, "with external nodes, `connect-to` can name only one role"));
             }
-            Some(([.., last], _)) => {
-                Some(last.trim_end_matches(".leader")).filter(|_| !document.role.is_empty())
-            }
+            Some(([.., last], _)) if !document.role.is_empty() => Some(last.trim_end_matches(".leader")),
             _ => None,
         };
 
@@ -408,7 +406,7 @@ impl Reader<'_> {
             }
         }
         order::start_order(&after).map_err(|cycle| {
-            let span = entries[cycle[0]].1.after.as_ref().map(Spanned::span).unwrap_or_default();
+            let span = entries[cycle[0]].1.after.as_ref().map_or_default(Spanned::span);
             let chain = cycle.iter().chain(&cycle[..1]).map(|index| names[*index]).join(" after ");
             self.error(span, format!("roles wait for each other, so none can start: {chain}"))
         })

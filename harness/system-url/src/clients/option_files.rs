@@ -194,7 +194,7 @@ fn unescape(value: &[u8]) -> Vec<u8> {
             Some(b'r') => unescaped.push(b'\r'),
             Some(b'b') => unescaped.push(b'\x08'),
             Some(escaped @ (b'"' | b'\'' | b'\\')) => unescaped.push(escaped),
-            other => unescaped.extend([b'\\'].into_iter().chain(other)),
+            other => unescaped.extend(b"\\".iter().copied().chain(other)),
         }
     }
     unescaped

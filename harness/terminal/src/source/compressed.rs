@@ -60,7 +60,7 @@ impl Read for Decompressor {
         if let Some(errors) = &mut self.child.stderr {
             errors.read_to_string(&mut message)?;
         }
-        let reason = message.trim().lines().next().map(|line| format!(" ({line})")).unwrap_or_default();
+        let reason = message.trim().lines().next().map_or_default(|line| format!(" ({line})"));
         let program = self.program;
         Err(io::Error::other(format!(
             "`{program}` could not decompress the file, which may be truncated{reason}"

@@ -73,7 +73,7 @@ fn assess_keys<O: Operation>(
         reads.filter(|read| read.op.ask().value == FINAL).map(|read| read.key.as_ref()).collect();
     let mut assessment = Assessment::new(verdict, Vec::new());
     assessment.caveat = keys.keys().find(|key| !read.contains(*key)).map(|key| {
-        let key = key.map(|key| format!(" of key {key}")).unwrap_or_default();
+        let key = key.map_or_default(|key| format!(" of key {key}"));
         Caveat::Unchecked(format!("no final read{key} succeeded"))
     });
     assessment

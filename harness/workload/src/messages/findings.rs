@@ -210,8 +210,7 @@ impl Findings {
 
 /// Describes an op, as in `process 3's dequeue at n1 (index 17)`.
 pub(crate) fn named<O: Operation>(attempt: &Attempt<O, O::Ret>) -> String {
-    let node =
-        attempt.node.map(|node| format!(" at {}", history::printable(&node.name()))).unwrap_or_default();
+    let node = attempt.node.map_or_default(|node| format!(" at {}", history::printable(&node.name())));
     let index = attempt.completed.unwrap_or(attempt.invoked).index;
     format!("process {}'s {}{node} (index {index})", attempt.process.0, attempt.op.ask().f)
 }

@@ -118,7 +118,7 @@ pub(crate) fn script<O: history::Operation>(ops: &[&str]) -> Result<History<O, O
         let (asked, answered) = op.split_once(" -> ").unwrap();
         let (asked, answered): (Vec<_>, Vec<_>) =
             (asked.splitn(3, ' ').collect(), answered.splitn(3, ' ').collect());
-        let fields = answered.get(2).map(|fields| format!(",{fields}")).unwrap_or_default();
+        let fields = answered.get(2).map_or_default(|fields| format!(",{fields}"));
         for (kind, value, fields) in [("invoke", asked[2], ""), (answered[0], answered[1], &fields)] {
             let (time, process, f) = (second * 1000 * MILLISECOND, asked[0], asked[1]);
             let line = format!(

@@ -340,7 +340,7 @@ fn report_text(queue: Queue, history: &History<Op, Ret>) -> String {
     let assessment = queue.assess(history, &Budget::default());
     let reason = match assessment.verdict {
         Verdict::Invalid { witness } => witness.sentence,
-        _ => assessment.caveat.map(|caveat| caveat.to_string()).unwrap_or_default(),
+        _ => assessment.caveat.map_or_default(|caveat| caveat.to_string()),
     };
     format!("{reason}\n{}", assessment.remarks.join("\n"))
 }

@@ -273,7 +273,7 @@ fn sync_commits_names_up_to_the_last_change_of_its_file() {
         disk.apply(&Op::PartialSync { inode: log, bytes: WHOLE_FILE, is_data_only });
         disk.outcomes()[0].image.paths().map(|path| path.display().to_string()).collect::<Vec<_>>().join(" ")
     };
-    let write_at = |offset| move |log| Op::Write(log, offset, [b'x'].into());
+    let write_at = |offset| move |log| Op::Write(log, offset, (*b"x").into());
     assert_eq!(certain(&write_at(0), false), "log");
     assert_eq!(certain(&write_at(PAGE), true), "log", "written zeros are no hole");
     assert_eq!(certain(&write_at(10_000), true), "early log");
@@ -377,7 +377,7 @@ fn journal_keeps_names_and_lengths_in_one_order() {
     let truncate = |log| Op::Resize(log, 0);
     assert_eq!(states(true, truncate), ["a= log=x", "b= log=", "b= log=x"]);
     assert_eq!(states(false, truncate), ["a= log=", "a= log=x", "b= log="]);
-    let append = |log| Op::Write(log, 1, [b'y'].into());
+    let append = |log| Op::Write(log, 1, (*b"y").into());
     assert_eq!(states(true, append), ["a= log=x", "b= log=x", "b= log=x0", "b= log=xy"]);
 }
 

@@ -59,11 +59,10 @@ impl AnySchedule {
                 Some(roles) => roles.target_field(step),
                 None => target_field(step),
             };
-            let sever = step.sever.map(|sever| format!("\nsever = \"{sever}\"")).unwrap_or_default();
+            let sever = step.sever.map_or_default(|sever| format!("\nsever = \"{sever}\""));
             let fields = with_parameters(&target, step.aim.built_in()) + &sever;
-            let elect = step.favorite.map(|favorite| format!("\nelect = \"{favorite}\"")).unwrap_or_default();
-            let command =
-                step.aim.command().map(|name| format!("\ncommand = \"{name}\"")).unwrap_or_default();
+            let elect = step.favorite.map_or_default(|favorite| format!("\nelect = \"{favorite}\""));
+            let command = step.aim.command().map_or_default(|name| format!("\ncommand = \"{name}\""));
             let timing = timing(step);
             let name = step.aim.name();
             line(format!("\n[[step]]{comment}\n{timing}{on}\nfault = \"{name}\"\n{fields}{command}{elect}"));
@@ -95,7 +94,7 @@ fn timing(step: &AnyStep) -> String {
         (None, Start::After(ops)) => format!("after = {ops}"),
         (None, Start::When(happening)) => format!("when = \"{}\"", happening.name()),
     };
-    let every = step.every.map(|every| format!("\nevery = \"{every}\"")).unwrap_or_default();
+    let every = step.every.map_or_default(|every| format!("\nevery = \"{every}\""));
     let end = match step.end {
         End::Until(until) => format!("until = \"{until}\""),
         End::Lasting(wait) => format!("lasting = \"{wait}\""),

@@ -117,9 +117,9 @@ pub(crate) fn run(command: &Command) -> ExitCode {
 
 fn print_status(target: &Target, as_json: bool) -> Result<ExitCode, ClientError> {
     let snapshot = snapshot::fetch(target)?;
-    print(&if as_json { to_json(&snapshot) } else { status::render(&snapshot) });
+    let printed = print(&if as_json { to_json(&snapshot) } else { status::render(&snapshot) });
     let lacks_leader = snapshot.cluster.is_some_and(|cluster| cluster.leader.is_none());
-    Ok(if lacks_leader { ExitCode::from(crate::EXIT_FAILURE) } else { ExitCode::SUCCESS })
+    Ok(if lacks_leader { ExitCode::from(crate::EXIT_FAILURE) } else { printed })
 }
 
 fn plan(target: &Target, add: &[String], remove: &[String]) -> Result<String, ClientError> {

@@ -114,7 +114,7 @@ impl Turn<'_> {
     /// Returns the read-only settings that clients query.
     fn fixed(&self) -> [(&'static str, String); 4] {
         [
-            ("aclfile", self.server.acl.file().map(|path| path.display().to_string()).unwrap_or_default()),
+            ("aclfile", self.server.acl.file().map_or_default(|path| path.display().to_string())),
             ("appendonly", "no".to_owned()),
             ("databases", self.server.engine.databases().to_string()),
             ("save", String::new()),

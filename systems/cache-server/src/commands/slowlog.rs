@@ -62,8 +62,7 @@ impl Turn<'_> {
                 .stream
                 .socket()
                 .peer_addr()
-                .map(|address| address.to_string())
-                .unwrap_or_default()
+                .map_or_default(|address| address.to_string())
                 .as_bytes(),
         );
         reply::text(&mut entry, &self.connection.name);

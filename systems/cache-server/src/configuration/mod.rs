@@ -67,7 +67,7 @@ impl Directive {
 
     /// Formats a warning about this directive.
     fn describe(&self, message: &str) -> String {
-        let location = self.location.as_ref().map(|location| format!("{location}: ")).unwrap_or_default();
+        let location = self.location.as_ref().map_or_default(|location| format!("{location}: "));
         format!("{location}`{}`: {message}", self.name.escape_debug())
     }
 }
@@ -340,7 +340,7 @@ fn check_supervised(value: &str) -> Result<(), Problem> {
 fn check_flag_value(command: &Command, name: &str, value: &str) -> Result<(), Problem> {
     let arguments = ["cache-server".to_owned(), format!("--{name}={value}")];
     let Err(error) = command.clone().try_get_matches_from(arguments) else { return Ok(()) };
-    let choices = error.get(ContextKind::ValidValue).map(ToString::to_string).unwrap_or_default();
+    let choices = error.get(ContextKind::ValidValue).map_or_default(ToString::to_string);
     let reason = match (error.kind(), error.source()) {
         (ErrorKind::ValueValidation, Some(source)) => source.to_string(),
         (ErrorKind::InvalidValue, _) if !choices.is_empty() => format!("expected one of {choices}"),

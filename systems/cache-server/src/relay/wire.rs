@@ -73,7 +73,7 @@ impl Session {
     pub(super) fn from_connection(connection: &Connection) -> Session {
         Session {
             user: connection.login.name().to_owned(),
-            password_hash: connection.login.password.map(|hash| hash.0.to_vec()).unwrap_or_default(),
+            password_hash: connection.login.password.map_or_default(|hash| hash.0.to_vec()),
             speaks_resp3: connection.speaks_resp3,
             name: connection.name.to_vec(),
         }

@@ -434,7 +434,7 @@ impl Node {
 
     /// Returns the keys that have changed since the previous call.
     pub fn take_changes(&mut self) -> Changes {
-        self.changes.as_mut().map(std::mem::take).unwrap_or_default()
+        self.changes.as_mut().map_or_default(std::mem::take)
     }
 
     /// True if this process needs acknowledgments from `peer` before it can reply.

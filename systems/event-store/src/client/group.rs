@@ -161,7 +161,7 @@ impl Parked {
 }
 
 fn on_stream(stream: Option<&str>) -> String {
-    stream.map(|stream| format!(" on `{}`", printable(stream))).unwrap_or_default()
+    stream.map_or_default(|stream| format!(" on `{}`", printable(stream)))
 }
 
 fn status(group: &GroupReport) -> String {

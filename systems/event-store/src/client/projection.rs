@@ -241,7 +241,7 @@ fn read(file: &Path) -> Result<String, String> {
         return Err(format!("larger than {MAX_DEFINITION_SIZE} bytes, which is too large for a definition"));
     }
     let wide = |unit: fn([u8; 2]) -> u16| {
-        let units = bytes[2..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
+        let units = bytes[2..].as_chunks::<2>().0.iter().map(|pair| unit([pair[0], pair[1]]));
         char::decode_utf16(units).collect::<Result<String, _>>().map_err(|_| "is not valid UTF-16".to_owned())
     };
     match bytes[..] {

@@ -63,7 +63,7 @@ async fn list(
     login: Login,
     call: ListGroups,
 ) -> Result<Vec<GroupReport>, (StatusCode, Json<Value>)> {
-    let caller = login.map(|Extension(caller)| caller).unwrap_or_default();
+    let caller = login.map_or_default(|Extension(caller)| caller);
     let reports = call.collect(|call| groups.list_groups(WithCaller { call, caller: caller.clone() })).await;
     reports.map_err(|status| match status.code() {
         Code::Unauthenticated | Code::PermissionDenied => error(StatusCode::FORBIDDEN, status.message()),

@@ -45,8 +45,8 @@ impl Client {
         let login = header("authorization").and_then(|value| Login::from_header(value.as_bytes()));
         Client {
             caller: caller(request),
-            address: request.remote_addr().map(|address| address.to_string()).unwrap_or_default(),
-            user: login.map(|login| login.user).unwrap_or_default(),
+            address: request.remote_addr().map_or_default(|address| address.to_string()),
+            user: login.map_or_default(|login| login.user),
             name: header("connection-name").unwrap_or_default().to_owned(),
         }
     }
@@ -55,7 +55,7 @@ impl Client {
 /// Converts a report for the gRPC API.
 pub(super) fn describe(report: GroupReport) -> SubscriptionInfo {
     let settings = &report.settings;
-    let optional = |place: Option<u64>| place.map(|place| report.place_text(place)).unwrap_or_default();
+    let optional = |place: Option<u64>| place.map_or_default(|place| report.place_text(place));
     SubscriptionInfo {
         status: report.status_text().to_owned(),
         average_per_second: signed(report.events_per_second),

@@ -279,5 +279,5 @@ fn oldest_parked(
     // Use an empty reason if the metadata doesn't parse, because clients can append arbitrary events to the
     // parked stream.
     let note = serde_json::from_slice::<ParkingNote>(&link.sent.metadata);
-    Ok(Some((link.stamp, note.map(|note| note.reason).unwrap_or_default())))
+    Ok(Some((link.stamp, note.map_or_default(|note| note.reason))))
 }

@@ -153,7 +153,7 @@ fn snapshot_restores_users_roles_and_tokens() {
     let mut restored = with_users();
     change(&mut restored, &Change::AddRole("outdated".into()));
     restored.restore(&mut state.freeze()).unwrap();
-    assert!(restored == state);
+    assert_eq!(restored, state);
 }
 
 #[test]

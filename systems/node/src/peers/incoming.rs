@@ -318,7 +318,7 @@ fn require(password: Password, shared: Arc<Shared>) -> impl Interceptor + Clone 
     move |request: Request<()>| {
         let Err(refusal) = password.admit(&request) else { return Ok(request) };
         shared.counters.refused_links.add(1);
-        let host = request.remote_addr().map(|address| address.ip().to_string()).unwrap_or_default();
+        let host = request.remote_addr().map_or_default(|address| address.ip().to_string());
         if hosts.lock().unwrap_or_else(PoisonError::into_inner).is_new(&host) {
             let why = refusal.message();
             tracing::warn!(

@@ -142,7 +142,7 @@ impl Links {
         // Record each member's URLs. Process `latest` last, so that its URLs override those in the applied
         // membership.
         for (node, context) in executed.contexts().iter().chain(latest.contexts()) {
-            let urls = About::decode(&context[..]).map(|about| about.peer_urls).unwrap_or_default();
+            let urls = About::decode(&context[..]).map_or_default(|about| about.peer_urls);
             if !urls.is_empty() {
                 inner.written.insert(*node, urls);
             }

@@ -147,7 +147,7 @@ impl Session {
         self.responses.push_back(pb::WatchResponse {
             created: true,
             canceled: created.is_err(),
-            cancel_reason: created.err().map(|why| why.to_string()).unwrap_or_default(),
+            cancel_reason: created.err().map_or_default(|why| why.to_string()),
             ..self.response(created.unwrap_or(WHOLE_STREAM), revision)
         });
         Ok(())

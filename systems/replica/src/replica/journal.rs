@@ -32,7 +32,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
 
     /// Returns the events that were recorded since the last call.
     pub fn take_journal(&mut self) -> Vec<Noted<M::Reply>> {
-        self.journal.as_mut().map(|journal| std::mem::take(&mut journal.noted)).unwrap_or_default()
+        self.journal.as_mut().map_or_default(|journal| std::mem::take(&mut journal.noted))
     }
 
     pub(super) fn note_input(&mut self, input: &Input) {

@@ -17,7 +17,7 @@ fn read(text: &str) -> Result<History<Txn, TxnRead>, ReadError> {
 fn shown(text: &str) -> Vec<String> {
     let history = read(text).unwrap_or_else(|error| panic!("{text}: {error}"));
     let show = |attempt: &history::Attempt<Txn, TxnRead>| {
-        let key = attempt.key.as_ref().map(|key| format!(" in {key}")).unwrap_or_default();
+        let key = attempt.key.as_ref().map_or_default(|key| format!(" in {key}"));
         let steps = match &attempt.outcome {
             Outcome::Ok(reads) => attempt.op.answer(reads).value.to_string(),
             Outcome::Fail(why) | Outcome::Info(why) => format!("{} {why}", attempt.op.ask().value),

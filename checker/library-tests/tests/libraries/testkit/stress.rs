@@ -150,7 +150,10 @@ fn hang_names_its_operation_in_every_part() {
         let generated = Cell::new(0);
         let operations = move |_| [generated.replace(generated.get() + 1)];
         let execute = move |count: &AtomicU32, &op: &u32| {
-            if op == position { hang() } else { count.fetch_add(1, SeqCst) }
+            if op == position {
+                hang()
+            }
+            count.fetch_add(1, SeqCst)
         };
         let test = Stress::new(AtomicU32::default, operations, execute).hang_timeout(Duration::from_secs(1));
         let message = failure(|| test.seed(SEED).run(&counter_model()));

@@ -111,7 +111,7 @@ impl Search<'_> {
         let fitting = u32::try_from((missing / delta).max(0)).map_or(available, |count| count.min(available));
         // Taking more than `fitting` adds overshoots the target. Try that only as far as later groups with
         // the opposite sign can compensate.
-        let back = self.reach.get(index + 1).map(|reach| reach[usize::from(delta < 0)]).unwrap_or_default();
+        let back = self.reach.get(index + 1).map_or_default(|reach| reach[usize::from(delta < 0)]);
         let can_return = |&count: &u32| {
             (missing - delta * i64::from(count)).unsigned_abs() <= back.with_timeouts(timeouts)
         };

@@ -44,7 +44,7 @@ impl System {
                 }
             }
             "register" => read("read", json!(self.register)),
-            "kv" => read("get", json!(self.register.map(|value| value.to_string()).unwrap_or_default())),
+            "kv" => read("get", json!(self.register.map_or_default(|value| value.to_string()))),
             "set" => read("read", json!(self.added)),
             "counter" => read("read", json!(self.added.iter().sum::<u64>())),
             "transactions" => {

@@ -121,10 +121,7 @@ impl Readme<'_> {
         out.text = format!("# {}\n", out.escaped(&title));
         out.paragraph(&format!("An automated test with concurrent clients found this. {}", self.frequency()));
 
-        out.block(
-            "## The offending ID",
-            &finding.story.as_ref().map(|story| story.lines()).unwrap_or_default(),
-        );
+        out.block("## The offending ID", &finding.story.as_ref().map_or_default(|story| story.lines()));
         // Never truncate the expectation, because it may contain a SQL query that the reader needs to run.
         out.block_within("## Expected", &[self.expectation()], usize::MAX);
         // Prefer the synopsis's figure to the raw evidence, because it shows the operations that the
@@ -196,7 +193,7 @@ impl Readme<'_> {
                 }
             }
             _ => {
-                let level = plan.expect.map(|level| format!(" ({level})")).unwrap_or_default();
+                let level = plan.expect.map_or_default(|level| format!(" ({level})"));
                 format!(
                     "The history passes the check of this workload{level}: {}.",
                     settings.workload.entry().description()

@@ -165,7 +165,7 @@ impl Mix {
 
     /// Returns the weighted durations of a long fault in seconds, the shortest first.
     pub(super) fn long_faults(&self) -> Vec<(u32, u32)> {
-        self.pace.map(|pace| pace.long_faults(self.is_leader_hidden())).unwrap_or_default()
+        self.pace.map_or_default(|pace| pace.long_faults(self.is_leader_hidden()))
     }
 
     /// Returns the number of faults that fit into one run.

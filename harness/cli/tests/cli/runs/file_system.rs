@@ -99,7 +99,7 @@ fn random_calls_behave_as_in_a_plain_directory() {
     let theirs = Image::load(&plain, u64::MAX).unwrap();
     let files =
         |image: &Image| image.paths().map(|path| (path.to_owned(), image.read(path))).collect::<Vec<_>>();
-    assert!(files(&ours) == files(&theirs));
+    assert!(files(&ours) == files(&theirs), "the files differ");
 }
 
 #[test]

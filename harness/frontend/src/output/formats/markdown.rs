@@ -25,7 +25,7 @@ pub(super) fn render(title: &str, cases: &[TestCase]) -> String {
         let emphasis = if *verdict == Verdict::Invalid { "**" } else { "" };
         let reason = escape(&abridged(reason));
         let page = if *verdict == Verdict::Valid { None } else { page.as_ref() };
-        let page = page.map(|page| escape(&format!("; page: {}", page.display()))).unwrap_or_default();
+        let page = page.map_or_default(|page| escape(&format!("; page: {}", page.display())));
         let _ = writeln!(out, "| {} | {emphasis}{verdict}{emphasis} | {reason}{page} |", escape(name));
     }
     out + "\n"

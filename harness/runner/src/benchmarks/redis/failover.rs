@@ -156,7 +156,7 @@ async fn once(cluster: &mut Cluster, node: NodeId, watched: &Watched) -> Result<
         }
     };
     let served = timeout(RECOVERY_TIMEOUT, all).await.is_ok();
-    let again = watched.lock().again.take().map(|(_, again)| again).unwrap_or_default();
+    let again = watched.lock().again.take().map_or_default(|(_, again)| again);
     block_in_place(|| cluster.restart(&[node].into())).map_err(fault)?;
     if !served {
         let missing = format!("{} of {} keys without {node}", before.len() - again.len(), before.len());

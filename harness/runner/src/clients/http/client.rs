@@ -269,7 +269,7 @@ impl Client {
         // Register the credentials in the headers for redaction, because the service may echo them, for
         // example in an error.
         for header in kind.headers.iter().filter(|header| header.has_credentials()) {
-            let value = request.headers().get(&header.name).map(header_text).unwrap_or_default();
+            let value = request.headers().get(&header.name).map_or_default(header_text);
             let secrets = &self.service.secrets;
             if header.name == COOKIE {
                 value.split(';').for_each(|cookie| secrets.learn(value_of(cookie)));

@@ -81,7 +81,7 @@ pub(super) fn body_error(request: &HttpRequest, response: &Response) -> Option<&
 /// True if the `Content-Type` announces a single JSON document. False for streams such as
 /// `application/x-ndjson`.
 fn is_json(response: &Response) -> bool {
-    let content_type = response.headers().get(CONTENT_TYPE).map(header_text).unwrap_or_default();
+    let content_type = response.headers().get(CONTENT_TYPE).map_or_default(header_text);
     let media_type = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     media_type.ends_with("/json") || media_type.ends_with("+json")
 }

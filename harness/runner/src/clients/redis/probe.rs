@@ -315,7 +315,9 @@ impl Fields {
     /// Parses a list of alternating names and values.
     fn of_list(reply: &Reply) -> Option<Fields> {
         let Reply::List(all) = reply else { return None };
-        all.chunks_exact(2)
+        all.as_chunks::<2>()
+            .0
+            .iter()
             .map(|pair| Some((text(&pair[0])?, text(&pair[1])?)))
             .collect::<Option<_>>()
             .map(Fields)

@@ -320,7 +320,7 @@ impl Client {
             },
         };
         let (key, asked) = pending.asked();
-        let key = key.map(ToString::to_string).unwrap_or_default();
+        let key = key.map_or_default(ToString::to_string);
         let terms = pending.sql();
         let level = terms.map_or(Isolation::Serializable, |terms| terms.isolation);
         let mut transaction = Transaction::new(&mut *session, self.dialect, level, deadline, limit);

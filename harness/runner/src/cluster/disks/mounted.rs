@@ -250,7 +250,7 @@ impl NodeDisk {
     pub(super) fn end(&mut self, trouble: Trouble) -> DiskCounts {
         self.set(trouble, false);
         let ended = self.troubles.extract_if(.., |(begun, _)| *begun == trouble).last();
-        let before = ended.map(|(_, counts)| counts).unwrap_or_default();
+        let before = ended.map_or_default(|(_, counts)| counts);
         let now = self.disk.counts();
         if now.refused > before.refused || now.failed_syncs > before.failed_syncs {
             self.syncs_at_last_error = now.syncs;

@@ -218,7 +218,7 @@ impl Narrator<'_> {
                 event.op = Some(op.invoked.index);
                 event
             };
-            let to = op.node.map(|node| format!(" to {}", names.node(node))).unwrap_or_default();
+            let to = op.node.map_or_default(|node| format!(" to {}", names.node(node)));
             requests.push(stage(op.start(), format!("request{to}: {}{}", op.f, json(&op.arguments))));
             if op.completed.is_some() {
                 responses.push(stage(op.end(), format!("{} → {}{}", op.f, op.outcome, json(&op.result))));

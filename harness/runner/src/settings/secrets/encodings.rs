@@ -145,8 +145,8 @@ fn backslash(input: &[u8]) -> Option<(Unescaped, usize)> {
 /// Decodes `\u00e9`, or two such escapes that are a surrogate pair.
 fn utf16(input: &[u8]) -> Option<(Unescaped, usize)> {
     const LENGTH: usize = 6;
-    let unit = |escape: &[u8]| u16::try_from(number(escape.strip_prefix(b"\\u")?, 16)?).ok();
-    let letter = char::decode_utf16(input.chunks_exact(LENGTH).map_while(unit)).next()?.ok()?;
+    let unit = |escape: &[u8; LENGTH]| u16::try_from(number(escape.strip_prefix(b"\\u")?, 16)?).ok();
+    let letter = char::decode_utf16(input.as_chunks::<LENGTH>().0.iter().map_while(unit)).next()?.ok()?;
     Some((Unescaped::Char(letter), letter.len_utf16() * LENGTH))
 }
 

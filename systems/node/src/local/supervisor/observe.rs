@@ -71,7 +71,7 @@ impl Supervisor<'_> {
     /// Logs that the cluster is ready, and ends the startup.
     pub(in crate::local) fn announce_ready(&mut self) {
         let observation = self.leader().and_then(|index| self.slots[index].observation.as_ref());
-        let note = observation.map(|observation| observation.note.clone()).unwrap_or_default();
+        let note = observation.map_or_default(|observation| observation.note.clone());
         // Log the leader's note about the cluster if it changed. Skip this at startup, when the note
         // describes a previous run.
         if note != self.note && !note.is_empty() && !self.is_starting {

@@ -108,7 +108,7 @@ impl Readme<'_> {
         // Include only the scripts of catalog systems, because the user's own scripts have already been
         // copied into the report.
         let scripts = settings.layout.unpacked_scripts(node, run);
-        let mut files = scripts.as_deref().map(files_in).unwrap_or_default();
+        let mut files = scripts.as_deref().map_or_default(files_in);
         files.retain(|script| words.iter().any(|word| Path::new(word).file_name() == script.file_name()));
         files.extend(files_in(&run.join(format!("nodes/{node}/config"))));
         files.retain(|file| self.files.omitted.keys().all(|omitted| omitted.file_name() != file.file_name()));

@@ -42,7 +42,7 @@ impl Membership for Members {
                         return Ok(Removed::Yes { member: format!("n{before}") });
                     }
                     (Some(member), _) if !is_asked => {
-                        let id = member.parse::<u64>().map(|id| format!("{id:040x}")).unwrap_or_default();
+                        let id = member.parse::<u64>().map_or_default(|id| format!("{id:040x}"));
                         match cluster.wait_for(ask(address, ["CLUSTER", "FORGET", &id])) {
                             Some(Ok(_)) => is_asked = true,
                             Some(Err(why)) => {
@@ -64,7 +64,7 @@ impl Membership for Members {
             cluster.slots.doubtful.insert(node);
         }
         let why = format!("it has not left within {} s: {last}", LEAVE.as_secs());
-        Ok(Removed::No { member: named.map(|member| format!("n{member}")).unwrap_or_default(), why })
+        Ok(Removed::No { member: named.map_or_default(|member| format!("n{member}")), why })
     }
 
     fn join(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {

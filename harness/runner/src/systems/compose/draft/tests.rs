@@ -11,7 +11,7 @@ fn choice(draft: &str) -> String {
     let file: toml::Table = draft.parse().unwrap();
     let role = file["connect-to"].as_str().unwrap();
     let table = &file["role"][role.trim_end_matches(".leader")];
-    let port = table.get("port").map(|port| format!(":{port}")).unwrap_or_default();
+    let port = table.get("port").map_or_default(|port| format!(":{port}"));
     format!("{}://{role}{port}", file["protocol"].as_str().unwrap())
 }
 
