@@ -12,7 +12,7 @@ from ..demonstrations import EXIT_CODES
 from ..shell import path_with, quote
 from . import searches
 from .bugs import Release, System
-from .score import Score
+from .score import MIN_CONCLUSIVE_RUNS, Score
 
 AFFECTED_DURATION = "10m"
 FIXED_DURATION = "5m"
@@ -26,16 +26,26 @@ class Benchmark:
     release: Release
 
     def check(self) -> Check:
+        # One run can take up a whole search, for example if the system doesn't recover from a power failure. So the
+        # runs of a fixed version add up over its attempts, and there are enough attempts for one run each.
+        is_fixed = self.release == self.system.fixed
+        attempts = MIN_CONCLUSIVE_RUNS if is_fixed else DEFAULT_ATTEMPTS
+        earlier_runs = 0
+
         def attempt() -> Result:
+            nonlocal earlier_runs
             try:
                 score = self.search(self.install())
             except SetupError as error:
                 return Result(Status.FAILED, str(error))
             # The final table leaves out checks that passed, but their times and misses are the point of this part.
             print(score.report(), flush=True)
-            return score.judge()
+            result = score.judge(earlier_runs)
+            if is_fixed:
+                earlier_runs += score.conclusive_runs
+            return result
 
-        return Check(f"{self.system.name} {self.release.version}", attempt, DEFAULT_ATTEMPTS)
+        return Check(f"{self.system.name} {self.release.version}", attempt, attempts)
 
     def install(self) -> Path:
         """Returns the path of the server."""

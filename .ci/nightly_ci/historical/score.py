@@ -40,14 +40,22 @@ class Score:
     def _is_fixed(self) -> bool:
         return self._release == self._system.fixed
 
-    def judge(self) -> Result:
-        """Other findings don't fail the check, because every one of these releases has further bugs."""
+    @property
+    def conclusive_runs(self) -> int:
+        return self._search.conclusive_runs
+
+    def judge(self, earlier_runs: int = 0) -> Result:
+        """Other findings don't fail the check, because every one of these releases has further bugs.
+
+        `earlier_runs` counts the conclusive runs of earlier searches of this release that showed no listed bug.
+        """
         if failures := [doubt for doubt in self._search.doubts if doubt in HARNESS_BUGS]:
             return Result(Status.FAILED, failures[0])
         if self._is_fixed and self.found:
             return Result(Status.FAILED, f"the fixed version reports: {'; '.join(self.found)}")
-        if self._search.conclusive_runs < MIN_CONCLUSIVE_RUNS and not self.found:
-            return Result(Status.UNLUCKY, f"too few conclusive runs: {self._search.conclusive_runs}")
+        runs = earlier_runs + self.conclusive_runs
+        if runs < MIN_CONCLUSIVE_RUNS and not self.found:
+            return Result(Status.UNLUCKY, f"too few conclusive runs: {runs}")
 
         tally = f"found {len(self.found)} of {len(self._system.bugs)}"
         if not self._is_fixed and len(self.found) < self._system.min_found:

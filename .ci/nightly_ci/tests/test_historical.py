@@ -1,15 +1,19 @@
 """A search gets credit for a historical bug only if one of its runs fits that bug."""
 
+import io
 import json
 import os
 import shutil
 import tempfile
 import unittest
+from contextlib import redirect_stdout
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
 from ..checks import SetupError, Status
 from ..historical import bugs, searches
+from ..historical.benchmark import Benchmark
 from ..historical.score import Score
 from ..main import ROOT
 
@@ -117,6 +121,18 @@ class Historical(unittest.TestCase):
         self.assertIs(self.score(REDIS, run("nodes differ"), fixed=True).judge().status, Status.PASSED)
         self.assertIs(self.score(REDIS, UNSYNCED, fixed=True).judge().status, Status.FAILED)
         self.assertIs(self.score(REDIS, fixed=True, conclusive=1).judge().status, Status.UNLUCKY)
+
+    def test_runs_of_a_fixed_version_add_up_over_its_attempts(self):
+        def results(*scores):
+            check = Benchmark(None, Path("harness"), REDIS, REDIS.fixed).check()
+            with patch.object(Benchmark, "install"), patch.object(Benchmark, "search", side_effect=scores):
+                with redirect_stdout(io.StringIO()):
+                    return [check.attempt().status for _ in scores]
+
+        two_runs = self.score(REDIS, fixed=True, conclusive=2)
+        with_bug = self.score(REDIS, UNSYNCED, fixed=True, conclusive=3)
+        self.assertEqual(results(two_runs, two_runs, two_runs), [Status.UNLUCKY, Status.UNLUCKY, Status.PASSED])
+        self.assertEqual(results(two_runs, with_bug), [Status.UNLUCKY, Status.FAILED])
 
     def test_failure_of_the_harness_fails_the_check(self):
         score = self.score(REDIS, UNSYNCED, unknown={"the harness has failed": {}})
