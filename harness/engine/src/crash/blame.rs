@@ -43,6 +43,7 @@ pub(super) fn find_trace(outputs: &[Vec<Line>], exit: Exit) -> Option<(Trace, &[
 
 fn explains_exit(trace: &Trace, lines: &[Line], outputs: &[Vec<Line>], exit: Exit) -> bool {
     let following = &lines[trace.end..];
+    let is_survivable_error = trace.cause.is_some() && trace.effect != Effect::Exits;
     let is_expected_exit = match exit {
         Exit::Code(code) => trace.effect == Effect::Exits || trace.effect == Effect::ExitsWith(code),
         // Any panic or signal report can explain SIGABRT, because runtimes abort after printing such a
@@ -51,10 +52,7 @@ fn explains_exit(trace: &Trace, lines: &[Line], outputs: &[Vec<Line>], exit: Exi
         Exit::Signal(signal) if trace.signal == Some(signal) => true,
         // A trace that names no signal can still explain a fatal signal: a handler may omit the name, and a
         // failed assertion may trap. The exception is a trace of an error that the process can survive.
-        Exit::Signal(signal) if signal.is_fatal() && trace.signal.is_none() => {
-            let is_survivable_error = trace.cause.is_some() && trace.effect != Effect::Exits;
-            !is_survivable_error
-        }
+        Exit::Signal(signal) if signal.is_fatal() && trace.signal.is_none() && !is_survivable_error => true,
         Exit::Signal(_) | Exit::OtherSignal(_) => return false,
     };
     if is_expected_exit {
