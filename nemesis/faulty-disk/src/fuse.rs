@@ -204,7 +204,7 @@ impl Mount {
 
 impl Filesystem for Mount {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
-        // The pieces of a direct write must arrive in order, so that a program records the same ops each time.
+        // Keep the pieces of a direct write in order, so that a program records the same ops each time.
         config.remove_capabilities(InitFlags::FUSE_ASYNC_DIO);
         Ok(())
     }

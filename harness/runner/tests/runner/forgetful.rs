@@ -7,7 +7,9 @@ use std::process::Command;
 /// tests.
 pub(crate) fn forgetful() -> PathBuf {
     let tests = std::env::current_exe().unwrap();
-    tests.ancestors().nth(2).unwrap().join("examples/forgetful")
+    // The depth of a test program below the profile's directory is an implementation detail of Cargo.
+    let mut candidates = tests.ancestors().map(|directory| directory.join("examples/forgetful"));
+    candidates.find(|path| path.is_file()).expect("Cargo has built the example")
 }
 
 /// Writes an executable script.
