@@ -25,6 +25,7 @@ mod native_frames;
 mod python;
 mod ruby;
 mod rust;
+mod rust_symbols;
 #[cfg(test)]
 mod tests;
 mod trace;

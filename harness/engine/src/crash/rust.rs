@@ -3,6 +3,7 @@
 
 use super::lines::{Line, is_number};
 use super::native_frames::short_function;
+use super::rust_symbols;
 use super::trace::{Effect, Frame, Trace, file_name, find_line, skip_lines};
 
 pub(super) const PANIC_EXIT_CODE: i32 = 101;
@@ -99,10 +100,7 @@ fn parse_frame(line: &Line) -> Option<Frame> {
         return None;
     }
     let symbol = symbol.split_once(" - ").map_or(symbol, |(_address, symbol)| symbol);
-    let symbol =
-        symbol.rsplit_once("::h").filter(|(_, hash)| hash.len() == 16).map_or(symbol, |(name, _)| name);
-    let path = symbol.trim_start_matches(['<', '&']);
-    let is_runtime =
-        ["std", "core", "alloc", "__rustc"].contains(&path.split([':', '[']).next()?) || !path.contains("::");
-    Some(Frame { function: short_function(symbol), location: None, is_runtime })
+    let symbol = rust_symbols::normalize(symbol);
+    let is_runtime = rust_symbols::is_runtime(&symbol);
+    Some(Frame { function: short_function(&symbol), location: None, is_runtime })
 }

@@ -237,6 +237,31 @@ fn rust_panic_has_one_name_with_and_without_a_backtrace() {
 }
 
 #[test]
+fn rust_panic_has_one_name_in_both_symbol_formats() {
+    let assert_frames_named = |frames: &[&str], functions: &str| {
+        let frames = frames.iter().map(|frame| format!("   1: {frame}\n")).collect::<Vec<_>>().concat();
+        let output =
+            format!("thread 'main' panicked at library/vec.rs:2:5:\nfull\nstack backtrace:\n{frames}");
+        assert_named(&output, code(101), &format!("panic in {functions} (vec.rs:2:5)"));
+    };
+    for frames in [
+        ["alloc::slice::<impl [T]>::repeat", "db::Log<T>::append", "db::run::{{closure}}"],
+        ["__rust_try", "db::Log<T>::append::h1c9f23255c404a68", "db::run::{{closure}}::h2e75b762188ed0f5"],
+        ["<[u8]>::repeat", "<db::Log<u8>>::append", "db::run::<u8>::{closure#0}"],
+        ["<[db::Entry]>::repeat", "<db::Log<fn() -> u8>>::append::<u8>", "db::run::{closure#1}"],
+        [
+            "<str>::repeat",
+            "<db[dc9da13e265c68e0]::Log<u8>>::append",
+            "db[dc9da13e265c68e0]::run::{closure#0}",
+        ],
+    ] {
+        assert_frames_named(&frames, "Log::append, run::{{closure}}");
+    }
+    let traits = ["<fn() as core::ops::FnOnce<()>>::call_once", "<u8 as db::Encode>::encode", "db::main"];
+    assert_frames_named(&traits, "encode, db::main");
+}
+
+#[test]
 fn go_crash_is_named_after_the_original_panic_in_the_first_goroutine() {
     let idle = "goroutine 9 [select]:\nmain.tick()\n\t/src/main.go:50 +0x1\n".repeat(20);
     assert_named(&format!("{GO}{idle}"), code(2), "panic in Log.apply, serve (log.go:40)");
