@@ -3,7 +3,7 @@
 
 use super::lines::{Line, is_number};
 use super::native_frames::short_function;
-use super::rust_symbols;
+use super::rust_symbols::{self, RUNTIME_CRATES};
 use super::trace::{Effect, Frame, Trace, file_name, find_line, skip_lines};
 
 pub(super) const PANIC_EXIT_CODE: i32 = 101;
@@ -44,13 +44,14 @@ pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
     // A location in the standard library is shared by many callers, so use the stack frames to distinguish
     // them.
     let is_in_std = location.starts_with("/rustc/") || location.starts_with("library/");
-    let frames =
-        if is_in_std { lines[start..end].iter().filter_map(parse_frame).collect() } else { Vec::new() };
+    let stack = if is_in_std { &lines[start..end] } else { &[] };
+    let symbols = stack.iter().filter_map(parse_symbol);
     let is_consequence = |line: &Line| CONSEQUENCES.iter().any(|part| line.full.contains(part));
     Some(Trace {
         cause: Some("panic".to_owned()),
         headline: Some(lines[message_end - 1].full.trim().to_owned()),
-        frames,
+        frames: symbols.clone().map(to_frame).collect(),
+        former_frames: Some(symbols.filter_map(to_former_frame).collect()),
         location: Some(short_location(location).to_owned()),
         // Assume the main thread if none is named, since a custom panic hook may omit the name.
         effect: if thread.contains("thread '") && !thread.contains("thread 'main'") {
@@ -90,17 +91,25 @@ fn is_footer(line: &Line) -> bool {
 }
 
 fn is_backtrace_line(line: &Line) -> bool {
-    line.text().starts_with("at ") || parse_frame(line).is_some()
+    line.text().starts_with("at ") || parse_symbol(line).is_some()
 }
 
-/// Parses `4: store::apply`, or `4: 0x55d0 - store::apply::h0123456789abcdef` in a full backtrace.
-fn parse_frame(line: &Line) -> Option<Frame> {
+/// Returns the symbol in `4: store::apply`, or in `4: 0x55d0 - store::apply` of a full backtrace.
+fn parse_symbol(line: &Line) -> Option<&str> {
     let (number, symbol) = line.text().split_once(": ")?;
-    if !is_number(number) {
-        return None;
-    }
-    let symbol = symbol.split_once(" - ").map_or(symbol, |(_address, symbol)| symbol);
+    is_number(number).then(|| symbol.split_once(" - ").map_or(symbol, |(_address, symbol)| symbol))
+}
+
+fn to_frame(symbol: &str) -> Frame {
     let symbol = rust_symbols::normalize(symbol);
-    let is_runtime = rust_symbols::is_runtime(&symbol);
-    Some(Frame { function: short_function(&symbol), location: None, is_runtime })
+    Frame { function: short_function(&symbol), location: None, is_runtime: rust_symbols::is_runtime(&symbol) }
+}
+
+/// Returns the frame as release 0.1.5 parsed it, so that saved names still match.
+fn to_former_frame(symbol: &str) -> Option<Frame> {
+    let symbol =
+        symbol.rsplit_once("::h").filter(|(_, hash)| hash.len() == 16).map_or(symbol, |(name, _)| name);
+    let path = symbol.trim_start_matches(['<', '&']);
+    let is_runtime = RUNTIME_CRATES.contains(&path.split([':', '[']).next()?) || !path.contains("::");
+    Some(Frame { function: short_function(symbol), location: None, is_runtime })
 }

@@ -1,4 +1,4 @@
-//! Rewrites the symbols in a Rust backtrace, so that a crash has the same name with any compiler.
+//! Rewrites the symbols in a Rust backtrace, so that a function has the same name with any compiler.
 //!
 //! Older compilers use the *legacy* symbol format by default, and newer ones use *v0*, which also includes
 //! generic arguments:
@@ -7,16 +7,27 @@
 //! |---|---|
 //! | `store::Log<T>::append` | `<store::Log<u8>>::append` |
 //! | `store::run::{{closure}}` | `store::run::<u8>::{closure#0}` |
+//! | `store::read::<impl store::Log>::get` | `<store::Log>::get` |
 //! | `alloc::slice::<impl [T]>::repeat` | `<[u8]>::repeat` |
 //!
 //! With `RUST_BACKTRACE=full`, both formats add hashes that can change with each build.
 
-const RUNTIME_CRATES: [&str; 4] = ["std", "core", "alloc", "__rustc"];
+pub(super) const RUNTIME_CRATES: [&str; 4] = ["std", "core", "alloc", "__rustc"];
 
-/// Returns the symbol in the legacy format, without hashes. Generic arguments may remain.
+/// Returns a plain path such as `store::Log<u8>::append`, or `<Type as Trait>::method`, without hashes.
 pub(super) fn normalize(symbol: &str) -> String {
     // The arrow of a function type would look like a closing bracket.
     let mut symbol = without_hashes(symbol).replace("->", "");
+
+    // Drop the module of an `impl` block, because v0 doesn't have it.
+    if let Some((_module, block)) = symbol.split_once("::<impl ")
+        && let Some((owner, method)) = split_owner(&format!("<{block}"))
+    {
+        symbol = match owner.split_once(" for ") {
+            Some((trait_name, type_name)) => format!("<{type_name} as {trait_name}>{method}"),
+            None => format!("<{owner}>{method}"),
+        };
+    }
 
     if let Some((owner, method)) = split_owner(&symbol)
         && !owner.contains(" as ")
@@ -35,8 +46,12 @@ pub(super) fn normalize(symbol: &str) -> String {
 
 /// True if a normalized symbol belongs to the standard library or to the C runtime.
 pub(super) fn is_runtime(symbol: &str) -> bool {
-    // An implementation for a primitive type, such as `<fn() as FnOnce>`, belongs to the trait's crate.
     let owner = split_owner(symbol).map_or(symbol, |(owner, _)| owner);
+    // The compiler generates these functions to call a closure.
+    if owner.contains(" as core::ops::function::") {
+        return true;
+    }
+    // An implementation for a primitive type, such as `<u8 as Display>`, belongs to the trait's crate.
     owner.split(" as ").find_map(crate_of).is_none_or(|name| RUNTIME_CRATES.contains(&name))
 }
 

@@ -178,6 +178,10 @@ fn renamed_crash_keeps_its_former_signature() {
     let crash = crash_in("report+5 bail+e1 __sigaction+50 evict+3d");
     assert_eq!(crash.former_signature(), Some("SIGSEGV in report, bail+e1 (offset 5)"));
     assert_eq!(Crash::identify(&[GLIBC], signal(SEGV)).former_signature(), None);
+
+    let panic =
+        "thread 'main' panicked at library/vec.rs:2:5:\nfull\nstack backtrace:\n 1: <db::Log>::append\n";
+    assert_eq!(Crash::identify(&[panic], code(101)).former_signature(), Some("panic in append (vec.rs:2:5)"));
 }
 
 #[test]
@@ -247,6 +251,7 @@ fn rust_panic_has_one_name_in_both_symbol_formats() {
     for frames in [
         ["alloc::slice::<impl [T]>::repeat", "db::Log<T>::append", "db::run::{{closure}}"],
         ["__rust_try", "db::Log<T>::append::h1c9f23255c404a68", "db::run::{{closure}}::h2e75b762188ed0f5"],
+        ["<u8 as core::fmt::Display>::fmt", "db::write::<impl db::Log>::append", "db::run::{{closure}}"],
         ["<[u8]>::repeat", "<db::Log<u8>>::append", "db::run::<u8>::{closure#0}"],
         ["<[db::Entry]>::repeat", "<db::Log<fn() -> u8>>::append::<u8>", "db::run::{closure#1}"],
         [
@@ -257,8 +262,10 @@ fn rust_panic_has_one_name_in_both_symbol_formats() {
     ] {
         assert_frames_named(&frames, "Log::append, run::{{closure}}");
     }
-    let traits = ["<fn() as core::ops::FnOnce<()>>::call_once", "<u8 as db::Encode>::encode", "db::main"];
-    assert_frames_named(&traits, "encode, db::main");
+    let shim = "<db::run::{closure#0} as core::ops::function::FnOnce<()>>::call_once";
+    for method in ["<u8 as db::Encode>::encode", "db::wire::<impl db::Encode for u8>::encode"] {
+        assert_frames_named(&[shim, method, "db::main"], "encode, db::main");
+    }
 }
 
 #[test]

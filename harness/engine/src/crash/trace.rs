@@ -67,7 +67,7 @@ pub(super) struct Trace {
     pub(super) headline: Option<String>,
     /// The stack, innermost frame first.
     pub(super) frames: Vec<Frame>,
-    /// The stack as release 0.1.5 parsed it, for matching old signatures. Only set for native stacks.
+    /// The stack as release 0.1.5 parsed it, for matching old signatures. Set for native and Rust stacks.
     pub(super) former_frames: Option<Vec<Frame>>,
     /// The source line that the error itself names. It takes precedence over the location of the top frame.
     pub(super) location: Option<String>,
