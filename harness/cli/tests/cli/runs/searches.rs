@@ -206,7 +206,11 @@ fn search_finds_and_reduces_a_stale_read() {
     let has_given_up = reduction.is_object() && reduction["after"].is_null();
     assert!(!has_given_up, "{BAD_LUCK}the finding did not appear again: {search}");
     let faults = reduction["after"]["faults"].as_u64();
-    assert!(faults.is_some_and(|faults| faults <= 3), "{search}");
+    let is_small = faults.is_some_and(|faults| faults <= 3);
+    // If the search finds a rare symptom first, many small cases show the bug but not that symptom.
+    let needs_more_time = !is_small && reduction["ran_out_of_time"] == true;
+    assert!(!needs_more_time, "{BAD_LUCK}the reducer ran out of time: {search}");
+    assert!(is_small, "{search}");
 
     let path = reduction["report"].as_str().unwrap();
     let report = std::fs::read_to_string(dir.path().join(path)).unwrap();
