@@ -125,9 +125,9 @@ class Historical(unittest.TestCase):
     def test_runs_of_a_fixed_version_add_up_over_its_attempts(self):
         def results(*scores):
             check = Benchmark(None, Path("harness"), REDIS, REDIS.fixed).check()
-            with patch.object(Benchmark, "install"), patch.object(Benchmark, "search", side_effect=scores):
-                with redirect_stdout(io.StringIO()):
-                    return [check.attempt().status for _ in scores]
+            search = patch.object(Benchmark, "search", side_effect=scores)
+            with patch.object(Benchmark, "install"), search, redirect_stdout(io.StringIO()):
+                return [check.attempt().status for _ in scores]
 
         two_runs = self.score(REDIS, fixed=True, conclusive=2)
         with_bug = self.score(REDIS, UNSYNCED, fixed=True, conclusive=3)
