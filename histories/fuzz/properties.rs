@@ -50,10 +50,11 @@ fn check_format(format: Format, bytes: &[u8]) {
 }
 
 fn check_positions<O: Operation>(format: Format, reading: Reading, bytes: &[u8]) {
+    let decoded = decode(bytes);
     let mut reader = Reader::<_, O>::of(format, bytes).by(reading);
     for line in reader.by_ref() {
         let Err(ReadError { line, column, what }) = line else { continue };
-        let text = bytes.split(|&byte| byte == b'\n').zip(1..).find(|(_, number)| *number == line);
+        let text = decoded.split(|&byte| byte == b'\n').zip(1..).find(|(_, number)| *number == line);
         let (text, _) = text.unwrap_or_else(|| panic!("line {line} is not there: {what}"));
         assert!(
             column.is_none_or(|column| column >= 1 && column <= text.len() as u64 + 1),
@@ -65,8 +66,28 @@ fn check_positions<O: Operation>(format: Format, reading: Reading, bytes: &[u8])
         );
     }
     if let Some(torn) = reader.torn() {
-        assert!(torn.bytes <= bytes.len() && torn.line >= 1);
+        assert!(torn.bytes <= decoded.len() && torn.line >= 1);
     }
+}
+
+/// Returns the text that positions refer to: UTF-8 with LF line endings and no byte-order mark.
+fn decode(bytes: &[u8]) -> Vec<u8> {
+    let utf8 = match bytes {
+        [0xFF, 0xFE, ..] | [1..=0xFF, 0, ..] => String::from_utf16le_lossy(bytes).into_bytes(),
+        [0xFE, 0xFF, ..] | [0, 1..=0xFF, ..] => String::from_utf16be_lossy(bytes).into_bytes(),
+        _ => bytes.to_vec(),
+    };
+    let mut decoded = Vec::new();
+    let mut previous = 0;
+    for &byte in utf8.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&utf8) {
+        match (previous, byte) {
+            (b'\r', b'\n') => {}
+            (_, b'\r') => decoded.push(b'\n'),
+            _ => decoded.push(byte),
+        }
+        previous = byte;
+    }
+    decoded
 }
 
 /// Checks that exporting as JSON lines or EDN, then reading the export, preserves the number of lines.

@@ -123,6 +123,20 @@ fn corpora_are_read_or_rejected_with_position() {
 }
 
 #[test]
+fn positions_are_valid_with_other_line_endings_and_encodings() {
+    for (target, format) in TARGETS {
+        for bytes in corpus(target) {
+            let text = String::from_utf8_lossy(&bytes);
+            check(format, text.replace('\n', "\r").as_bytes());
+            check(format, text.replace('\n', "\r\n").as_bytes());
+            for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+                check(format, &text.encode_utf16().flat_map(unit).collect::<Vec<_>>());
+            }
+        }
+    }
+}
+
+#[test]
 fn corpora_contain_valid_and_invalid_files() {
     for (target, format) in TARGETS {
         let Some(format) = format else { continue };
