@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use wal::{Disk, Ticket};
 
 use crate::batching::{self, Batch};
+use crate::catch_up::Probes;
 use crate::clock::Clock;
 use crate::handle::{Machine, Reclaimed, Request};
 use crate::levels::Levels;
@@ -64,18 +65,15 @@ impl<R> Callers<R> {
         Callers { waiting: BTreeMap::new(), last: 0 }
     }
 
-    fn add(&mut self, caller: oneshot::Sender<Outcome<R>>) -> CallId {
+    fn next_id(&mut self) -> CallId {
         self.last += 1;
-        let id = CallId(self.last);
-        self.waiting.insert(id, caller);
-        id
+        CallId(self.last)
     }
 
-    fn answer(&mut self, id: CallId, outcome: Outcome<R>) {
-        if let Some(caller) = self.waiting.remove(&id) {
-            // Ignore the error if the caller has stopped waiting.
-            let _ = caller.send(outcome);
-        }
+    fn add(&mut self, caller: oneshot::Sender<Outcome<R>>) -> CallId {
+        let id = self.next_id();
+        self.waiting.insert(id, caller);
+        id
     }
 }
 
@@ -101,6 +99,7 @@ impl<M: Machine> EventLoop<M> {
         let mut turn =
             Turn { requests: Vec::with_capacity(MAX_REQUESTS), reports: Vec::new(), removed: false };
         let mut signals = Signals::new(self.stop.clone(), Arc::clone(&self.shared.links));
+        let mut probes = Probes::default();
         let mut now = self.clock.now();
         loop {
             if let Some(halt) = self.apply_effects(now, &mut effects) {
@@ -114,6 +113,8 @@ impl<M: Machine> EventLoop<M> {
             }
             now = self.clock.now();
             self.step(now, &mut turn, &mut effects);
+            self.probe(now, &mut probes, &mut effects);
+            self.replica.flush(now, &mut effects);
         }
     }
 
@@ -198,7 +199,13 @@ impl<M: Machine> EventLoop<M> {
         for timer in expired {
             self.replica.step(now, Event::Timer(timer), effects);
         }
-        self.replica.flush(now, effects);
+    }
+
+    /// Starts a linearizable read if this node hasn't caught up yet and a read is due.
+    fn probe(&mut self, now: Now, probes: &mut Probes, effects: &mut Effects<M::Reply>) {
+        if !self.shared.caught_up.initialized() && probes.take_due(self.replica.raft().leader(), now.mono) {
+            self.replica.step(now, Event::Call(self.callers.next_id(), Call::Members), effects);
+        }
     }
 
     fn deliver(&mut self, now: Now, event: Event<M::Query>, effects: &mut Effects<M::Reply>) {
@@ -261,8 +268,16 @@ impl<M: Machine> EventLoop<M> {
             (self.applied.1)(self.replica.machine());
         }
         for (call, outcome) in effects.reply.drain(..) {
-            self.shared.counters.count_outcome(&outcome);
-            self.callers.answer(call, outcome);
+            // This comes after the `applied` callback, so that the server's own state is up to date too.
+            if matches!(outcome, Outcome::Members(_)) && self.shared.caught_up.set(()).is_ok() {
+                tracing::info!(%applied, "caught up with the leader");
+            }
+            // A probe has no caller, and doesn't count as a request.
+            if let Some(caller) = self.callers.waiting.remove(&call) {
+                self.shared.counters.count_outcome(&outcome);
+                // Ignore the error if the caller has stopped waiting.
+                let _ = caller.send(outcome);
+            }
         }
         if let Some(result) = self.replica.take_reclaimed() {
             for caller in self.reclaiming.drain(..) {

@@ -156,6 +156,21 @@ impl<M: StateMachine> Handle<M> {
         self.call(Call::Read(query), Outcome::Failed(Failed::Halted)).await
     }
 
+    /// Returns true if this node has applied everything that was committed when it started. Until then, a
+    /// server must not show its local data or trust its local access rules.
+    ///
+    /// Once true, this stays true, even if the node loses its leader. Cheap enough to be called for each
+    /// request.
+    pub fn has_caught_up(&self) -> bool {
+        self.shared.caught_up.initialized()
+    }
+
+    /// Waits until this node [has caught up](Handle::has_caught_up). That never happens without a quorum, or
+    /// after the node has stopped, so the caller must apply its own timeout.
+    pub async fn caught_up(&self) {
+        self.shared.caught_up.wait().await;
+    }
+
     /// Reads this node's local state, which may be stale.
     pub async fn stale(&self, query: M::Query) -> Outcome<M::Reply> {
         self.shared.counters.stale_reads.add(1);

@@ -45,6 +45,7 @@
 mod accept;
 mod admin;
 mod batching;
+mod catch_up;
 mod clock;
 pub mod cluster;
 mod cluster_id;

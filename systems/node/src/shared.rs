@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock, Weak};
 
 use raft::{Membership, NodeId};
 use replica::{Halt, Outcome};
+use tokio::sync::SetOnce;
 use wal::SyncTimes;
 
 use crate::clock::Clock;
@@ -76,6 +77,8 @@ pub(crate) struct Shared {
     standing: RwLock<(replica::Status, Option<Halt>)>,
     /// The applied membership, and the latest membership in the log.
     members: RwLock<[Arc<Membership>; 2]>,
+    /// Set once the node has applied everything that was committed when it started.
+    pub(crate) caught_up: SetOnce<()>,
     pub(crate) links: Arc<Links>,
     pub(crate) counters: Counters,
     pub(crate) disk: DiskMetrics,
@@ -98,6 +101,7 @@ impl Shared {
         Shared {
             standing,
             members,
+            caught_up: SetOnce::new(),
             links,
             counters: Counters::default(),
             disk,

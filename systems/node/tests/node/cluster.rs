@@ -185,6 +185,29 @@ async fn restarted_node_catches_up() {
 }
 
 #[tokio::test]
+async fn node_has_caught_up_only_once_it_has_applied_what_it_missed() {
+    let mut cluster = Cluster::started().await;
+    let [away, second, third] = MEMBERS;
+    cluster.stop(away).await;
+    cluster.write(second, "missed").await;
+    cluster.stop(second).await;
+    cluster.stop(third).await;
+
+    cluster.start(away, "test", None).await;
+    let node = cluster.nodes[&away].clone();
+    assert!(matches!(node.read(()).await, Outcome::Failed(_)));
+    assert!(!node.has_caught_up());
+
+    cluster.start(second, "test", None).await;
+    in_time(node.caught_up()).await;
+    assert_eq!(node.stale(()).await, Outcome::Done(vec!["missed".into()]));
+
+    cluster.stop(second).await;
+    assert!(matches!(node.read(()).await, Outcome::Failed(_)));
+    assert!(node.has_caught_up(), "losing the quorum changes nothing");
+}
+
+#[tokio::test]
 async fn writes_survive_loss_of_leader_and_restart_of_all() {
     let mut cluster = Cluster::started().await;
     let leader = cluster.leader().await;
