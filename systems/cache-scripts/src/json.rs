@@ -6,13 +6,12 @@ use std::fmt::Write as _;
 use mlua::{Error, Lua, LuaString, Result, Table, Value};
 use serde_json::Value as Json;
 
-use crate::MEMORY;
-use crate::library::step;
+use crate::library::{exceeds_memory_limit, step};
 use crate::values::{MAX_DEPTH, number, with_digits};
 
-/// The maximum input size for decoding. The parsed values use many times more memory, outside the
+/// The estimated ratio of the parsed values' size to the JSON's size. The parser allocates them outside the
 /// interpreter's limit.
-const MAX_INPUT: usize = MEMORY / 16;
+const DECODED_GROWTH: usize = 16;
 /// The number of bytes of a string to encode between calls to [`step`], which enforces the time limit.
 const STEP_BYTES: usize = 4096;
 /// The base code point for escaping the bytes of a string that isn't UTF-8.
@@ -33,7 +32,7 @@ pub(crate) fn functions(lua: &Lua) -> Result<Table> {
 }
 
 fn decode(lua: &Lua, text: &[u8]) -> Result<Value> {
-    if text.len() > MAX_INPUT {
+    if exceeds_memory_limit(text.len() * DECODED_GROWTH) {
         return Err(Error::runtime("cjson.decode takes 16 MiB at most"));
     }
     let text = str::from_utf8(text).map_or_else(|_| Cow::Owned(escaped(text)), Cow::Borrowed);
@@ -102,7 +101,7 @@ fn encode_error(what: &str) -> Error {
 
 fn encode(value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
     step()?;
-    if depth > MAX_DEPTH || out.len() > MEMORY {
+    if depth > MAX_DEPTH || exceeds_memory_limit(out.len()) {
         return Err(encode_error("table: too long, or excessive nesting"));
     }
     match (value, number(value)) {
@@ -158,7 +157,7 @@ fn string(text: &[u8], out: &mut Vec<u8>) -> Result<()> {
     out.push(b'"');
     for part in text.chunks(STEP_BYTES) {
         step()?;
-        if out.len() > MEMORY {
+        if exceeds_memory_limit(out.len()) {
             return Err(encode_error("string: too long"));
         }
         escape(part, out);

@@ -33,7 +33,8 @@ use sha1::{Digest as _, Sha1};
 use hook::INSTRUCTIONS;
 use library::{RUNNING, Running};
 
-/// The interpreter's memory limit, including compiled scripts. It also limits the size of a script's reply.
+/// The interpreter's memory limit, including compiled scripts. It doesn't apply to a script that
+/// [must finish](Host::must_finish). It also limits the size of every script's reply.
 const MEMORY: usize = 256 << 20;
 /// The maximum count and total size of cached script sources. Some clients send a new script with each
 /// `EVAL`.
@@ -50,6 +51,12 @@ pub trait Host {
     /// has to enforce the permissions itself.
     fn is_allowed(&self, _words: &[&[u8]]) -> bool {
         true
+    }
+
+    /// True once stopping the script would leave its changes half applied. The memory limit is then lifted
+    /// until the script ends.
+    fn must_finish(&self) -> bool {
+        false
     }
 
     /// Called periodically while the script runs. An error aborts the script, which can't catch it.
@@ -198,6 +205,7 @@ impl Scripts {
         let from = out.len();
         let mut running = Running::new(host);
         let failure = RUNNING.set(&mut running as &mut dyn library::Current, || {
+            library::update_memory_limit(&self.lua)?;
             let (has_succeeded, value) = self.call(script, words)?;
             if !has_succeeded {
                 return Ok(Some(library::reply_to(&value)));
@@ -217,9 +225,19 @@ impl Scripts {
         if running.state.pace.has_been_slow {
             hook::set(&self.lua, INSTRUCTIONS).expect("the same hook was installed before");
         }
-        // Collect garbage early, because Lua 5.1 fails an allocation at the memory limit without collecting
-        // first.
-        if self.lua.used_memory() > MEMORY / 4 {
+        self.collect_garbage();
+        if running.state.is_unlimited {
+            self.lua.set_memory_limit(MEMORY).expect("the same limit was set before");
+        }
+    }
+
+    /// Collects garbage early, because Lua 5.1 fails an allocation at the memory limit without collecting
+    /// first.
+    fn collect_garbage(&self) {
+        // Repeat while it helps, because each collection only halves Lua's string buffer and string table.
+        let mut before = usize::MAX;
+        while (MEMORY / 4..before).contains(&self.lua.used_memory()) {
+            before = self.lua.used_memory();
             let _ = self.lua.gc_collect();
         }
     }

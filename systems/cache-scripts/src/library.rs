@@ -32,6 +32,8 @@ pub(crate) struct State {
     /// The line at which the script failed.
     pub(crate) line: Option<usize>,
     pub(crate) pace: Pace,
+    /// True if the memory limit has been lifted for this script.
+    pub(crate) is_unlimited: bool,
     /// How often [`step`] was called.
     steps: u32,
     buffer: Vec<u8>,
@@ -118,6 +120,23 @@ pub(crate) fn may_go_on() -> Result<()> {
     })
 }
 
+/// Lifts the memory limit if the script [must finish](Host::must_finish).
+pub(crate) fn update_memory_limit(lua: &Lua) -> Result<()> {
+    if with(|host, state| host.must_finish() && !mem::replace(&mut state.is_unlimited, true)) {
+        lua.set_memory_limit(0)?;
+    }
+    Ok(())
+}
+
+/// True if a buffer of this size would exceed the running script's memory limit.
+pub(crate) fn exceeds_memory_limit(bytes: usize) -> bool {
+    bytes > MEMORY && !is_unlimited()
+}
+
+fn is_unlimited() -> bool {
+    with(|_, state| state.is_unlimited)
+}
+
 /// Counts one iteration of a Rust loop like a script instruction, and periodically checks whether the script
 /// must be aborted.
 pub(crate) fn step() -> Result<()> {
@@ -162,6 +181,7 @@ fn call(lua: &Lua, words: &MultiValue, raises: bool) -> Result<Value> {
         }
         out
     });
+    update_memory_limit(lua)?;
     if let ([b'-', text @ .., _, _], true) = (&*reply, raises) {
         return Err(Error::external(Reply(String::from_utf8_lossy(text).into_owned())));
     }
@@ -175,7 +195,7 @@ fn call(lua: &Lua, words: &MultiValue, raises: bool) -> Result<Value> {
 /// fit, the memory limit is lifted meanwhile. With a limit, `mlua` wraps each step in a protected call, which
 /// took half the run time of a short script.
 pub(crate) fn create<T>(lua: &Lua, bytes: usize, work: impl FnOnce() -> Result<T>) -> Result<T> {
-    if lua.used_memory() + bytes * GROWTH > MEMORY {
+    if is_unlimited() || lua.used_memory() + bytes * GROWTH > MEMORY {
         return work();
     }
     lua.set_memory_limit(0)?;

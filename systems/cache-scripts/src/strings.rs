@@ -5,8 +5,7 @@ use std::ops::Range;
 
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 
-use crate::MEMORY;
-use crate::library::may_go_on;
+use crate::library::{exceeds_memory_limit, may_go_on};
 use crate::pattern::{Capture, Matcher, until_zero};
 
 /// A pattern without any of these bytes is plain text.
@@ -158,5 +157,5 @@ fn expand(
 /// Limits the size of a `gsub` result. It is built in Rust, where the interpreter's memory limit doesn't
 /// apply.
 fn check_length(out: &[u8]) -> Result<()> {
-    if out.len() > MEMORY { Err(Error::runtime("not enough memory")) } else { Ok(()) }
+    if exceeds_memory_limit(out.len()) { Err(Error::runtime("not enough memory")) } else { Ok(()) }
 }

@@ -77,7 +77,7 @@ pub(crate) struct Cluster {
     /// The buffer into which the streams are read.
     piece: Box<[u8]>,
     control: Control,
-    /// Events that arrived before the Raft node had started.
+    /// Events that were received but not handled yet, during startup or a script.
     early: Vec<Event>,
     timers: Timers,
     /// The `--async-window` that this node requested, or `None` for synchronous replication.
@@ -316,6 +316,18 @@ impl Cluster {
     pub(crate) fn may_have_been_deposed(&mut self) -> bool {
         let now = self.now();
         self.timers.begin_pass(&mut self.node, &self.policy, now)
+    }
+
+    /// Checks in the middle of an event loop pass whether another node has taken over a slot. If so, discards
+    /// the pass's changes to the slot's shard, and returns true.
+    pub(crate) fn abandon_if_replaced(&mut self, slot: u16) -> bool {
+        self.early.extend(self.control.events.try_iter());
+        let newest = self
+            .early
+            .iter()
+            .rev()
+            .find_map(|event| if let Event::Map(map) = event { Some(map) } else { None });
+        newest.is_some_and(|map| self.node.abandon(slot, map))
     }
 
     /// How many shards no node serves, as far as this process can tell.

@@ -79,12 +79,17 @@ impl Feature {
     /// True if a request contains a script that names a command which needs this feature. A script can't wait
     /// halfway, so the feature should be enabled before it runs.
     pub(crate) fn is_named_in_script(self, spec: &Spec, words: &[&[u8]]) -> bool {
-        let (("eval", [_, source, ..]) | ("script", [_, _, source])) = (spec.name, words) else {
-            return false;
+        let (source, arguments): (&[u8], &[&[u8]]) = match (spec.name, words) {
+            ("eval", [_, source, arguments @ ..]) => (source, arguments),
+            ("evalsha", [_, _, arguments @ ..]) => (b"", arguments),
+            ("script", [_, _, source]) => (source, &[]),
+            _ => return false,
         };
-        // Split at quotes to find command names in string literals, as in `redis.call('lpush', …)`.
+        // Look in string literals, as in `redis.call('lpush', …)`, and in arguments, as in
+        // `redis.call(ARGV[1], …)`.
         source
-            .split(|byte| matches!(byte, b'"' | b'\''))
+            .split(|byte| matches!(byte, b'"' | b'\'' | b'[' | b']'))
+            .chain(arguments.iter().copied())
             .filter_map(table::named)
             .any(|named| self.includes(named))
     }

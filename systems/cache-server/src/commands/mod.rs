@@ -79,6 +79,21 @@ struct Unit {
     /// True if writes may use more memory. This is decided up front, so that a transaction or script doesn't
     /// hit the limit halfway through.
     has_room: Option<bool>,
+    /// True if stopping a script now could leave this unit half applied, so the script limits don't apply.
+    must_finish: bool,
+    /// True if the running script has written, so `SCRIPT KILL` can't stop it.
+    has_written: bool,
+}
+
+impl Unit {
+    fn new(slot: Option<u16>, has_room: Option<bool>) -> Unit {
+        Unit { slot, has_room, must_finish: false, has_written: false }
+    }
+}
+
+/// True if the command writes or publishes.
+fn has_effects(spec: &Spec) -> bool {
+    spec.writes() || matches!(spec.name, "publish" | "spublish")
 }
 
 impl<'a> Turn<'a> {
@@ -321,19 +336,19 @@ impl<'a> Turn<'a> {
         match &mut self.server.engine {
             // Skip eviction, because another client's script is still running and must not see keys
             // disappear.
-            _ if self.server.busy_script.is_some() => Ok(Unit { slot: None, has_room: None }),
+            _ if self.server.busy_script.is_some() => Ok(Unit::new(None, None)),
             Engine::Alone(store) => {
                 let mut changes = Changes::default();
                 let has_room = Some(store.make_room(self.now, &mut changes));
                 self.server.tracking.changed_all(&changes, None);
-                Ok(Unit { slot: None, has_room })
+                Ok(Unit::new(None, has_room))
             }
             Engine::Cluster(cluster) if cluster.is_starting() => Err(Refusal::Later),
             Engine::Cluster(cluster) => {
                 let slot = cluster.node.slot_of(None, keys)?;
                 slot.map_or(Ok(()), |slot| cluster.node.admit(slot, writes))?;
                 cluster.node.recheck_memory(self.now);
-                Ok(Unit { slot, has_room: slot.map(|slot| cluster.node.has_room(slot)) })
+                Ok(Unit::new(slot, slot.map(|slot| cluster.node.has_room(slot))))
             }
         }
     }

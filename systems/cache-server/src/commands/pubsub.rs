@@ -51,6 +51,12 @@ impl Turn<'_> {
             let bytes =
                 self.server.published_bytes + size_of::<Publication>() + channel.len() + message.len();
             if bytes > MAX_PUBLISHED_BYTES {
+                // An error would stop a script between its writes, so drop the message instead. Redis loses
+                // it too, because it disconnects the subscribers at their output buffer limit.
+                if self.unit.is_some_and(|unit| unit.has_written) {
+                    reply::integer(&mut self.connection.replies, 0);
+                    return Ok(());
+                }
                 return Err(error(Refused::Other(
                     "ERR one command, transaction or script can publish at most 64 MiB",
                 )));

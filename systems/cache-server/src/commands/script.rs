@@ -2,6 +2,9 @@
 //!
 //! A script runs on the server thread, and only on the primary. The effects of its commands are replicated as
 //! usual. During a long script, other clients get `BUSY` for all but a few commands, such as `SCRIPT KILL`.
+//!
+//! There is no rollback, so the time and memory limits only apply until a script has had an effect. After
+//! that, the server stops it only if another node has taken over, because its writes can then be discarded.
 
 use std::mem;
 use std::time::{Duration, Instant};
@@ -13,10 +16,10 @@ use cache::store::FULL;
 use cache_scripts::{Host, Script, Scripts};
 
 use super::permissions::denied_in_script;
-use super::{Done, Turn, Unit, error, is};
+use super::{Done, Turn, Unit, error, has_effects, is};
 
-/// How often other clients are served while a script is busy.
-const SERVE_INTERVAL: Duration = Duration::from_millis(10);
+/// How often a long script pauses to check for a failover, and to serve other clients.
+const PAUSE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The state of a long-running script, as other clients see it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,7 +59,9 @@ impl Turn<'_> {
         match &mut self.server.busy_script {
             None => return Err(error("NOTBUSY No scripts in execution right now.")),
             Some(Busy::HasWritten) => {
-                return Err(error("UNKILLABLE The script has written, and ends at its script-time-limit."));
+                return Err(error(
+                    "UNKILLABLE The script has already written. Wait for it to finish, or kill the server process.",
+                ));
             }
             Some(busy) => *busy = Busy::Killed,
         }
@@ -110,9 +115,8 @@ impl Turn<'_> {
                 declared_keys: keys,
                 has_tracked: false,
                 may_write,
-                busy: Busy::Reading,
                 began: Instant::now(),
-                answered: Duration::ZERO,
+                paused: Duration::ZERO,
             };
             scripts.run(&script, [keys, arguments], &mut host, speaks_resp3, &mut out);
             turn.connection.replies = out;
@@ -121,7 +125,11 @@ impl Turn<'_> {
         };
         self.unit = Some(unit);
         self.run_once(unit, run);
-        self.unit = outer.zip(self.unit).map(|(outer, own)| Unit { slot: own.slot, ..outer });
+        self.unit = outer.zip(self.unit).map(|(outer, own)| {
+            // Once a transaction has written, its later commands must not hit the memory limit either.
+            let has_room = if own.has_written { own.has_room } else { outer.has_room };
+            Unit { slot: own.slot, has_room, ..outer }
+        });
         Ok(())
     }
 
@@ -175,10 +183,9 @@ struct Running<'a, 'b> {
     /// True if the script's `KEYS` have been registered for client-side caching since its last write.
     has_tracked: bool,
     may_write: bool,
-    busy: Busy,
     began: Instant,
-    /// The script's elapsed time when other clients were last served.
-    answered: Duration,
+    /// The script's elapsed time at the end of its last pause.
+    paused: Duration,
 }
 
 impl Running<'_, '_> {
@@ -234,9 +241,14 @@ impl Host for Running<'_, '_> {
         mem::swap(&mut turn.connection.replies, out);
         turn.execute_within(spec, words);
         mem::swap(&mut turn.connection.replies, out);
-        if spec.writes() && !out.starts_with(b"-") {
-            self.busy = Busy::HasWritten;
-            turn.unit = turn.unit.map(|unit| Unit { has_room: Some(true), ..unit });
+        if let Some(unit) = &mut turn.unit
+            && !out.starts_with(b"-")
+        {
+            unit.must_finish |= has_effects(spec);
+            if spec.writes() {
+                unit.has_written = true;
+                unit.has_room = Some(true);
+            }
         }
         self.track_declared_keys(spec);
     }
@@ -246,17 +258,40 @@ impl Host for Running<'_, '_> {
         login.is_unrestricted() || table::find(words).is_ok_and(|spec| login.check(spec, words).is_ok())
     }
 
+    fn must_finish(&self) -> bool {
+        self.turn.unit.is_some_and(|unit| unit.must_finish)
+    }
+
     fn may_go_on(&mut self) -> Result<(), &'static str> {
+        let unit = self.turn.unit.expect("a script runs in a unit");
         let lasted = self.began.elapsed();
         let server = &mut *self.turn.server;
         let is_over = |limit: i64| limit > 0 && lasted >= Duration::from_millis(limit.unsigned_abs());
-        if is_over(server.settings.script_time_limit) {
-            return Err("ERR Script ended at the script-time-limit; its writes so far stay.");
+        if !unit.must_finish && is_over(server.settings.script_time_limit) {
+            return Err("ERR Script ended at the script-time-limit, before it wrote anything.");
         }
-        if is_over(server.settings.busy_reply_threshold) && lasted >= self.answered + SERVE_INTERVAL {
-            server.busy_script = Some(self.busy);
+        if lasted < self.paused + PAUSE_INTERVAL {
+            return Ok(());
+        }
+        self.paused = lasted;
+
+        // Without this check, an infinite loop would keep the node out of its cluster forever.
+        if unit.must_finish
+            && let (Some(slot), Some(cluster)) = (unit.slot, server.engine.cluster())
+            && cluster.abandon_if_replaced(slot)
+        {
+            tracing::warn!(
+                ?lasted,
+                "stopped a slow script and discarded its writes, because another node took over"
+            );
+            server.published.clear();
+            server.published_bytes = 0;
+            return Err("ERR Script ended because another node took over; its writes were discarded.");
+        }
+        if is_over(server.settings.busy_reply_threshold) {
+            server.busy_script = Some(if unit.has_written { Busy::HasWritten } else { Busy::Reading });
             server.serve_others(self.turn.now);
-            self.answered = self.began.elapsed();
+            self.paused = self.began.elapsed();
             if server.busy_script.take() == Some(Busy::Killed) {
                 return Err("ERR Script killed by user with SCRIPT KILL...");
             }

@@ -6,7 +6,7 @@
 
 use std::mem;
 
-use cache::command::table::{self, Spec};
+use cache::command::table::{self, Runner, Spec};
 use cache::replication::Refusal;
 use cache::reply;
 use cache::store::FULL;
@@ -15,7 +15,7 @@ use cache::watches::Watches;
 use raft::Index;
 
 use super::permissions::denied_in_transaction;
-use super::{Done, Turn, error, is};
+use super::{Done, Turn, Unit, error, has_effects, is};
 use crate::engine::Engine;
 
 /// The memory overhead per queued argument or watched key, in bytes.
@@ -187,7 +187,11 @@ impl Turn<'_> {
             }
             other => other,
         };
-        self.unit = unit.as_ref().ok().copied();
+        // If a limit stopped a script, the other commands would still take effect, whether they come before
+        // or after it.
+        let may_have_effects = |spec: &Spec| has_effects(spec) || matches!(spec.runner, Runner::Script);
+        let must_finish = commands.iter().filter(|(spec, _)| may_have_effects(spec)).count() > 1;
+        self.unit = unit.as_ref().ok().map(|unit| Unit { must_finish, ..*unit });
         let is_intact = transaction.watched.iter().all(|Watched { database, key, existed, term }| {
             self.term(key) == *term && self.exists(*database, key) == Ok(*existed)
         });

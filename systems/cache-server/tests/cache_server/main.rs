@@ -22,6 +22,7 @@ mod relay;
 mod replicated_collections;
 mod ring;
 mod running;
+mod script_limits;
 mod sentinel;
 mod shutdown;
 mod store_commands;

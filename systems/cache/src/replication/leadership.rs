@@ -65,6 +65,25 @@ impl Node {
         Ok(())
     }
 
+    /// Discards the current pass's changes to a slot's shard, if `newer` shows that this process has lost
+    /// its copy of the shard in a failover. Returns true if so. The caller must [`learn`](Node::learn) that
+    /// map, or a later one, in the next pass.
+    ///
+    /// This lets a server stop a script halfway. Sending the script's changes wouldn't be safe, because the
+    /// new primary would apply them if they arrived before the map did (rule D5 in `replication`).
+    pub fn abandon(&mut self, slot: u16, newer: &Map) -> bool {
+        let shard = self.shard_of_slot(slot);
+        let Some(lead) = &mut self.shards[shard].lead else { return false };
+        if newer.version <= self.map.version || newer.shards[shard].members.contains(&self.id) {
+            return false;
+        }
+        lead.effects.clear();
+        lead.is_abandoned = true;
+        // In async mode, the discarded writes must not be acknowledged early.
+        self.distrust();
+        true
+    }
+
     fn learn_shard(&mut self, shard: usize, known: &Shard, was: &Shard) -> Result<(), Fault> {
         let is_member = known.members.contains(&self.id);
         let is_primary = is_member && known.primary == Some(self.id);
@@ -178,6 +197,7 @@ impl Node {
             proposed: None,
             is_stalled: false,
             is_unreported: self.map.async_mode.unreported.contains(&shard),
+            is_abandoned: false,
         });
         self.touched.insert(shard);
     }

@@ -194,6 +194,9 @@ struct Lead {
     /// In async mode, true while a new primary waits for the map to record how much data it inherited (rule
     /// E2 in `early.rs`). The shard is paused during that wait.
     is_unreported: bool,
+    /// True if the local copy has changes that were [discarded](Node::abandon) instead of replicated. The
+    /// shard is paused until this process drops that copy.
+    is_abandoned: bool,
 }
 
 /// A node that is being added to a shard (D4).
@@ -505,7 +508,7 @@ impl Peer {
 impl Lead {
     /// True if commands must wait until the map changes.
     fn is_paused(&self) -> bool {
-        self.handover.is_some() || self.is_unreported
+        self.handover.is_some() || self.is_unreported || self.is_abandoned
     }
 }
 

@@ -154,6 +154,28 @@ fn reply_waits_for_all_members() {
 }
 
 #[test]
+fn abandoned_changes_do_not_reach_a_successor_with_an_old_map() {
+    let mut cluster = TestCluster::with_window(Some(Duration::from_secs(1)));
+    cluster.ask(1, "SET key old");
+    cluster.settle();
+    let set = || Command::parse(&["SET", "key", "half"].map(Bytes::from), Millis(0)).unwrap();
+    let before = cluster.map.clone();
+    cluster.change(2, 2, &[2, 3], None);
+
+    let primary = cluster.nodes.get_mut(&1).unwrap();
+    let Outcome::Replied(Some(wait)) = primary.execute(set(), Millis(0), &mut Vec::new()) else { panic!() };
+    assert!(!primary.abandon(0, &before));
+    assert!(primary.abandon(0, &cluster.map));
+    assert_eq!(primary.release(&wait, Duration::ZERO), Progress::Waiting);
+    assert_eq!(primary.execute(set(), Millis(0), &mut Vec::new()), Outcome::Later(set()));
+
+    cluster.flush(1);
+    cluster.deliver(1, 2);
+    cluster.learn(2);
+    assert_eq!(cluster.nodes[&2].value(b"key"), Some(&b"old"[..]));
+}
+
+#[test]
 fn replaced_primary_cannot_reply() {
     let mut cluster = TestCluster::new();
     cluster.answer(1, "SET key old");
