@@ -264,6 +264,11 @@ impl Cluster {
         self.policy.stalled(self.now())
     }
 
+    /// True if a peer has been unresponsive for so long that clients should stop waiting for it.
+    pub(crate) fn has_lost(&self, node: NodeId) -> bool {
+        self.policy.is_lost(node, self.now())
+    }
+
     /// Returns the live nodes that have just handed over their last shard, keyed by that shard.
     /// `CLUSTER SLOTS` still lists each of them with one slot.
     pub(crate) fn drained(&self) -> BTreeMap<usize, NodeId> {

@@ -138,6 +138,11 @@ fn messages(connection: &Connection, notices: &[Notice], prefixes: &[Bytes]) -> 
     out
 }
 
+/// Encodes the message that invalidates all of a connection's keys.
+pub(crate) fn invalidate_all(connection: &Connection) -> Vec<u8> {
+    messages(connection, &[Notice::Everything], &[])
+}
+
 /// Writes one invalidation message. `None` invalidates all keys.
 fn write(connection: &Connection, keys: Option<&[&Bytes]>, out: &mut Vec<u8>) {
     if connection.speaks_resp3 {

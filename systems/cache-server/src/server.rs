@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use cache::policy::REPLY_TIMEOUT;
 use cache::reply::Counts;
 use cache::slots::SHARDS;
 use cache::store::Limit;
@@ -64,8 +65,6 @@ const MAX_SPARE_BUFFERS: usize = 64;
 /// Once an event loop pass has produced this many bytes to replicate, the remaining requests wait for the
 /// next pass.
 const MAX_PASS_BYTES: usize = 64 << 20;
-/// How long a reply may wait for replica acknowledgments before its connection is closed.
-pub(crate) const REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest number of unfinished TLS handshakes.
 const MAX_HANDSHAKES: usize = 2048;
 
@@ -584,7 +583,7 @@ impl Server {
         let mut over = Vec::new();
         self.holding.retain(|place| {
             let Some(connection) = &mut self.connections[*place] else { return false };
-            let is_late = |since| time.saturating_sub(since) > REPLICATION_TIMEOUT;
+            let is_late = |since| time.saturating_sub(since) > REPLY_TIMEOUT;
             let is_good = connection.release(|wait| cluster.node.release(wait, time))
                 && connection.write().is_ok()
                 && !connection.waits_since().is_some_and(is_late);

@@ -146,6 +146,9 @@ impl<'a> Turn<'a> {
         if self.server.needs_dispatch {
             self.dispatch();
         }
+        if self.connection.origin.is_some() {
+            self.update_relay();
+        }
         true
     }
 

@@ -7,11 +7,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use cache::policy::REPLY_TIMEOUT;
 use cache::replication::{Progress, Wait};
 
 use super::Publication;
 use crate::cluster::Cluster;
-use crate::server::REPLICATION_TIMEOUT;
 
 /// The size in bytes at which the server stops executing requests until the outbox has drained.
 const MAX_BYTES: usize = 64 << 20;
@@ -57,7 +57,7 @@ impl Outbox {
             if let (Some(wait), Some(cluster)) = (&first.wait, &mut cluster) {
                 let now = cluster.now();
                 progress = cluster.node.release(wait, now);
-                if progress == Progress::Waiting && now.saturating_sub(first.since) <= REPLICATION_TIMEOUT {
+                if progress == Progress::Waiting && now.saturating_sub(first.since) <= REPLY_TIMEOUT {
                     return None;
                 }
             }

@@ -11,7 +11,10 @@ use node::tls::Stream;
 use super::Route;
 use super::wire::{Header, NodeCommand, Session};
 use crate::acl::Login;
+use crate::commands::Turn;
 use crate::connection::Connection;
+use crate::invalidation::{CHANNEL, invalidate_all};
+use crate::pubsub::Kind;
 use crate::server::Server;
 
 const DENIED: &str =
@@ -24,6 +27,8 @@ pub(crate) struct Origin {
     /// The client's address.
     pub(crate) address: SocketAddr,
     nonce: u64,
+    /// The relay's copy of the message that clears the client's cache.
+    invalidation: Vec<u8>,
 }
 
 /// The settings for enforcing protected mode on relayed clients. The check at startup only covers this node's
@@ -66,7 +71,8 @@ impl Server {
             return connection.drain();
         }
         connection.route = Route::Direct(term);
-        connection.origin = Some(Box::new(Origin { relay, address, nonce: header.nonce }));
+        connection.origin =
+            Some(Box::new(Origin { relay, address, nonce: header.nonce, invalidation: Vec::new() }));
         header.session.apply(connection, self.acl.users());
         reply::status(&mut connection.replies, "OK");
     }
@@ -81,8 +87,32 @@ impl Connection {
             nonce: self.origin.as_ref().expect("the connection is relayed").nonce,
             session: Session::from_connection(self),
             words: words.iter().map(|word| word.to_vec()).collect(),
+            invalidation: Vec::new(),
         };
         command.write(&mut self.replies);
+    }
+}
+
+impl Turn<'_> {
+    /// Tells the relay how to clear its client's cache, if the last request has changed that. The relay can't
+    /// tell by itself, because it doesn't parse requests.
+    pub(crate) fn update_relay(&mut self) {
+        let Turn { server, connection, .. } = self;
+        let client = connection.number;
+        let is_tracked = connection.speaks_resp3 && server.tracking.client(client).is_some();
+        let is_subscribed = connection.is_subscribed
+            && server
+                .subscriptions
+                .subscribers(Kind::Channel, CHANNEL.as_bytes())
+                .any(|other| other == client);
+        let invalidation = if is_tracked || is_subscribed { invalidate_all(connection) } else { Vec::new() };
+        if let Some(origin) = &mut connection.origin
+            && origin.invalidation != invalidation
+        {
+            origin.invalidation.clone_from(&invalidation);
+            let command = NodeCommand { nonce: origin.nonce, invalidation, ..NodeCommand::default() };
+            command.write(&mut connection.replies);
+        }
     }
 }
 

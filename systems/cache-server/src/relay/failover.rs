@@ -3,6 +3,10 @@
 //!
 //! A blocked or subscribed client sends nothing, so only a disconnect can tell it about a failover. Links
 //! need no heartbeats for this, because the replication streams between the same nodes already have them.
+//!
+//! Silence alone is no reason to close a connection. The primary may be running a slow script that it will
+//! still commit, and a disconnected client would send that script again. So a client waits until the map
+//! names another primary, its link breaks, or the silence has lasted for [`cache::policy::REPLY_TIMEOUT`].
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -30,8 +34,11 @@ pub(crate) struct View {
     pub(super) primary: Option<Incarnation>,
     /// The other processes whose acknowledgments arrive in time.
     pub(super) responsive: BTreeSet<Incarnation>,
-    /// The peers that are responsive, or have only recently stopped acknowledging messages.
-    alive: BTreeSet<Incarnation>,
+    /// The other processes in the map, except those that have been silent for too long to wait for.
+    present: BTreeSet<Incarnation>,
+    /// The processes that may still send responses over a link: the primary, even if it is silent, and any
+    /// process that isn't stalled. A deposed primary closes its links itself, after its last response.
+    may_respond: BTreeSet<Incarnation>,
 }
 
 impl View {
@@ -46,13 +53,17 @@ impl View {
         let map = cluster.node.map();
         let stalled = cluster.stalled();
         for (id, node) in &map.nodes {
-            if *id == cluster.node.id() || stalled.contains(id) {
+            if *id == cluster.node.id() || cluster.has_lost(*id) {
                 continue;
             }
-            view.alive.insert(node.incarnation);
+            view.present.insert(node.incarnation);
+            let is_primary = map.shards[0].primary == Some(*id);
+            if is_primary || !stalled.contains(id) {
+                view.may_respond.insert(node.incarnation);
+            }
             if cluster.hears(*id) {
                 view.responsive.insert(node.incarnation);
-                if map.shards[0].primary == Some(*id) {
+                if is_primary {
                     view.primary = Some(node.incarnation);
                 }
             }
@@ -64,10 +75,7 @@ impl View {
     fn is_abandoned(&self, connection: &Connection) -> bool {
         match (&connection.route, &connection.origin) {
             (Route::Drained(since), _) => since.elapsed() > LINGER,
-            // Close a blocked client as soon as its relay is unresponsive, because an element popped for a
-            // dead relay would be lost.
-            (_, Some(origin)) if connection.ticket().is_some() => !self.responsive.contains(&origin.relay),
-            (_, Some(origin)) => !self.alive.contains(&origin.relay),
+            (_, Some(origin)) => !self.present.contains(&origin.relay),
             (_, None) => false,
         }
     }
@@ -75,11 +83,16 @@ impl View {
     fn has_lost_primary(&self, connection: &Connection) -> bool {
         match &connection.route {
             Route::Direct(term) => !connection.is_sentinel && (term.is_none() || *term != self.term),
-            // Only act if the primary seems dead. A deposed primary that is alive closes the link itself,
-            // after its last response.
-            Route::Relayed(link) => !self.alive.contains(&link.primary),
+            Route::Relayed(link) => !self.may_respond.contains(&link.primary),
             _ => false,
         }
+    }
+
+    /// True if the client is blocked in a command such as `BLPOP`, and its relay is unresponsive. An element
+    /// that is popped for a dead relay would be lost.
+    fn could_lose_element(&self, connection: &Connection) -> bool {
+        connection.ticket().is_some()
+            && connection.origin.as_ref().is_some_and(|origin| !self.responsive.contains(&origin.relay))
     }
 }
 
@@ -100,13 +113,21 @@ impl Server {
             let Some(connection) = &mut self.connections[place] else { continue };
             if view.is_abandoned(connection) {
                 self.close(place);
-            } else if view.has_lost_primary(connection) {
+            } else if view.has_lost_primary(connection) || view.could_lose_element(connection) {
                 if let Some(ticket) = connection.ticket() {
                     self.waiters.remove(ticket);
                 }
                 self.subscriptions.remove_client(connection.number);
                 self.tracking.remove(connection.number);
                 connection.drain();
+                turns.push(place);
+            } else if connection.unsent() == 0
+                && let Route::Relayed(link) = &connection.route
+                && !view.responsive.contains(&link.primary)
+                && let Some(invalidation) = link.invalidation()
+            {
+                // A silent primary sends no invalidations, so the client's cached values may become stale.
+                connection.replies.extend_from_slice(invalidation);
                 turns.push(place);
             }
         }

@@ -41,6 +41,8 @@ pub(crate) struct Link {
     /// The response bytes from the primary that haven't been passed on to the client yet.
     responses: Vec<u8>,
     scanner: Scanner,
+    /// The message that clears the client's cache, or empty if the client doesn't use client-side caching.
+    invalidation: Vec<u8>,
     /// True if there may be responses to copy. This is remembered because readiness events are
     /// edge-triggered.
     pub(crate) is_readable: bool,
@@ -77,6 +79,12 @@ impl Link {
             [b'-', error @ ..] => Handshake::Rejected(String::from_utf8_lossy(error).into_owned()),
             _ => Handshake::Failed,
         }
+    }
+
+    /// Returns the message that clears the client's cache, unless the client has no cache or is in the middle
+    /// of a response.
+    pub(super) fn invalidation(&self) -> Option<&[u8]> {
+        (!self.invalidation.is_empty() && self.scanner.is_between_responses()).then_some(&self.invalidation)
     }
 
     /// True if more data can be copied without waiting for a readiness event.
@@ -150,12 +158,13 @@ impl Link {
                 self.responses = rest.to_vec();
             }
             match command {
-                Some(command) if command.nonce == self.nonce => {
+                Some(command) if command.nonce != self.nonce => return Err(ErrorKind::InvalidData.into()),
+                Some(command) if command.words.is_empty() => self.invalidation = command.invalidation,
+                Some(command) => {
                     command.session.apply(turn.connection, turn.server.acl.users());
                     let words: Vec<&[u8]> = command.words.iter().map(Vec::as_slice).collect();
                     turn.request(&words, false);
                 }
-                Some(_) => return Err(ErrorKind::InvalidData.into()),
                 None => match self.receive(piece) {
                     Err(error) if error.kind() == ErrorKind::WouldBlock => self.is_readable = false,
                     received => received?,
@@ -216,7 +225,8 @@ impl Turn<'_> {
             nonce: header.nonce,
             requests: header.with_greeting(&cluster.security.password).into(),
             responses: Vec::new(),
-            scanner: Scanner::Start,
+            scanner: Scanner::default(),
+            invalidation: Vec::new(),
             is_readable: true,
             is_shut_down: false,
         }))

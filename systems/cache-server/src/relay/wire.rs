@@ -98,6 +98,9 @@ pub(super) struct NodeCommand {
     pub(super) session: Session,
     #[prost(bytes = "vec", repeated, tag = "3")]
     pub(super) words: Vec<Vec<u8>>,
+    /// If `words` is empty, the message that the relay should send to the client while the primary is silent.
+    #[prost(bytes = "vec", tag = "4")]
+    pub(super) invalidation: Vec<u8>,
 }
 
 impl NodeCommand {
@@ -109,9 +112,17 @@ impl NodeCommand {
 }
 
 /// Finds the node commands among the primary's responses, without buffering a whole response.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Scanner {
+#[derive(Debug, Default)]
+pub(super) struct Scanner {
+    position: Position,
+    /// The number of elements of the current response that haven't started yet.
+    elements_left: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Position {
     /// The next byte is the type of a value.
+    #[default]
     Start,
     /// The current value ends with the next newline.
     Line,
@@ -120,17 +131,25 @@ pub(super) enum Scanner {
 }
 
 impl Scanner {
+    /// True if only whole responses have been copied.
+    pub(super) fn is_between_responses(&self) -> bool {
+        self.position == Position::Start && self.elements_left == 0
+    }
+
     /// Copies responses from `input` to `out` up to the next node command, and advances `input`. Returns
     /// `None` if it needs more input.
     pub(super) fn copy(&mut self, input: &mut &[u8], out: &mut Vec<u8>) -> io::Result<Option<NodeCommand>> {
         let line_length = |bytes: &[u8]| bytes.iter().position(|byte| *byte == b'\n').map(|end| end + 1);
         while let Some(&kind) = input.first() {
-            let (length, next) = match *self {
-                Scanner::Bulk(left) if left > input.len() => (input.len(), Scanner::Bulk(left - input.len())),
-                Scanner::Bulk(left) => (left, Scanner::Line),
-                Scanner::Start if matches!(kind, b'$' | b'=' | NODE_COMMAND) => {
+            let mut elements = 0;
+            let (length, next) = match self.position {
+                Position::Bulk(left) if left > input.len() => {
+                    (input.len(), Position::Bulk(left - input.len()))
+                }
+                Position::Bulk(left) => (left, Position::Line),
+                Position::Start if matches!(kind, b'$' | b'=' | b'*' | b'~' | b'>' | b'%' | NODE_COMMAND) => {
                     let Some(start) = line_length(input) else { break };
-                    // The null string has the length -1, and no content.
+                    // A null string or array has the length -1, and no content.
                     let digits = str::from_utf8(input[1..start].trim_ascii_end()).ok();
                     let size = digits.and_then(|digits| digits.parse::<u32>().ok()).map(|size| size as usize);
                     if kind == NODE_COMMAND {
@@ -139,16 +158,25 @@ impl Scanner {
                         *input = rest;
                         return NodeCommand::decode(&frame[start..end]).map(Some).map_err(io::Error::other);
                     }
-                    (start, size.map_or(Scanner::Start, Scanner::Bulk))
+                    match (kind, size) {
+                        (b'$' | b'=', Some(size)) => (start, Position::Bulk(size)),
+                        (_, size) => {
+                            elements = size.unwrap_or(0) * if kind == b'%' { 2 } else { 1 };
+                            (start, Position::Start)
+                        }
+                    }
                 }
-                Scanner::Start | Scanner::Line => match line_length(input) {
-                    Some(length) => (length, Scanner::Start),
-                    None => (input.len(), Scanner::Line),
+                Position::Start | Position::Line => match line_length(input) {
+                    Some(length) => (length, Position::Start),
+                    None => (input.len(), Position::Line),
                 },
             };
             out.extend_from_slice(&input[..length]);
             *input = &input[length..];
-            *self = next;
+            if self.position == Position::Start {
+                self.elements_left = self.elements_left.saturating_sub(1) + elements;
+            }
+            self.position = next;
         }
         Ok(None)
     }
@@ -159,6 +187,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn end_of_each_response_is_recognized() {
+        let mut scanner = Scanner::default();
+        let mut buffer = Vec::new();
+        for response in
+            ["+OK", "*-1", "*0", "$2\r\n*1", "*2\r\n*1\r\n:1\r\n$-1", "%1\r\n+a\r\n~1\r\n_", ">1\r\n#t"]
+        {
+            let mut copied = Vec::new();
+            for byte in format!("{response}\r\n").bytes() {
+                assert_eq!(scanner.is_between_responses(), copied.is_empty(), "{response}");
+                buffer.push(byte);
+                let mut rest = &buffer[..];
+                scanner.copy(&mut rest, &mut copied).unwrap();
+                buffer = rest.to_vec();
+            }
+            assert!(scanner.is_between_responses(), "{response}");
+        }
+    }
+
+    #[test]
     fn node_command_is_found_however_the_stream_is_split() {
         let responses: &[u8] = b"*3\r\n$-1\r\n$0\r\n\r\n$8\r\n\r\n@0\r\n\r\n\r\n-ERR @1 $5\r\n";
         let mut stream = responses.to_vec();
@@ -166,7 +213,7 @@ mod tests {
         stream.extend_from_slice(responses);
 
         for size in 1..=stream.len() {
-            let mut scanner = Scanner::Start;
+            let mut scanner = Scanner::default();
             let mut buffer = Vec::new();
             let mut out = Vec::new();
             for chunk in stream.chunks(size) {

@@ -5,11 +5,13 @@ use std::io::{Read as _, Write as _};
 use std::net::Shutdown;
 use std::panic::{self, AssertUnwindSafe};
 use std::thread;
+use std::time::Duration;
 
 use crate::client::Client;
 use crate::cluster::Cluster;
-use crate::fixtures::wait::{TIMEOUT, until};
+use crate::fixtures::wait::{TIMEOUT, poll, until};
 use crate::running::Running;
+use crate::script_limits::spin;
 
 /// Runs a scenario with the primary and a replica. On a busy machine, a stall can cause a failover, which
 /// closes all connections. A failed scenario is repeated only if the cluster map has changed meanwhile.
@@ -108,16 +110,14 @@ fn primary_denies_a_user_whom_the_relay_would_allow() {
 }
 
 #[test]
-fn isolated_node_closes_its_clients_but_still_executes_node_commands() {
+fn isolated_node_rejects_new_clients_but_still_executes_node_commands() {
     let mut cluster = Cluster::start_unsharded(&[]);
     let primary = cluster.unsharded_primary();
     let replica = (primary + 1) % 3;
     let mut direct = blocked_client(&cluster.nodes[primary]);
-    let mut relayed = blocked_client(&cluster.nodes[replica]);
 
     cluster.nodes[(primary + 2) % 3].process.kill().unwrap();
     cluster.nodes[primary].process.pause().unwrap();
-    assert!(relayed.is_closed());
     let mut client = Client::of(cluster.nodes[replica].address);
     assert_eq!(client.ask("PING"), "+PONG");
     assert!(client.ask("CACHE STATUS LOCAL").contains("smallest_set:"));
@@ -127,6 +127,89 @@ fn isolated_node_closes_its_clients_but_still_executes_node_commands() {
     cluster.nodes[replica].process.kill().unwrap();
     cluster.nodes[primary].process.resume().unwrap();
     assert!(direct.is_closed());
+}
+
+/// Starts a cluster and kills a replica, so that a silent primary can't be replaced. Returns the indexes of
+/// the primary and the other replica too.
+fn cluster_with_two_copies() -> (Cluster, usize, usize) {
+    let mut cluster = Cluster::start_unsharded(&[]);
+    let killed = (cluster.unsharded_primary() + 1) % 3;
+    cluster.nodes[killed].process.kill().unwrap();
+    poll(|| cluster.status((killed + 1) % 3, "smallest_set"), |copies| copies == "2");
+    let primary = cluster.unsharded_primary();
+    (cluster, primary, 3 - primary - killed)
+}
+
+/// Returns a client of `node` that has reached the primary, and sets `runs` to 0.
+fn connected_client(node: &Running) -> Client {
+    until("the primary serves the client", || {
+        let mut client = Client::of(node.address);
+        (client.ask("SET runs 0") == "+OK").then_some(client)
+    })
+}
+
+#[test]
+fn relayed_client_gets_the_response_of_a_slow_script() {
+    let (cluster, _, replica) = cluster_with_two_copies();
+    let mut client = connected_client(&cluster.nodes[replica]);
+    assert_eq!(client.ask(&format!(r#"EVAL '{} return redis.call("incr", "runs")' 0"#, spin(2.0))), ":1");
+}
+
+#[test]
+fn client_gets_its_response_after_a_long_pause_of_the_replica() {
+    let (mut cluster, primary, replica) = cluster_with_two_copies();
+    let mut relayed = connected_client(&cluster.nodes[replica]);
+    let mut other = Client::of(cluster.nodes[primary].address);
+    other.ask("CONFIG SET busy-reply-threshold 1; SLOWLOG RESET");
+
+    // Pause the replica during the script, so that the response waits for its acknowledgment.
+    relayed.send(&format!(r#"EVAL '{} return redis.call("incr", "runs")' 0"#, spin(1.0)));
+    poll(|| other.ask("SLOWLOG LEN"), |reply| reply != ":0");
+    cluster.nodes[replica].process.pause().unwrap();
+    thread::sleep(Duration::from_secs(7));
+    cluster.nodes[replica].process.resume().unwrap();
+    assert_eq!(relayed.receive().line(), ":1");
+}
+
+#[test]
+fn relay_clears_client_caches_while_the_primary_is_silent() {
+    let (mut cluster, primary, replica) = cluster_with_two_copies();
+    let [mut tracked, mut subscriber, mut untracked] =
+        [(); 3].map(|()| connected_client(&cluster.nodes[replica]));
+    subscriber.ask("SUBSCRIBE __redis__:invalidate");
+    for (client, last) in
+        [(&mut tracked, "CLIENT TRACKING ON"), (&mut untracked, "CLIENT TRACKING ON\r\nRESET")]
+    {
+        client.ask("HELLO 3");
+        client.send(&format!("{last}\r\nECHO ready"));
+        poll(|| client.receive().line(), |reply| reply == "ready");
+    }
+
+    cluster.nodes[primary].process.pause().unwrap();
+    assert_eq!(tracked.receive().line(), ">2 invalidate _");
+    assert_eq!(subscriber.receive().line(), "*3 message __redis__:invalidate $-1");
+    cluster.nodes[primary].process.resume().unwrap();
+    assert_eq!(untracked.ask("PING"), "+PONG");
+}
+
+#[test]
+fn relay_closes_its_clients_when_a_paused_primary_is_replaced() {
+    let mut cluster = Cluster::start_unsharded(&[]);
+    let primary = cluster.unsharded_primary();
+    let mut relayed = blocked_client(&cluster.nodes[(primary + 1) % 3]);
+    cluster.nodes[primary].process.pause().unwrap();
+    assert!(relayed.is_closed());
+}
+
+#[test]
+#[ignore = "night: takes over 40 s"]
+fn relay_without_a_primary_or_a_quorum_gives_up() {
+    let (mut cluster, primary, replica) = cluster_with_two_copies();
+    let mut client = connected_client(&cluster.nodes[replica]);
+    cluster.nodes[primary].process.pause().unwrap();
+    client.send("INCR runs");
+    thread::sleep(cache::policy::REPLY_TIMEOUT);
+    assert!(client.is_closed());
 }
 
 #[test]

@@ -17,6 +17,12 @@ const LEAVING_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The extra time that silent members get to respond after Raft has resumed committing, before a forced
 /// takeover (rule A8 in `policy`). See `Policy::may_force`.
 const TAKEOVER_GRACE: Duration = Duration::from_secs(3);
+/// How long a client waits for a reply that depends on a silent node.
+///
+/// Giving up doesn't cancel the command, and most clients would send it again. So this timeout outlasts a
+/// forced takeover and an election. By then, a cluster that has a quorum has stopped depending on the node.
+pub const REPLY_TIMEOUT: Duration =
+    TAKEOVER_TIMEOUT.saturating_add(TAKEOVER_GRACE).saturating_add(Duration::from_secs(7));
 /// How long an operator's takeover request stays in effect.
 const TAKEOVER_REQUEST_TTL: Duration = Duration::from_secs(2);
 
@@ -31,6 +37,11 @@ impl Policy {
     /// cluster.
     pub fn is_gone(&self, peer: NodeId, now: Duration) -> bool {
         self.is_silent(peer, LEAVING_TAKEOVER_TIMEOUT, now)
+    }
+
+    /// True if a peer has been silent for so long that clients should stop waiting for it.
+    pub fn is_lost(&self, peer: NodeId, now: Duration) -> bool {
+        self.is_silent(peer, REPLY_TIMEOUT, now)
     }
 
     /// True if this node is a member of the shard, and all other members have been silent long enough for a
