@@ -19,20 +19,19 @@ use wire::etcdserverpb as pb;
 use wire::etcdserverpb::kv_server::Kv;
 
 use crate::auth::{self, Authenticator, auth_error};
-use crate::backend::Backend;
 use crate::ids::Ids;
 use crate::metrics::Latest;
 use crate::outgoing::{Budget, Unsent};
 use crate::refusal::{self, MAX_REQUEST, Rejected};
-pub use crate::released::EtcdApi;
 use crate::request_id::Given;
 use crate::services::VERSION;
 use crate::{mapping, request_id};
 
 /// The state that all services of a node share.
-pub(crate) struct Api<M: Backend = AuthStore> {
-    handle: node::Handle<M>,
-    operators: Operators<M>,
+#[derive(Clone)]
+pub(crate) struct Api {
+    handle: node::Handle<AuthStore>,
+    operators: Operators<AuthStore>,
     auth: Arc<Authenticator>,
     /// The cluster and member IDs for response headers, cached to avoid rehashing them.
     cluster_id: u64,
@@ -43,23 +42,10 @@ pub(crate) struct Api<M: Backend = AuthStore> {
     quota: u64,
 }
 
-impl<M: Backend> Clone for Api<M> {
-    fn clone(&self) -> Api<M> {
-        Api {
-            handle: self.handle.clone(),
-            operators: self.operators.clone(),
-            auth: Arc::clone(&self.auth),
-            outgoing: self.outgoing.clone(),
-            latest: Arc::clone(&self.latest),
-            ..*self
-        }
-    }
-}
-
-impl<M: Backend> Api<M> {
+impl Api {
     /// Creates the API for the replica behind `handle`. `node` is the replica's ID, and `ids` provides the
     /// cluster and member IDs that clients see.
-    pub(crate) fn new(handle: node::Handle<M>, node: NodeId, ids: Ids) -> Api<M> {
+    pub(crate) fn new(handle: node::Handle<AuthStore>, node: NodeId, ids: Ids) -> Api {
         let (cluster_id, member_id) = (ids.cluster(), ids.member(node));
         let operators = Operators::new(handle.clone(), node, ids, VERSION);
         Api {
@@ -75,12 +61,12 @@ impl<M: Backend> Api<M> {
     }
 
     /// Sets the storage quota. The node must keep the store's size up to date in `latest`.
-    pub(crate) fn with_quota(self, latest: Arc<Latest>, quota: u64) -> Api<M> {
+    pub(crate) fn with_quota(self, latest: Arc<Latest>, quota: u64) -> Api {
         Api { latest, quota, ..self }
     }
 
     /// Sets the authenticator. The node must keep the authenticator's copy of the users and roles up to date.
-    pub(crate) fn with_auth(self, auth: Arc<Authenticator>) -> Api<M> {
+    pub(crate) fn with_auth(self, auth: Arc<Authenticator>) -> Api {
         Api { auth, ..self }
     }
 
@@ -103,12 +89,12 @@ impl<M: Backend> Api<M> {
         self.latest.revision()
     }
 
-    pub(crate) fn handle(&self) -> &node::Handle<M> {
+    pub(crate) fn handle(&self) -> &node::Handle<AuthStore> {
         &self.handle
     }
 
     /// The services for cluster administration.
-    pub(crate) fn operators(&self) -> &Operators<M> {
+    pub(crate) fn operators(&self) -> &Operators<AuthStore> {
         &self.operators
     }
 
@@ -242,15 +228,15 @@ impl<M: Backend> Api<M> {
         stale_allowed: bool,
     ) -> Result<Done, Status> {
         check::query(&query).map_err(|why| refusal::refused(&why))?;
-        let query = M::wrap_query(caller, query);
+        let query = (caller.clone(), query);
         let outcome =
             if stale_allowed { self.handle.stale(query).await } else { self.handle.read(query).await };
         self.done(Self::reply(outcome)?)
     }
 
-    fn reply(outcome: Outcome<M::Reply>) -> Result<AuthReply, Status> {
+    fn reply(outcome: Outcome<AuthReply>) -> Result<AuthReply, Status> {
         match outcome {
-            Outcome::Done(reply) => Ok(M::wrap_reply(reply)),
+            Outcome::Done(reply) => Ok(reply),
             Outcome::Leads(_) | Outcome::Members(_) => {
                 Err(Status::internal("the replica returned an unexpected outcome"))
             }
@@ -290,7 +276,7 @@ impl Done {
 }
 
 #[tonic::async_trait]
-impl<M: Backend> Kv for Api<M> {
+impl Kv for Api {
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
         let unsent = Unsent::of(request.extensions());
         let caller = auth::caller(request.extensions());

@@ -1,4 +1,5 @@
-//! Rejects requests with the metadata `hasleader: true` while this node has no leader.
+//! Rejects requests that need a leader: those that arrive before this node has caught up with one, and those
+//! with the metadata `hasleader: true`.
 //!
 //! etcd clients set this metadata to detect that their node is partitioned (`clientv3.WithRequireLeader`). It
 //! even applies to reads that the node could serve from local state. Streams that set it end when the node
@@ -20,8 +21,29 @@ use crate::services::Services;
 
 /// The gRPC metadata key with which a client requires a leader.
 const KEY: &str = "hasleader";
-/// The streaming methods, which wait for the first leader after startup instead of failing.
+/// The methods whose streams etcd's clients keep open for a long time, and reopen after an error.
 const STREAMS: [&str; 3] = ["/Watch", "/LeaseKeepAlive", "/Observe"];
+
+fn is_stream(uri: &http::Uri) -> bool {
+    STREAMS.iter().any(|end| uri.path().ends_with(end))
+}
+
+/// Waits until this node has caught up with a leader, for as long as two elections can take. Then fails with
+/// `Unavailable`, so that the client tries another node.
+pub(crate) async fn wait_until_caught_up(services: &Services, uri: &http::Uri) -> Result<(), Status> {
+    if services.api.handle().has_caught_up() {
+        return Ok(());
+    }
+    let caught_up = tokio::time::timeout(2 * services.election, services.api.handle().caught_up());
+    match services.closing.run_until_cancelled(caught_up).await {
+        Some(Ok(())) => Ok(()),
+        // Report a timeout on a stream, because "no leader" would make the client abandon its watches and
+        // leases instead of reopening the stream.
+        Some(Err(_)) if is_stream(uri) => Err(refusal::failed(Failed::ReadTimeout)),
+        Some(Err(_)) => Err(refusal::failed(Failed::NoLeader)),
+        None => Err(refusal::stopped()),
+    }
+}
 
 /// Whether a request with these headers needs a leader.
 pub(crate) fn is_required(headers: &http::HeaderMap) -> bool {
@@ -55,9 +77,8 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let waits = || {
-            !self.1.started.is_cancelled() && STREAMS.iter().any(|end| request.uri().path().ends_with(end))
-        };
+        // Let a stream wait for the first leader after a start.
+        let waits = || !self.1.api.handle().has_caught_up() && is_stream(request.uri());
         if is_required(request.headers()) && !self.1.api.has_leader() && !waits() {
             return Either::Right(future::ready(Ok(refusal::failed(Failed::NoLeader).into_http())));
         }

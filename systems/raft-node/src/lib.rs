@@ -37,7 +37,6 @@ use crate::tls::TlsFlags;
 pub mod api;
 pub mod args;
 mod auth;
-mod backend;
 mod calls;
 #[cfg(feature = "commands")]
 mod commands;
@@ -58,7 +57,6 @@ pub mod place;
 mod probes;
 pub mod recover;
 pub mod refusal;
-mod released;
 pub mod request_id;
 pub mod saved;
 pub mod serve;

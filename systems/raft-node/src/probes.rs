@@ -124,7 +124,8 @@ async fn health(api: &Api, uri: &Uri) -> Page {
     let (is_healthy, body) = if unhealthy_reason.is_none() && values(uri, "serializable").contains(&"true") {
         (true, json!({ "health": "true" }).to_string())
     } else {
-        api.handle().health(unhealthy_reason)
+        let catching_up = (!api.handle().has_caught_up()).then(|| "CATCHING UP".to_owned());
+        api.handle().health(unhealthy_reason.or(catching_up))
     };
     (if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, "application/json", body)
 }

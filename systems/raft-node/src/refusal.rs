@@ -4,7 +4,8 @@
 //! whether to retry. The harness also uses them to record an op as failed or unknown.
 //!
 //! These errors guarantee that the request had no effect:
-//! - `etcdserver: no leader` (`Unavailable`): no leader received the request, or its entry was overwritten.
+//! - `etcdserver: no leader` (`Unavailable`): no leader received the request, its entry was overwritten, or
+//!   this node hasn't caught up since it started.
 //! - `etcdserver: too many requests` (`ResourceExhausted`): too many requests are waiting.
 //! - `grpc: received message larger than max …` and `grpc: trying to send message larger than max …`
 //!   (`ResourceExhausted`): the request, or the response to a read, is too large.

@@ -148,7 +148,6 @@ pub(crate) async fn serve_secured(
         calls: Arc::default(),
         election: plan.election.1,
         progress_every: plan.progress_every,
-        started: CancellationToken::new(),
         closing: closing.clone(),
     };
     let extension: Arc<dyn Extension> = Arc::new(services.clone());
@@ -283,7 +282,7 @@ fn open(clients: Vec<Accept>, services: &Services, certificates_name_users: bool
             .layer(tower::util::MapResponseLayer::new(refusal::too_long))
             .layer(Names("raft-node"))
             .layer(layer_with(Arc::clone(&shared), Led))
-            .layer(layer_with(Arc::new(api.clone()), |services, api| Gate { services, api }))
+            .layer(layer_with(Arc::clone(&shared), |services, shared| Gate { services, shared }))
             .layer(layer_with(Arc::new(api.clone()), |library, api| Direct { library, api }))
             .add_service(health)
             .add_service(bounded_kv(api))

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use kv::auth::AuthStore;
 use kv::{Command, Compactor, Leadership, Retention};
-use replica::Outcome;
 
 use crate::services::Services;
 
@@ -14,18 +13,12 @@ use crate::services::Services;
 const TICK: Duration = Duration::from_millis(100);
 
 /// Expires leases and compacts the history until the node stops. First waits for the node to catch up with a
-/// leader, and signals that through `started`.
-pub(crate) async fn run(
-    Services { api, timers, started, closing, .. }: Services,
-    retention: Option<Retention>,
-) {
+/// leader.
+pub(crate) async fn run(Services { api, timers, closing, .. }: Services, retention: Option<Retention>) {
     let node = api.handle();
-    while !matches!(node.members().await, Outcome::Members(_)) {
-        if closing.run_until_cancelled(tokio::time::sleep(TICK)).await.is_none() {
-            return;
-        }
+    if closing.run_until_cancelled(node.caught_up()).await.is_none() {
+        return;
     }
-    started.cancel();
     let mut compactor = retention.map(Compactor::new);
     loop {
         tokio::time::sleep(TICK).await;

@@ -3,6 +3,10 @@
 //! Every request to a service goes through this layer. It wraps both the gRPC library's router and the
 //! [direct path](crate::direct), and the JSON gateway calls through it.
 //!
+//! After a start, a node's data and its copy of the users can be arbitrarily old. For example, the node may
+//! have missed `auth enable`. This layer therefore admits only status requests until the node has caught up
+//! with a leader.
+//!
 //! A client can send a request's headers, and hold back the body until after its permissions are revoked.
 //! Admin calls are therefore checked again at the end of the body, which is when the service starts.
 
@@ -24,7 +28,9 @@ use super::authenticator::auth_error;
 use super::credentials::Credentials;
 use super::rules::Rule;
 use crate::api::Api;
+use crate::leader;
 use crate::outgoing::Unsent;
+use crate::services::Services;
 
 type Request = http::Request<Body>;
 type Response = http::Response<Body>;
@@ -33,7 +39,7 @@ type Response = http::Response<Body>;
 #[derive(Clone)]
 pub(crate) struct Gate<S> {
     pub(crate) services: S,
-    pub(crate) api: Arc<Api>,
+    pub(crate) shared: Arc<Services>,
 }
 
 impl<S> Service<Request> for Gate<S>
@@ -56,12 +62,14 @@ where
 
         // Fast path: admit the request synchronously if this node's copy of the users allows it. This covers
         // nearly all requests.
+        let api = &self.shared.api;
         let credentials = Credentials::from_request(&request);
         if let Credentials::Caller(caller) = &credentials
-            && matches!(rule, Rule::Open | Rule::PerRequest | Rule::User)
-            && rule.check(&self.api.auth().access(), caller).is_ok()
+            && matches!(rule, Rule::Health | Rule::Login | Rule::PerRequest | Rule::User)
+            && api.handle().has_caught_up()
+            && rule.check(&api.auth().access(), caller).is_ok()
         {
-            self.api.auth().keep_alive(caller);
+            api.auth().keep_alive(caller);
             if *caller != Caller::Anonymous {
                 request.extensions_mut().insert(caller.clone());
             }
@@ -80,7 +88,11 @@ impl<S: Service<Request, Response = Response, Error = Infallible>> Gate<S> {
         credentials: Credentials,
         mut request: Request,
     ) -> Result<Response, Status> {
-        let Gate { services, api } = self;
+        let Gate { services, shared } = self;
+        let api = &shared.api;
+        if !rule.is_status() {
+            leader::wait_until_caught_up(&shared, request.uri()).await?;
+        }
 
         // Catch up with the leader before authorizing a membership change. The state machine doesn't check
         // these requests, so this check must see every acknowledged revocation.
@@ -88,11 +100,11 @@ impl<S: Service<Request, Response = Response, Error = Infallible>> Gate<S> {
             api.catch_up().await?;
         }
         let address = Unsent::of(request.extensions()).client.address;
-        let caller = identify(&api, rule, credentials, address).await?;
+        let caller = identify(api, rule, credentials, address).await?;
         api.authorize(&caller, |access| rule.check(access, &caller)).await?;
 
         if matches!(rule, Rule::Admin | Rule::Membership) {
-            request = request.map(|body| with_final_check(body, Arc::clone(&api), rule, caller.clone()));
+            request = request.map(|body| with_final_check(body, api.clone(), rule, caller.clone()));
         }
         request.extensions_mut().insert(caller.clone());
         let Ok(response) = services.oneshot(request).await;
@@ -108,7 +120,7 @@ impl<S: Service<Request, Response = Response, Error = Infallible>> Gate<S> {
 
 /// Wraps a request body so that the caller is checked again when the body ends. If that check fails, the body
 /// ends with an error.
-fn with_final_check(body: Body, api: Arc<Api>, rule: Rule, caller: Caller) -> Body {
+fn with_final_check(body: Body, api: Api, rule: Rule, caller: Caller) -> Body {
     let check = stream::once(async move {
         if rule == Rule::Membership {
             api.catch_up().await?;

@@ -5,8 +5,10 @@ use kv::auth::{Access, AuthError, Caller};
 /// The callers who may use a method while authentication is on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Rule {
-    /// Anyone.
-    Open,
+    /// Anyone. The method only reports whether this node is running.
+    Health,
+    /// Anyone. The method checks a password.
+    Login,
     /// Anyone may open the stream, and the service checks each request in it. etcd's clients expect auth
     /// errors as responses within the stream.
     PerRequest,
@@ -60,19 +62,24 @@ impl Rule {
 
             ("etcdserverpb.Cluster", "MemberList") | ("etcdserverpb.Maintenance", "Status") => Rule::Monitor,
             ("etcdserverpb.Watch", "Watch") => Rule::PerRequest,
-            ("etcdserverpb.Auth", "Authenticate") | ("grpc.health.v1.Health", "Check" | "Watch") => {
-                Rule::Open
-            }
+            ("etcdserverpb.Auth", "Authenticate") => Rule::Login,
+            ("grpc.health.v1.Health", "Check" | "Watch") => Rule::Health,
             _ => return None,
         })
     }
 
     pub(super) fn check(self, access: &Access, caller: &Caller) -> Result<(), AuthError> {
         match self {
-            Rule::Open | Rule::PerRequest => Ok(()),
+            Rule::Health | Rule::Login | Rule::PerRequest => Ok(()),
             Rule::User | Rule::Monitor => access.require_user(caller).map(drop),
             Rule::Admin | Rule::Membership => access.require_admin(caller),
         }
+    }
+
+    /// True if the method only reports the status of this node or its cluster. A node serves no other methods
+    /// until it has caught up with a leader.
+    pub(super) fn is_status(self) -> bool {
+        matches!(self, Rule::Health | Rule::Monitor)
     }
 
     /// True if the method accepts an HTTP Basic password instead of a token. `raft-node status` and

@@ -317,7 +317,7 @@ impl Election for Services {
                 new.map(|leader| pb::LeaderResponse { header, kv: Some(mapping::key_value(leader)) });
             Ok(Some((response, (services, caller, name, Some((revision, leader))))))
         });
-        self.respond(&metadata, &extensions, states.try_filter_map(|response| async { Ok(response) })).await
+        self.respond(&metadata, &extensions, states.try_filter_map(|response| async { Ok(response) }))
     }
 
     async fn resign(

@@ -152,7 +152,7 @@ impl lease_server::Lease for Services {
             services.api.auth().keep_alive(&caller);
             services.clone().renew(user.clone(), request.id)
         });
-        self.respond(&metadata, &extensions, renewals.try_buffered(RENEWALS)).await
+        self.respond(&metadata, &extensions, renewals.try_buffered(RENEWALS))
     }
 
     async fn lease_time_to_live(

@@ -7,6 +7,7 @@ use futures_util::{Stream, StreamExt as _};
 use kv::auth::Caller;
 use kv::{Alarm, Answer, Command, Image, Query, Revision, Trouble};
 use node::ReclaimError;
+use raft::StateMachine as _;
 use replica::Reclaim;
 use tonic::{Request, Response, Status};
 use wire::etcdserverpb as pb;
@@ -15,7 +16,6 @@ use wire::etcdserverpb::maintenance_server::Maintenance;
 
 use crate::api::{Api, Done};
 use crate::auth;
-use crate::backend::Backend;
 use crate::refusal;
 use crate::saved;
 use crate::space;
@@ -24,7 +24,7 @@ use crate::space;
 /// relies on watch progress requests with 3.5.13 or later.
 pub const VERSION: &str = "3.6.0";
 
-impl<M: Backend> Api<M> {
+impl Api {
     /// Returns a point-in-time copy of this node's store, which may be stale.
     async fn image(&self, caller: Caller) -> Result<(pb::ResponseHeader, Image), Status> {
         let done = self.read(&caller, Query::Image, true).await?;
@@ -54,7 +54,7 @@ fn alarms(done: &Done) -> Result<Vec<pb::AlarmMember>, Status> {
 }
 
 #[tonic::async_trait]
-impl<M: Backend> Maintenance for Api<M> {
+impl Maintenance for Api {
     async fn status(
         &self,
         request: Request<pb::StatusRequest>,

@@ -41,8 +41,6 @@ pub(crate) struct Services {
     pub(crate) election: Duration,
     /// The interval between watch progress notifications.
     pub(crate) progress_every: Duration,
-    /// A signal that fires (by being cancelled) when the node first catches up with a leader.
-    pub(crate) started: CancellationToken,
     /// Cancelled when the server stops.
     pub(crate) closing: CancellationToken,
 }
@@ -84,17 +82,14 @@ impl Services {
         }
     }
 
-    /// Streams `responses` until the call is [interrupted](Services::interrupted). Waits for the node to
-    /// catch up first, because a restarted node has a stale revision and no leader, which would make clients
-    /// give up.
-    async fn respond<T: Send + 'static>(
+    /// Streams `responses` until the call is [interrupted](Services::interrupted).
+    fn respond<T: Send + 'static>(
         &self,
         metadata: &MetadataMap,
         extensions: &Extensions,
         responses: impl Stream<Item = Result<T, Status>> + Send + 'static,
     ) -> Result<Response<Responses<T>>, Status> {
         let permit = long_calls::admit(extensions)?;
-        self.closing.run_until_cancelled(self.started.cancelled()).await.ok_or_else(refusal::stopped)?;
         let mut responses = responses.boxed().take_until(Box::pin(self.interrupted(metadata)));
         let next = move |context: &mut std::task::Context<'_>| {
             let _held_by_the_stream = &permit;

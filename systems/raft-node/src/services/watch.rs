@@ -50,7 +50,7 @@ impl watch_server::Watch for Services {
             responses: VecDeque::new(),
         };
         let next = |mut session: Session| async { Ok(Some((session.next().await?, session))) };
-        self.respond(&metadata, &extensions, stream::try_unfold(session, next)).await
+        self.respond(&metadata, &extensions, stream::try_unfold(session, next))
     }
 }
 

@@ -72,19 +72,21 @@ async fn watch_survives_a_failover_and_ends_without_a_leader() {
 }
 
 #[tokio::test]
-async fn watch_waits_for_the_first_leader_after_a_start() {
-    let mut cluster = Cluster::new(2).with_election_timeout(ELECTION_TIMEOUT);
+async fn watch_can_be_reopened_until_the_first_leader_is_elected() {
+    let mut cluster = Cluster::new(2);
     let [first, second] = &mut cluster.nodes[..] else { unreachable!() };
     first.start();
     eventually("it runs", || first.status()).await;
-    let start = async {
-        let is_open = || async {
-            first.metric("etcd_debugging_mvcc_watch_stream_total").await.filter(|count| count == "1")
-        };
-        eventually("the call has arrived", is_open).await;
-        second.start();
-    };
-    let (mut stream, ()) = tokio::join!(watch(first, of("a", 0)), start);
+    let mut request = Request::new(stream::empty::<pb::WatchRequest>());
+    request.metadata_mut().insert("hasleader", "true".parse().unwrap());
+    let error = WatchClient::new(first.channel()).watch(request).await.unwrap_err();
+    // etcd's clients would give up after "no leader".
+    assert_eq!((error.code(), error.message()), (tonic::Code::Unavailable, "etcdserver: request timed out"));
+
+    second.start();
+    let read = pb::RangeRequest { key: "a".into(), ..Default::default() };
+    eventually("it has caught up", || async { first.kv().range(read.clone()).await.ok() }).await;
+    let mut stream = watch(first, of("a", 0)).await;
     put_once(first, "1", "1-1").await;
     assert_eq!(until(&mut stream, "1").await, [2]);
 }

@@ -104,17 +104,12 @@ async fn all_members_enforce_the_same_permissions() {
     assert_eq!(members.members.len(), 4);
     app.at(node).logged_in("app").await.call("KV/Put", put("app/c")).await.unwrap();
 
-    // A node that restarts without a quorum checks its callers against its snapshot, and `status` can still
-    // log in.
+    // `status` can still log in to a node that restarts without a quorum.
     cluster.nodes[other].until_logged("authentication is enabled").await;
     cluster.nodes[lagging].kill().await;
     cluster.nodes[other].kill().await;
     cluster.nodes[other].start();
     let node = &cluster.nodes[other];
-    let local_read = |key| pb::RangeRequest { serializable: true, ..range(key, "") };
-    assert_eq!(decision(&anonymous.at(node), "KV/Range", local_read("app/a")).await, NO_CREDENTIALS);
-    assert_eq!(decision(&app.at(node), "KV/Range", local_read("app/a")).await, "ok");
-    assert_eq!(decision(&app.at(node), "KV/Range", local_read("other/a")).await, DENIED);
     let app_password = password_file(&cluster, "app", &password_of("app"));
     let status = |flags: &[&str]| {
         let output =
@@ -126,6 +121,40 @@ async fn all_members_enforce_the_same_permissions() {
         async |flags, text| eventually(text, || async { status(flags).contains(text).then_some(()) }).await;
     shows(&[][..], "log in with --user").await;
     shows(&["--user", "app", "--password-file", &app_password][..], "Responding voters: 1 of 3").await;
+}
+
+#[tokio::test]
+async fn member_that_missed_auth_enable_never_serves_anonymous_reads() {
+    let mut cluster = Cluster::start(3).await;
+    let anonymous = Client::new(cluster.nodes[2].channel());
+    let local_read = || pb::RangeRequest { serializable: true, ..range("card", "") };
+    let store = || async { anonymous.call("KV/Put", put("card")).await.ok() };
+    eventually("the key is stored", store).await;
+    let are_published = || async {
+        let members: pb::MemberListResponse = anonymous.fetch("Cluster/MemberList", ()).await.ok()?;
+        members.members.iter().all(|member| !member.client_urls.is_empty()).then_some(())
+    };
+    eventually("all members support authentication", are_published).await;
+    anonymous.call("Maintenance/Defragment", ()).await.unwrap();
+    cluster.nodes[2].kill().await;
+
+    let other = anonymous.at(&cluster.nodes[0]);
+    let password = password_of("root");
+    let user = authpb::AuthUserAddRequest { name: "root".into(), password, ..Default::default() };
+    decision(&other, "Auth/UserAdd", user).await;
+    let grant = authpb::AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() };
+    decision(&other, "Auth/UserGrantRole", grant).await;
+    decision(&other, "Auth/AuthEnable", ()).await;
+    cluster.nodes[0].kill().await;
+    cluster.nodes[1].kill().await;
+
+    cluster.nodes[2].start();
+    eventually("it reports its status", || cluster.nodes[2].status()).await;
+    let anonymous = anonymous.at(&cluster.nodes[2]);
+    assert_eq!(outcome(anonymous.call("KV/Range", local_read()).await), "etcdserver: no leader");
+    cluster.nodes[0].start();
+    cluster.nodes[1].start();
+    assert_eq!(decision(&anonymous, "KV/Range", local_read()).await, NO_CREDENTIALS);
 }
 
 async fn save_backup(root: &Client, path: &Path) {

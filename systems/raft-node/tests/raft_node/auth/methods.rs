@@ -1,5 +1,7 @@
 //! Calls every method, over gRPC and as JSON, as each kind of caller.
 
+use std::time::Duration;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf, BufMut};
@@ -14,8 +16,9 @@ use super::client::{
     Client, DENIED, INVALID_TOKEN, LOGIN_FAILED, NO_CREDENTIALS, outcome, password_of, put, start_with_users,
     watch_outcome,
 };
-use crate::cluster::Node;
+use crate::cluster::{Cluster, Node};
 use crate::fixtures::http::Request;
+use crate::fixtures::wait::eventually;
 
 /// The callers who may use a method.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -181,6 +184,35 @@ async fn each_method_admits_only_its_callers() {
             }
         }
     }
+}
+
+#[tokio::test]
+async fn member_that_has_not_caught_up_reports_only_its_status() {
+    // The node never has a quorum, so it can't know whether the others have enabled authentication.
+    let mut cluster = Cluster::new(3).with_election_timeout(Duration::from_millis(250));
+    cluster.nodes[0].start();
+    let node = &cluster.nodes[0];
+    eventually("it reports its status", || node.status()).await;
+    let anonymous = Client::new(node.channel());
+
+    let check = async |&(name, routes, _, request): &(&str, &str, Who, &str)| {
+        let request = request.replace("KEY", &STANDARD.encode("key"));
+        let method = schema_of(name);
+        let message = Encoded(encode(method.request, &serde_json::from_str(&request).unwrap()));
+        let code = anonymous.call(method.path, message).await.map_err(|error| error.code());
+        let line = format!("POST /v3/{}", routes.split(' ').next().unwrap());
+        let page = call_http(node, &anonymous, &line, &request).await;
+        if ["Maintenance/Status", "Cluster/MemberList"].contains(&name) {
+            assert!(code.is_ok() && page.starts_with("HTTP/1.1 200"), "{name}: {code:?} {page}");
+        } else {
+            assert_eq!(code, Err(tonic::Code::Unavailable), "{name}");
+            assert!(page.starts_with("HTTP/1.1 503"), "{name}: {page}");
+        }
+    };
+    futures_util::future::join_all(TABLE.iter().map(check)).await;
+    let local_read = pb::RangeRequest { key: "key".into(), serializable: true, ..Default::default() };
+    assert_eq!(outcome(anonymous.call("KV/Range", local_read).await), "etcdserver: no leader");
+    assert_eq!(outcome(anonymous.call("/grpc.health.v1.Health/Check", ()).await), "ok");
 }
 
 fn assert_decision(response: &str, expected_errors: &[&str], context: &str) {
