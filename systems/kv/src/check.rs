@@ -13,25 +13,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::command::{Command, DeleteRange, Keys, Put, Query, Range, Step, Txn};
 use crate::reply::Refusal;
 
-/// The maximum number of conditions in a transaction, and of steps in each branch. A nested transaction only
+/// The default limit on the conditions in a transaction, and on the steps in each branch. A nested transaction only
 /// gets the part of the limit that its parents haven't used, which also bounds the nesting depth.
 pub const MAX_OPS: usize = 128;
 
-/// Checks that a command is well formed.
-pub fn command(command: &Command) -> Result<(), Refusal> {
+/// Checks that a command is well formed. `max_ops` limits transactions, as described for [`MAX_OPS`].
+pub fn command(command: &Command, max_ops: usize) -> Result<(), Refusal> {
     match command {
         Command::Put(put) => self::put(put),
         Command::DeleteRange(delete) => self::delete(delete),
-        Command::Txn(txn) => self::txn(txn),
+        Command::Txn(txn) => self::txn(txn, max_ops),
         Command::Compact(_) | Command::Lease(_) | Command::Alarm { .. } => Ok(()),
     }
 }
 
-/// Checks that a query is well formed.
-pub fn query(query: &Query) -> Result<(), Refusal> {
+/// Checks that a query is well formed. `max_ops` limits transactions, as described for [`MAX_OPS`].
+pub fn query(query: &Query, max_ops: usize) -> Result<(), Refusal> {
     match query {
         Query::Range(range) => self::range(range),
-        Query::Txn(txn) => self::txn(txn.txn()),
+        Query::Txn(txn) => self::txn(txn.txn(), max_ops),
         Query::Size | Query::Image | Query::Lease { .. } | Query::Leases | Query::Alarms => Ok(()),
     }
 }
@@ -52,8 +52,8 @@ fn keys(keys: &Keys) -> Result<(), Refusal> {
     if keys.first().is_empty() { Err(Refusal::EmptyKey) } else { Ok(()) }
 }
 
-fn txn(txn: &Txn) -> Result<(), Refusal> {
-    keys_and_size(txn, MAX_OPS)?;
+fn txn(txn: &Txn, max_ops: usize) -> Result<(), Refusal> {
+    keys_and_size(txn, max_ops)?;
     writes_of(&txn.success)?;
     writes_of(&txn.failure)?;
     Ok(())

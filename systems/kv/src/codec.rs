@@ -17,7 +17,8 @@ use crate::lease::{LeaseCommand, Renewal};
 /// The version that this build writes.
 pub const VERSION: u8 = 1;
 
-/// The largest depth of nested transactions. Commands that pass [`check`](crate::check) are within it.
+/// The largest depth of nested transactions. Commands that pass [`check`](crate::check) with the default
+/// limit are within it. With a higher limit, the protobuf decoder rejects requests that nest this deeply.
 const MAX_DEPTH: usize = crate::check::MAX_OPS + 1;
 
 /// An error from decoding a command, a reply or a snapshot.

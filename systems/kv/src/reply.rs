@@ -132,7 +132,7 @@ pub enum Refusal {
     /// A put keeps the value or lease of a key that does not exist.
     #[error("etcdserver: key not found")]
     KeyNotFound,
-    /// A transaction has more steps or conditions than [`MAX_OPS`](crate::check::MAX_OPS).
+    /// A transaction has more steps or conditions than the [limit](crate::check::MAX_OPS).
     #[error("etcdserver: too many operations in txn request")]
     TooManyOps,
     /// A transaction would write one key twice.

@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use raft::{Envelope, Index, Membership, Now, Role, StateMachine};
-use replica::{Call, CallId, Effects, Event, Failed, Halt, Outcome, Replica};
+use replica::{Call, CallId, Effects, Event, Failed, Halt, Members, Outcome, Replica};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use wal::{Disk, Ticket};
@@ -14,6 +15,7 @@ use wal::{Disk, Ticket};
 use crate::batching::{self, Batch};
 use crate::catch_up::Probes;
 use crate::clock::Clock;
+use crate::default_quota;
 use crate::handle::{Machine, Reclaimed, Request};
 use crate::levels::Levels;
 use crate::shared::Shared;
@@ -269,8 +271,8 @@ impl<M: Machine> EventLoop<M> {
         }
         for (call, outcome) in effects.reply.drain(..) {
             // This comes after the `applied` callback, so that the server's own state is up to date too.
-            if matches!(outcome, Outcome::Members(_)) && self.shared.caught_up.set(()).is_ok() {
-                tracing::info!(%applied, "caught up with the leader");
+            if let Outcome::Members(members) = &outcome {
+                self.note_current_members(members);
             }
             // A probe has no caller, and doesn't count as a request.
             if let Some(caller) = self.callers.waiting.remove(&call) {
@@ -287,6 +289,17 @@ impl<M: Machine> EventLoop<M> {
         halt
     }
 
+    /// Records what a successful linearizable read of the membership proves.
+    fn note_current_members(&self, members: &Members) {
+        // Only a new cluster has never changed its membership.
+        if members.since == Index(0) {
+            self.shared.has_default_quota.store(true, Ordering::Relaxed);
+        }
+        if self.shared.caught_up.set(()).is_ok() {
+            tracing::info!(applied = %self.replica.status().applied, "caught up with the leader");
+        }
+    }
+
     /// Opens links to new members, and closes those to former members.
     fn follow_members(&mut self) {
         let latest = self.replica.raft().membership();
@@ -300,6 +313,9 @@ impl<M: Machine> EventLoop<M> {
         self.shared.links.claims().follow(latest, self.replica.members());
         self.shared.links.follow(latest, executed);
         self.levels.follow(latest, self.replica.raft().id(), self.replica.machine().level());
+        if default_quota::is_published(latest) || default_quota::is_published(executed) {
+            self.shared.has_default_quota.store(true, Ordering::Relaxed);
+        }
         self.shared.publish_members(Arc::clone(executed), Arc::clone(latest));
         self.followed = Some((Arc::clone(latest), Arc::clone(executed)));
     }

@@ -1,6 +1,7 @@
 //! The handle through which a server uses its node.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -286,6 +287,12 @@ impl<M: StateMachine> Handle<M> {
     /// Returns the membership that this node has applied, which may be stale.
     pub fn known_members(&self) -> Arc<Membership> {
         self.shared.members()
+    }
+
+    /// Returns true if the cluster has a [default quota](crate::default_quota). Cheap enough to be called for
+    /// each request.
+    pub fn has_default_quota(&self) -> bool {
+        self.shared.has_default_quota.load(Ordering::Relaxed)
     }
 
     /// Returns a member's first peer URL, according to the applied membership.

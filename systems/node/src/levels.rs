@@ -31,11 +31,14 @@ pub(crate) struct Published {
     /// client authentication.
     #[prost(bool, tag = "7")]
     pub(crate) has_open_peer_port: bool,
+    /// True if the cluster has a [default quota](crate::default_quota).
+    #[prost(bool, tag = "12")]
+    pub(crate) has_default_quota: bool,
 }
 
 impl Published {
     pub(crate) fn new(level: u32, cluster_id: ClusterId) -> Published {
-        Published { level, cluster_id: cluster_id.0.to_be_bytes().into(), has_open_peer_port: false }
+        Published { level, cluster_id: cluster_id.0.to_be_bytes().into(), ..Published::default() }
     }
 
     pub(crate) fn cluster_id(&self) -> Option<ClusterId> {

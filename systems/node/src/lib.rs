@@ -51,6 +51,7 @@ pub mod cluster;
 mod cluster_id;
 mod config;
 pub mod credentials;
+pub mod default_quota;
 mod etcd_metrics;
 mod event_loop;
 mod extension;

@@ -41,6 +41,7 @@ pub(crate) async fn publish<M: Machine>(handle: Handle<M>, own: NodeId, about: A
         };
         let mut published = Published::new(level, cluster_id);
         published.has_open_peer_port = handle.peer_port.is_err();
+        published.has_default_quota = handle.has_default_quota();
         needed_change(members, own, &about, &published)
     };
     loop {

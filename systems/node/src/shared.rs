@@ -1,7 +1,7 @@
 //! The status and counters that the event loop shares with the rest of the node.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, Weak};
 
 use raft::{Membership, NodeId};
@@ -79,6 +79,8 @@ pub(crate) struct Shared {
     members: RwLock<[Arc<Membership>; 2]>,
     /// Set once the node has applied everything that was committed when it started.
     pub(crate) caught_up: SetOnce<()>,
+    /// True if the cluster has a [default quota](crate::default_quota).
+    pub(crate) has_default_quota: AtomicBool,
     pub(crate) links: Arc<Links>,
     pub(crate) counters: Counters,
     pub(crate) disk: DiskMetrics,
@@ -102,6 +104,7 @@ impl Shared {
             standing,
             members,
             caught_up: SetOnce::new(),
+            has_default_quota: AtomicBool::new(false),
             links,
             counters: Counters::default(),
             disk,

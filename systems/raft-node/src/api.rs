@@ -20,9 +20,10 @@ use wire::etcdserverpb::kv_server::Kv;
 
 use crate::auth::{self, Authenticator, auth_error};
 use crate::ids::Ids;
+use crate::limits::Limits;
 use crate::metrics::Latest;
 use crate::outgoing::{Budget, Unsent};
-use crate::refusal::{self, MAX_REQUEST, Rejected};
+use crate::refusal::{self, Rejected};
 use crate::request_id::Given;
 use crate::services::VERSION;
 use crate::{mapping, request_id};
@@ -38,14 +39,13 @@ pub(crate) struct Api {
     member_id: u64,
     outgoing: Budget,
     latest: Arc<Latest>,
-    /// The storage quota in bytes, or 0 for no limit.
-    quota: u64,
+    limits: Limits,
 }
 
 impl Api {
     /// Creates the API for the replica behind `handle`. `node` is the replica's ID, and `ids` provides the
     /// cluster and member IDs that clients see.
-    pub(crate) fn new(handle: node::Handle<AuthStore>, node: NodeId, ids: Ids) -> Api {
+    pub(crate) fn new(handle: node::Handle<AuthStore>, node: NodeId, ids: Ids, limits: Limits) -> Api {
         let (cluster_id, member_id) = (ids.cluster(), ids.member(node));
         let operators = Operators::new(handle.clone(), node, ids, VERSION);
         Api {
@@ -56,13 +56,13 @@ impl Api {
             member_id,
             outgoing: Budget::new(),
             latest: Arc::default(),
-            quota: 0,
+            limits,
         }
     }
 
-    /// Sets the storage quota. The node must keep the store's size up to date in `latest`.
-    pub(crate) fn with_quota(self, latest: Arc<Latest>, quota: u64) -> Api {
-        Api { latest, quota, ..self }
+    /// Sets the store's statistics. The node must keep them up to date.
+    pub(crate) fn with_latest(self, latest: Arc<Latest>) -> Api {
+        Api { latest, ..self }
     }
 
     /// Sets the authenticator. The node must keep the authenticator's copy of the users and roles up to date.
@@ -79,9 +79,13 @@ impl Api {
         &self.latest
     }
 
-    /// Returns the storage quota in bytes, or 0 if there is no limit.
-    pub(crate) fn quota(&self) -> u64 {
-        self.quota
+    pub(crate) fn limits(&self) -> Limits {
+        self.limits
+    }
+
+    /// Returns the storage quota in bytes, or `None` if there is no limit.
+    pub(crate) fn quota(&self) -> Option<u64> {
+        self.limits.quota.bytes(self.handle.has_default_quota())
     }
 
     /// The revision of this node's store.
@@ -148,14 +152,18 @@ impl Api {
         command: Command,
     ) -> Result<Done, Status> {
         let given_id = request_id::read(metadata)?;
-        check::command(&command).map_err(|why| refusal::refused(&why))?;
+        check::command(&command, self.limits.txn_ops).map_err(|why| refusal::refused(&why))?;
         let mut is_auth_enabled = self.auth.is_enabled();
         loop {
             // While authentication is off, leave the caller out of the log entry, so that older releases can
             // read the entry.
             let recorded = if is_auth_enabled { caller } else { &Caller::Anonymous };
-            let entry = bounded(encode_command(recorded, &command))?;
-            if self.quota > 0 && command.grows() && self.latest.bytes() + entry.len() as u64 > self.quota {
+            let entry = encode_command(recorded, &command);
+            if entry.len() > self.limits.request_bytes {
+                return Err(Rejected::TooLarge.into());
+            }
+            let size = self.latest.bytes() + entry.len() as u64;
+            if command.grows() && self.quota().is_some_and(|quota| size > quota) {
                 return Err(Box::pin(self.out_of_space(caller.clone(), command)).await);
             }
             let id = self.scoped_request_id(recorded, given_id)?;
@@ -213,7 +221,7 @@ impl Api {
         let known = self.read(&Caller::System, Query::Alarms, true).await;
         if !matches!(known, Ok(Done { answer: Answer::Alarms(alarms), .. }) if alarms.contains(&alarm)) {
             tracing::warn!(
-                quota = self.quota,
+                quota = self.quota(),
                 "the store has reached its quota; delete keys, compact, and disarm the alarm"
             );
             self.write_as_system(&Command::Alarm { alarm, is_on: true }).await;
@@ -227,7 +235,7 @@ impl Api {
         query: Query,
         stale_allowed: bool,
     ) -> Result<Done, Status> {
-        check::query(&query).map_err(|why| refusal::refused(&why))?;
+        check::query(&query, self.limits.txn_ops).map_err(|why| refusal::refused(&why))?;
         let query = (caller.clone(), query);
         let outcome =
             if stale_allowed { self.handle.stale(query).await } else { self.handle.read(query).await };
@@ -255,10 +263,6 @@ impl Api {
             _ => Err(Status::internal("the store returned an unexpected response")),
         }
     }
-}
-
-fn bounded(command: Bytes) -> Result<Bytes, Rejected> {
-    if command.len() > MAX_REQUEST { Err(Rejected::TooLarge) } else { Ok(command) }
 }
 
 /// A result from the store, with its response header.

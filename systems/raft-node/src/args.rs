@@ -6,15 +6,18 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::builder::{BoolishValueParser, RangedU64ValueParser};
+use clap::{ArgAction, Parser, Subcommand, ValueEnum};
 use kv::Retention;
 use node::urls;
 use raft::{Bugs, Lease, NodeId};
 use tonic::transport::Uri;
 use wal::Identity;
 
+use crate::limits::{Limits, Quota};
 use crate::members::{BadMembers, Members};
 use crate::recover::Recover;
+use crate::refusal::MAX_REQUEST;
 
 const SNAPSHOT_COUNT: u64 = 10_000;
 /// The minimum ratio of the election timeout to the heartbeat interval, as in etcd.
@@ -22,9 +25,10 @@ pub(crate) const MIN_HEARTBEATS: u64 = 5;
 
 /// One node of a replicated key-value store with the etcd v3 API.
 ///
-/// The flags are a subset of etcd's, plus a few extra ones. Most other etcd flags are accepted with a
-/// warning. Without flags, the node runs as a single-node cluster, listens on etcd's default ports, and
-/// stores its data in ./default.raft.
+/// The flags are a subset of etcd's, plus a few extra ones. As in etcd, each flag has an environment variable,
+/// such as `ETCD_NAME` for --name. etcd's other flags for tuning and logging are accepted with a warning.
+/// Without flags, the node runs as a single-node cluster, listens on etcd's default ports, and stores its data
+/// in ./default.raft.
 #[derive(Parser, Clone, Debug)]
 #[command(name = "raft-node", version, after_help = AFTER_HELP, max_term_width = 110, args_override_self = true)]
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
@@ -142,10 +146,24 @@ pub struct Args {
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 10, value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
     pub snapshot_piece: u32,
 
-    /// Store size at which writes are rejected and the NOSPACE alarm is raised, in bytes; 0 or less is
-    /// unlimited
+    /// Store size at which writes are rejected and the NOSPACE alarm is raised, in bytes; a negative value is
+    /// unlimited, and 0 selects 2 GiB, or no limit in a cluster that release 0.1.6 or earlier created
     #[arg(long, value_name = "BYTES", default_value_t = 0, allow_negative_numbers = true)]
     pub quota_backend_bytes: i64,
+
+    /// Maximum size of a write request, in bytes
+    #[arg(long, value_name = "BYTES", default_value_t = MAX_REQUEST)]
+    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=32 << 20))]
+    pub max_request_bytes: usize,
+
+    /// Maximum number of operations in a transaction
+    #[arg(long, value_name = "COUNT", default_value_t = kv::check::MAX_OPS)]
+    pub max_txn_ops: usize,
+
+    /// Whether the client port also serves the API as JSON over HTTP
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_value = "true", default_missing_value = "true")]
+    #[arg(action = ArgAction::Set, value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    pub enable_grpc_gateway: bool,
 
     /// Whether --auto-compaction-retention is a duration or a number of revisions
     #[arg(long, value_name = "MODE", default_value = "periodic")]
@@ -276,8 +294,10 @@ pub struct Plan {
     pub tail: u64,
     /// The size in bytes of the chunks in which a snapshot is transferred to a follower.
     pub snapshot_piece: usize,
-    /// The store size at which writes are rejected, in bytes, or 0 for no limit.
-    pub quota: u64,
+    /// The limits on the size of the store and of requests.
+    pub limits: Limits,
+    /// True if the client port serves the API as JSON too.
+    pub has_gateway: bool,
     /// The amount of history that automatic compaction keeps, or `None` to keep all history.
     pub retention: Option<Retention>,
     /// The interval between a watch's progress notifications.
@@ -434,7 +454,12 @@ impl Args {
             snapshot_every: if self.snapshot_count == 0 { SNAPSHOT_COUNT } else { self.snapshot_count },
             tail: self.snapshot_catchup_entries,
             snapshot_piece: self.snapshot_piece as usize,
-            quota: self.quota_backend_bytes.try_into().unwrap_or(0),
+            limits: Limits {
+                quota: Quota::from_flag(self.quota_backend_bytes),
+                request_bytes: self.max_request_bytes,
+                txn_ops: self.max_txn_ops,
+            },
+            has_gateway: self.enable_grpc_gateway,
             retention: self.retention()?,
             progress_every: self.watch_progress_notify_interval,
             bugs: bugs(&self.bug)?,

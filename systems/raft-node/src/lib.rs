@@ -29,7 +29,6 @@ use crate::args::{Args, CommandLine, LogFormat, Offline};
 use crate::auth::AuthFlags;
 use crate::configuration::{Configuration, Sources};
 use crate::place::Misplaced;
-use crate::recover::Revisions;
 use crate::serve::ServeError;
 use crate::storage::StorageFlags;
 use crate::tls::TlsFlags;
@@ -49,6 +48,7 @@ pub mod ids {
     pub use node::operators::Ids;
 }
 mod leader;
+pub mod limits;
 pub mod mapping;
 pub mod members;
 mod metrics;
@@ -114,7 +114,7 @@ fn command() -> clap::Command {
     let command = augmented::<Sources>(augmented::<MoreFlags>(CommandLine::command()));
     #[cfg(feature = "commands")]
     let command = extend_keeping_about(command, <commands::Command as clap::Subcommand>::augment_subcommands);
-    command.mut_subcommand("recover", augmented::<Revisions>)
+    command
 }
 
 /// Adds flags to a command.
@@ -140,8 +140,8 @@ fn start(command: clap::Command, configuration: Configuration) -> Result<ExitCod
         return Ok(commands::Command::from_arg_matches(&matches)?.run());
     }
     let CommandLine { command, mut args } = CommandLine::from_arg_matches(&matches)?;
-    if let (Some(Offline::Recover(flags)), Some((_, matches))) = (command, matches.subcommand()) {
-        return Ok(recover_from(&flags, Revisions::from_arg_matches(matches)?).into());
+    if let Some(Offline::Recover(flags)) = command {
+        return Ok(recover_from(&flags).into());
     }
     let more = MoreFlags::from_arg_matches(&matches)?;
     warnings.extend(configuration::choose_addresses(&mut args));
@@ -152,12 +152,8 @@ fn start(command: clap::Command, configuration: Configuration) -> Result<ExitCod
 
 /// Runs `recover`, prints its report and returns the exit code. If writing to stdout fails, the report goes
 /// to stderr.
-fn recover_from(flags: &recover::Recover, revisions: Revisions) -> u8 {
-    let result = recover::recover_with(flags, revisions);
-    if let Some(warning) = revisions.warning().filter(|_| result.is_ok() && flags.data_dir.is_some()) {
-        let _ = writeln!(std::io::stderr(), "raft-node: warning: {warning}");
-    }
-    match result {
+fn recover_from(flags: &recover::Recover) -> u8 {
+    match recover::recover(flags) {
         Ok(report) => match writeln!(std::io::stdout(), "{report}") {
             Ok(()) => 0,
             Err(why) => end_with(&format!("standard output: {why}\n{report}"), OTHER),

@@ -51,7 +51,7 @@ fn figures(Services { api, watches, .. }: &Services) -> Vec<Figure> {
     let status = api.handle().status().replica;
     let latest = api.latest();
     // Alert rules divide by the quota, so don't report 0. Without a quota, the limit is the memory size.
-    let quota = if api.quota() == 0 { node::memory() } else { api.quota() };
+    let quota = api.quota().unwrap_or_else(node::memory);
     let (streams, watches) = watches.counts();
     let [revision, compacted] =
         [&latest.revision, &latest.compacted].map(|one| one.load(Relaxed).max(0).unsigned_abs());

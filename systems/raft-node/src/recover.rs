@@ -5,6 +5,9 @@
 //! in use, and the target directory must not exist. The source may also be a file from
 //! `etcdctl snapshot save`.
 //!
+//! Clients may have seen revisions that the source doesn't have. The new cluster therefore skips a billion
+//! revisions and compacts all earlier ones, so that a watcher gets an error instead of missing the rollback.
+//!
 //! The new node gets an ID that no old member had. A snapshot file doesn't list the members, so recovering
 //! from a file may reuse an ID. That is harmless, because the new cluster's name is random. To grow the
 //! cluster, add members with empty data directories.
@@ -16,15 +19,14 @@ use bytes::Bytes;
 use clap::Args as Flags;
 use kv::Store;
 use kv::auth::AuthStore;
-use node::{About, DraftFolder};
-use prost::Message;
+use node::{About, DraftFolder, default_quota};
 use raft::{Index, Membership, NodeId};
 use replica::Salvaged;
 use wal::{FolderDisk, FolderError, Identity};
 
 use crate::args::{BadArgs, host_and_port};
 use crate::members::{BadMembers, Members};
-use crate::saved::{self, BadFile};
+use crate::saved::{self, Backup, BadFile};
 
 /// The flags of `raft-node recover`.
 #[derive(Flags, Clone, Debug)]
@@ -44,28 +46,23 @@ pub struct Recover {
     /// Addresses that other members will use for the new node
     #[arg(long, value_name = "URL,…", value_delimiter = ',', default_value = "http://127.0.0.1:2380")]
     pub initial_advertise_peer_urls: Vec<String>,
+
+    /// Skip this many revisions and compact the history, because clients may have seen later revisions; with 0,
+    /// the history is kept, but watchers can miss writes and fencing tokens can repeat
+    #[arg(long, value_name = "COUNT", default_value_t = 1_000_000_000)]
+    #[arg(value_parser = clap::value_parser!(u64).range(..=1 << 60))]
+    pub bump_revision: u64,
+
+    /// Compact the history even with --bump-revision 0
+    #[arg(long)]
+    pub mark_compacted: bool,
 }
 
-/// What becomes of the revisions that clients have seen after the last one that is recovered.
-#[derive(Flags, Clone, Copy, Debug, Default)]
-pub(crate) struct Revisions {
-    /// Add this to the revision; choose more than the number of writes since the backup, such as 1000000000
-    #[arg(long, value_name = "COUNT", requires = "mark_compacted")]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..=1 << 60))]
-    bump_revision: Option<u64>,
-
-    /// Compact all revisions before the new one, so that watchers get an error instead of missing writes
-    #[arg(long, requires = "bump_revision")]
-    mark_compacted: bool,
-}
-
-impl Revisions {
-    pub(crate) fn warning(self) -> Option<&'static str> {
-        (!self.mark_compacted).then_some(
-            "the new cluster reuses revisions that clients may have seen, so watchers can miss writes and fencing \
-             tokens can repeat; to prevent that, recover with --bump-revision 1000000000 --mark-compacted",
-        )
-    }
+/// The data of the old cluster.
+struct Source {
+    identity: Identity,
+    salvaged: Salvaged<AuthStore>,
+    has_default_quota: bool,
 }
 
 /// Why a recovery failed.
@@ -143,17 +140,13 @@ impl RecoverError {
 /// # Errors
 /// See [`RecoverError`]. A failed recovery leaves no new directory behind.
 pub fn recover(flags: &Recover) -> Result<String, RecoverError> {
-    recover_with(flags, Revisions::default())
-}
-
-pub(crate) fn recover_with(flags: &Recover, revisions: Revisions) -> Result<String, RecoverError> {
     for url in &flags.initial_advertise_peer_urls {
         host_and_port("initial-advertise-peer-urls", url)?;
     }
     if let Some(directory) = flags.data_dir.as_ref().filter(|directory| directory.exists()) {
         return Err(RecoverError::DataDirExists(directory.display().to_string()));
     }
-    let (old, mut salvaged) =
+    let Source { identity: old, mut salvaged, has_default_quota } =
         if flags.from.is_dir() { read_directory(&flags.from)? } else { read_snapshot_file(&flags.from)? };
     let from = flags.from.display();
     let read = format!(
@@ -162,8 +155,8 @@ pub(crate) fn recover_with(flags: &Recover, revisions: Revisions) -> Result<Stri
         salvaged.machine.store().revision()
     );
     let Some(directory) = &flags.data_dir else { return Ok(read) };
-    if let Some(count) = revisions.bump_revision {
-        salvaged.machine.store_mut().skip_revisions(count);
+    if flags.bump_revision > 0 || flags.mark_compacted {
+        salvaged.machine.store_mut().skip_revisions(flags.bump_revision);
     }
     // Drop all login tokens, because they may have been revoked after the backup was taken.
     salvaged.machine.remove_tokens();
@@ -171,7 +164,7 @@ pub(crate) fn recover_with(flags: &Recover, revisions: Revisions) -> Result<Stri
     let name = flags.name.clone();
     let cluster = old.recovered(rand::random());
     let identity = Identity { cluster, name, node, members: Vec::new() };
-    write_directory(flags, &identity, &salvaged, directory)?;
+    write_directory(flags, &identity, &salvaged, has_default_quota, directory)?;
     Ok(format!("{read}\n{}", report(flags, &identity, &salvaged, directory)))
 }
 
@@ -179,6 +172,7 @@ fn write_directory(
     flags: &Recover,
     identity: &Identity,
     salvaged: &Salvaged<AuthStore>,
+    has_default_quota: bool,
     directory: &Path,
 ) -> Result<(), RecoverError> {
     let path = directory.display().to_string();
@@ -188,7 +182,7 @@ fn write_directory(
     let peer_urls = flags.initial_advertise_peer_urls.clone();
     let about = About { name, peer_urls, ..About::default() };
     let node = identity.node;
-    let members = Membership::of([node]).described(node, Bytes::from(about.encode_to_vec()));
+    let members = Membership::of([node]).described(node, default_quota::describe(&about, has_default_quota));
     let planted = salvaged.plant(identity, members, disk(draft.path())?);
     planted.map_err(|source| RecoverError::Write { path: path.clone(), source })?;
     draft.finish().map_err(io)
@@ -218,7 +212,7 @@ fn report(flags: &Recover, identity: &Identity, salvaged: &Salvaged<AuthStore>, 
     )
 }
 
-fn read_directory(directory: &Path) -> Result<(Identity, Salvaged<AuthStore>), RecoverError> {
+fn read_directory(directory: &Path) -> Result<Source, RecoverError> {
     let path = directory.display().to_string();
     let old = identity_in(directory)?.ok_or_else(|| RecoverError::NoData(path.clone()))?;
     let members = Members::parse(old.token(), &old.members.join(","))
@@ -233,16 +227,18 @@ fn read_directory(directory: &Path) -> Result<(Identity, Salvaged<AuthStore>), R
     if salvaged.last.index == Index(0) {
         return Err(RecoverError::EmptyLog(path));
     }
-    Ok((old, salvaged))
+    let has_default_quota = default_quota::is_published(&salvaged.members);
+    Ok(Source { identity: old, salvaged, has_default_quota })
 }
 
-fn read_snapshot_file(file: &Path) -> Result<(Identity, Salvaged<AuthStore>), RecoverError> {
+fn read_snapshot_file(file: &Path) -> Result<Source, RecoverError> {
     let path = file.display().to_string();
     let bytes = std::fs::read(file).map_err(|source| RecoverError::Io { path: path.clone(), source })?;
-    let read = saved::read_into(&Bytes::from(bytes), AuthStore::new(Store::new()));
-    let (cluster, store) = read.map_err(|source| RecoverError::BadFile { path, source })?;
+    let read = saved::read(&Bytes::from(bytes));
+    let Backup { cluster, state, has_default_quota } =
+        read.map_err(|source| RecoverError::BadFile { path, source })?;
     let identity = Identity { cluster, name: String::new(), node: NodeId(0), members: Vec::new() };
-    Ok((identity, Salvaged::from_state(store)))
+    Ok(Source { identity, salvaged: Salvaged::from_state(state), has_default_quota })
 }
 
 fn identity_in(directory: &Path) -> Result<Option<Identity>, RecoverError> {

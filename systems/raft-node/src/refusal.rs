@@ -33,7 +33,7 @@ pub use node::operators::refusal::{failed, stopped, unknown};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-/// The largest command that is accepted, in bytes: 1.5 MiB, as in etcd.
+/// The default for the largest command that is accepted, in bytes: 1.5 MiB, as in etcd.
 pub const MAX_REQUEST: usize = 1536 * 1024;
 
 /// Why a request is rejected before it reaches the replica. It had no effect.
@@ -54,7 +54,7 @@ pub enum Rejected {
     /// A transaction step is empty. The message matches etcd's.
     #[error("etcdserver: key not found")]
     EmptyStep,
-    /// The request is larger than [`MAX_REQUEST`].
+    /// The request is larger than `--max-request-bytes`.
     #[error("etcdserver: request is too large")]
     TooLarge,
     /// The client requested a token, but authentication is not enabled.

@@ -3,7 +3,9 @@
 //! ```text
 //! raft-node image 1\n   the magic string
 //! length, bytes         the cluster name, then each chunk of the store; a length has 4 bytes
-//! 0, zeros              a zero length, then padding to a multiple of 512 bytes
+//! 0                     a zero length
+//! 0 or 1                1 if the cluster has a default quota; files up to 0.1.6 have padding or nothing here
+//! zeros                 padding to a multiple of 512 bytes
 //! SHA-256               the checksum of all earlier bytes; etcdctl detects it from the file's length
 //! ```
 //!
@@ -11,8 +13,9 @@
 //! store and its users. As in etcd, members and sessions aren't included.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use kv::auth::AuthStore;
 use kv::{Frozen, Store};
-use raft::StateMachine;
+use raft::StateMachine as _;
 use raft::machine::Unreadable;
 use sha2::{Digest, Sha256};
 
@@ -39,19 +42,16 @@ pub struct Image {
     store: Frozen,
     sum: Sha256,
     written: usize,
+    has_default_quota: bool,
     done: bool,
 }
 
 impl Image {
     /// Starts a snapshot file of `store`, for the cluster named `cluster`.
-    pub fn new(cluster: &str, store: &Store) -> Image {
-        Image::from_frozen(cluster, store.freeze())
-    }
-
-    pub(crate) fn from_frozen(cluster: &str, store: Frozen) -> Image {
+    pub fn new(cluster: &str, store: Frozen, has_default_quota: bool) -> Image {
         let mut first = BytesMut::from(HEAD);
         put(cluster.as_bytes(), &mut first);
-        Image { first: Some(first), store, sum: Sha256::new(), written: 0, done: false }
+        Image { first: Some(first), store, sum: Sha256::new(), written: 0, has_default_quota, done: false }
     }
 
     fn add(&mut self, bytes: BytesMut) -> Piece {
@@ -63,6 +63,7 @@ impl Image {
     fn last(&mut self) -> Piece {
         let mut end = BytesMut::new();
         end.put_u32_le(0);
+        end.put_u8(self.has_default_quota.into());
         let short = (self.written + end.len()).next_multiple_of(BLOCK) - self.written;
         end.resize(short, 0);
         self.sum.update(&end);
@@ -109,16 +110,22 @@ pub enum BadFile {
     Unreadable(String),
 }
 
-/// Decodes a file from `etcdctl snapshot save`. Returns the cluster's name and the store.
-///
-/// # Errors
-/// The file has another format, is damaged, or contains users, which a [`Store`] can't hold.
-pub fn read(file: &Bytes) -> Result<(String, Store), BadFile> {
-    read_into(file, Store::new())
+/// The contents of a snapshot file.
+#[derive(PartialEq, Eq, Debug)]
+pub struct Backup {
+    /// The name of the cluster.
+    pub cluster: String,
+    /// The store and its users.
+    pub state: AuthStore,
+    /// True if the cluster has a [default quota](node::default_quota).
+    pub has_default_quota: bool,
 }
 
-/// Restores a state machine from a file. Returns the cluster's name and the state machine.
-pub(crate) fn read_into<M: StateMachine>(file: &Bytes, mut store: M) -> Result<(String, M), BadFile> {
+/// Decodes a file from `etcdctl snapshot save`.
+///
+/// # Errors
+/// The file has another format, or is damaged.
+pub fn read(file: &Bytes) -> Result<Backup, BadFile> {
     if !file.starts_with(HEAD) {
         return Err(BadFile::Foreign);
     }
@@ -129,8 +136,10 @@ pub(crate) fn read_into<M: StateMachine>(file: &Bytes, mut store: M) -> Result<(
     let mut pieces = Pieces(file.slice(HEAD.len()..body.len()));
     let cluster =
         pieces.next().and_then(|name| String::from_utf8(name.to_vec()).ok()).ok_or(BadFile::Damaged)?;
-    store.restore(&mut pieces).map_err(|Unreadable(why)| BadFile::Unreadable(why))?;
-    Ok((cluster, store))
+    let mut state = AuthStore::new(Store::new());
+    state.restore(&mut pieces).map_err(|Unreadable(why)| BadFile::Unreadable(why))?;
+    let has_default_quota = pieces.0.get(size_of::<u32>()) == Some(&1);
+    Ok(Backup { cluster, state, has_default_quota })
 }
 
 /// An iterator over length-prefixed chunks. It stops at the first zero length.
@@ -166,25 +175,27 @@ mod tests {
         store
     }
 
-    fn saved(store: &Store) -> Vec<u8> {
-        let pieces: Vec<Piece> = Image::new("c", store).collect();
+    fn saved(store: &Store, has_default_quota: bool) -> Vec<u8> {
+        let pieces: Vec<Piece> = Image::new("c", store.freeze(), has_default_quota).collect();
         assert_eq!(pieces.last().unwrap().remaining_bytes, 0);
         pieces.into_iter().flat_map(|piece| piece.blob).collect()
     }
 
     #[test]
     fn saved_file_is_read_back() {
-        for keys in [0, 1, 3000] {
+        for (keys, has_default_quota) in [(0, true), (1, false), (3000, true)] {
             let store = store(keys);
-            let file = saved(&store);
+            let file = saved(&store, has_default_quota);
             assert_eq!(file.len() % BLOCK, SUM, "what etcdctl looks for");
-            assert_eq!(read(&Bytes::from(file)), Ok(("c".to_owned(), store)));
+            let expected =
+                Backup { cluster: "c".to_owned(), state: AuthStore::new(store), has_default_quota };
+            assert_eq!(read(&Bytes::from(file)), Ok(expected));
         }
     }
 
     #[test]
     fn every_changed_or_missing_byte_is_detected() {
-        let file = saved(&store(3));
+        let file = saved(&store(3), true);
         for place in 0..file.len() {
             let mut changed = file.clone();
             changed[place] ^= 1;

@@ -36,16 +36,13 @@ use crate::leader::Led;
 use crate::metrics::Latest;
 use crate::outgoing::{self, MAX_RESPONSE_SIZE};
 use crate::place::{self, Misplaced, Place};
-use crate::refusal::{self, MAX_REQUEST};
+use crate::refusal;
 use crate::services::Services;
 use crate::space::{self, Shrinkage};
 use crate::tls::{self, Ports};
 use crate::upkeep;
 use crate::watches::Watches;
 
-/// The maximum size of an incoming message. As in etcd, it is 512 KiB above the command limit, so that most
-/// oversized requests get etcd's error instead of the gRPC library's.
-const MAX_MESSAGE: usize = MAX_REQUEST + 512 * 1024;
 /// The maximum number of concurrent requests per connection. The client queues any others.
 pub(crate) const MAX_STREAMS: u32 = 1024;
 /// The maximum number of requests per connection that may be cancelled before the node accepts them, for
@@ -140,14 +137,15 @@ pub(crate) async fn serve_secured(
     // Serve clients until the node is asked to stop or exits.
     let closing = CancellationToken::new();
     let services = Services {
-        api: Api::new(handle.clone(), own, ids)
-            .with_quota(latest, plan.quota)
+        api: Api::new(handle.clone(), own, ids, plan.limits)
+            .with_latest(latest)
             .with_auth(Arc::clone(&authenticator)),
         watches,
         timers: Arc::default(),
         calls: Arc::default(),
         election: plan.election.1,
         progress_every: plan.progress_every,
+        has_gateway: plan.has_gateway,
         closing: closing.clone(),
     };
     let extension: Arc<dyn Extension> = Arc::new(services.clone());
@@ -267,6 +265,7 @@ fn open(clients: Vec<Accept>, services: &Services, certificates_name_users: bool
     let Services { api, calls, closing, .. } = services;
     // Wrap the services in an `Arc`, because the layers are cloned for each request.
     let shared = Arc::new(services.clone());
+    let max_message = api.limits().message_bytes();
     let mut open = JoinSet::new();
     for listener in clients {
         let (_, health) = tonic_health::server::health_reporter();
@@ -286,12 +285,12 @@ fn open(clients: Vec<Accept>, services: &Services, certificates_name_users: bool
             .layer(layer_with(Arc::new(api.clone()), |library, api| Direct { library, api }))
             .add_service(health)
             .add_service(bounded_kv(api))
-            .add_service(WatchServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE))
-            .add_service(LeaseServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE))
-            .add_service(LockServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE))
-            .add_service(ElectionServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE))
-            .add_service(ClusterServer::new(api.operators().clone()).max_decoding_message_size(MAX_MESSAGE))
-            .add_service(MaintenanceServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE))
+            .add_service(WatchServer::new(services.clone()).max_decoding_message_size(max_message))
+            .add_service(LeaseServer::new(services.clone()).max_decoding_message_size(max_message))
+            .add_service(LockServer::new(services.clone()).max_decoding_message_size(max_message))
+            .add_service(ElectionServer::new(services.clone()).max_decoding_message_size(max_message))
+            .add_service(ClusterServer::new(api.operators().clone()).max_decoding_message_size(max_message))
+            .add_service(MaintenanceServer::new(api.clone()).max_decoding_message_size(max_message))
             .add_service(AuthServer::new(api.clone()).max_decoding_message_size(auth::MAX_MESSAGE));
         let calls = Arc::clone(calls);
         let incoming = listener.into_stream().map_ok(move |socket| {
@@ -310,7 +309,7 @@ fn layer_with<S, T, W>(state: Arc<T>, wrap: fn(S, Arc<T>) -> W) -> impl tower::L
 
 fn bounded_kv(api: &Api) -> KvServer<Api> {
     KvServer::new(api.clone())
-        .max_decoding_message_size(MAX_MESSAGE)
+        .max_decoding_message_size(api.limits().message_bytes())
         .max_encoding_message_size(MAX_RESPONSE_SIZE)
 }
 

@@ -79,12 +79,12 @@ proptest! {
     #[test]
     fn branch_is_rejected_if_two_writes_collide(steps in vec(write(), 2..6)) {
         let txn = Txn { success: steps, ..Txn::default() };
-        prop_assert_eq!(check::command(&Command::Txn(txn.clone())), expected(&txn));
+        prop_assert_eq!(check::command(&Command::Txn(txn.clone()), check::MAX_OPS), expected(&txn));
     }
 
     #[test]
     fn txn_is_rejected_if_an_execution_writes_a_key_twice(txn in txn()) {
-        prop_assert_eq!(check::command(&Command::Txn(txn.clone())), expected(&txn));
+        prop_assert_eq!(check::command(&Command::Txn(txn.clone()), check::MAX_OPS), expected(&txn));
     }
 }
 
@@ -115,23 +115,23 @@ fn empty_key_is_rejected_everywhere() {
         Command::DeleteRange(DeleteRange { keys: Keys::From(Bytes::new()), previous: false }),
     ];
     for command in hidden {
-        assert_eq!(check::command(&command), Err(Refusal::EmptyKey), "{command:?}");
+        assert_eq!(check::command(&command, check::MAX_OPS), Err(Refusal::EmptyKey), "{command:?}");
     }
 }
 
 #[test]
 fn nested_txns_share_the_limit_of_128_ops() {
     let reads = |count| vec![Step::Range(Range::of(Keys::One(Bytes::from_static(b"a")))); count];
-    assert_eq!(check::command(&success(reads(128))), Ok(()));
-    assert_eq!(check::command(&success(reads(129))), Err(Refusal::TooManyOps));
+    assert_eq!(check::command(&success(reads(128)), check::MAX_OPS), Ok(()));
+    assert_eq!(check::command(&success(reads(129)), check::MAX_OPS), Err(Refusal::TooManyOps));
 
     let nested = |outer: usize, inner: usize| {
         let mut steps = reads(outer - 1);
         steps.push(Step::Txn(Txn { failure: reads(inner), ..Txn::default() }));
         success(steps)
     };
-    assert_eq!(check::command(&nested(64, 64)), Ok(()));
-    assert_eq!(check::command(&nested(64, 65)), Err(Refusal::TooManyOps));
+    assert_eq!(check::command(&nested(64, 64), check::MAX_OPS), Ok(()));
+    assert_eq!(check::command(&nested(64, 65), check::MAX_OPS), Err(Refusal::TooManyOps));
 }
 
 #[test]
@@ -139,8 +139,14 @@ fn deletes_may_overlap_but_not_with_a_put() {
     let delete = |from: &'static str, to: &'static str| {
         Step::DeleteRange(DeleteRange { keys: Keys::Between(from.into(), to.into()), previous: false })
     };
-    assert_eq!(check::command(&success(vec![delete("a", "c"), delete("b", "d")])), Ok(()));
-    assert_eq!(check::command(&success(vec![delete("a", "c"), put_of("c")])), Ok(()));
-    assert_eq!(check::command(&success(vec![delete("a", "c"), put_of("b")])), Err(Refusal::DuplicateKey));
-    assert_eq!(check::command(&success(vec![put_of("b"), delete("a", "c")])), Err(Refusal::DuplicateKey));
+    assert_eq!(check::command(&success(vec![delete("a", "c"), delete("b", "d")]), check::MAX_OPS), Ok(()));
+    assert_eq!(check::command(&success(vec![delete("a", "c"), put_of("c")]), check::MAX_OPS), Ok(()));
+    assert_eq!(
+        check::command(&success(vec![delete("a", "c"), put_of("b")]), check::MAX_OPS),
+        Err(Refusal::DuplicateKey)
+    );
+    assert_eq!(
+        check::command(&success(vec![put_of("b"), delete("a", "c")]), check::MAX_OPS),
+        Err(Refusal::DuplicateKey)
+    );
 }

@@ -157,10 +157,10 @@ pub(crate) fn ask() -> impl Strategy<Value = Ask> {
     ];
     prop_oneof![
         2 => command().prop_filter_map("rejected by check", |command| {
-            check::command(&command).is_ok().then_some(Ask::Do(command))
+            check::command(&command, check::MAX_OPS).is_ok().then_some(Ask::Do(command))
         }),
         1 => look.prop_filter_map("writes, or rejected by check", |query| {
-            query.filter(|query| check::query(query).is_ok()).map(Ask::Look)
+            query.filter(|query| check::query(query, check::MAX_OPS).is_ok()).map(Ask::Look)
         }),
     ]
 }

@@ -67,6 +67,12 @@ impl Process {
         for variable in UNSET {
             command.env_remove(variable);
         }
+        // `raft-node` reads its flags from these variables, which could give all nodes the same name or address.
+        for (variable, _) in
+            std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"ETCD_"))
+        {
+            command.env_remove(variable);
+        }
         command.stdin(Stdio::null()).stdout(output.try_clone().map_err(failure)?).stderr(output);
         // Give the node its own process group, so that Ctrl-C reaches only the `cluster` command, which then
         // stops the nodes itself.

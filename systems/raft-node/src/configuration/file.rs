@@ -83,6 +83,7 @@ fn flag_in_section(prefix: &str, key: &str) -> Option<String> {
     match key {
         "cert-file" | "key-file" | "client-cert-auth" | "trusted-ca-file" | "auto-tls"
         | "client-cert-file" | "client-key-file" => Some(format!("{prefix}{key}")),
+        "skip-client-san-verification" => Some(format!("peer-{key}")),
         "crl-file" => Some(format!("{side}{key}")),
         "allowed-hostname" => Some(format!("{side}cert-{key}")),
         "allowed-cn" if !prefix.is_empty() => Some(format!("{side}cert-{key}")),

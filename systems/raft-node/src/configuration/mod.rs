@@ -1,25 +1,29 @@
-//! Reads a configuration that was written for etcd: its flags, its `ETCD_*` variables and its YAML file, in
-//! this order of precedence.
+//! Reads a configuration that was written for etcd: its flags, its `ETCD_*` variables and its YAML file.
 //!
-//! A setting takes effect if this server has a flag with the same name. Other settings are ignored with a
-//! warning. If ignoring a setting would weaken durability or security, it is an error instead.
+//! A setting takes effect if this server has a flag with the same name. Other settings are rejected, or
+//! ignored with a warning if they are harmless.
+//!
+//! As in etcd, a variable must not contradict a flag, and a file replaces the variables. Unlike in etcd, flags
+//! override the file. With `--etcd-env`, all three sources are combined: flags override variables, which
+//! override the file.
 
 mod file;
 mod unsupported;
 mod values;
+mod variables;
 mod yaml;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{ArgMatches, Command};
+use clap::{Arg, ArgMatches, Command};
 use node::settings::{flag_named, is_given, name_in};
 
 use crate::args::{Args, MIN_HEARTBEATS};
 
-const PREFIX: &str = "ETCD_";
 /// etcd's default election timeout, in milliseconds.
 const ETCD_ELECTION_TIMEOUT: u64 = 1000;
 
@@ -27,11 +31,11 @@ const ETCD_ELECTION_TIMEOUT: u64 = 1000;
 #[derive(clap::Args)]
 #[command(next_help_heading = "etcd configuration")]
 pub(crate) struct Sources {
-    /// Read settings from this etcd YAML file; flags and environment variables take precedence
+    /// Read settings from this etcd YAML file instead of the environment; flags take precedence
     #[arg(long, value_name = "FILE")]
     config_file: Option<PathBuf>,
 
-    /// Read settings from etcd's environment variables, such as `ETCD_NAME`; flags take precedence
+    /// Let flags override environment variables, and let the variables override --config-file
     #[arg(long)]
     etcd_env: bool,
 }
@@ -59,8 +63,7 @@ pub(crate) struct Configuration {
     pub(crate) warnings: Vec<String>,
 }
 
-/// Merges a command line with the `ETCD_*` variables and the configuration file, if the command line enables
-/// them.
+/// Merges a command line with the `ETCD_*` variables and the configuration file.
 pub(crate) fn resolve(
     command: &Command,
     mut arguments: Vec<OsString>,
@@ -71,27 +74,14 @@ pub(crate) fn resolve(
         return Ok(Configuration { arguments, warnings });
     }
     let mut settings = take_unsupported(&mut arguments);
-    // Return early for a subcommand or `--help`, which need no configuration. Do the same for invalid
-    // arguments, because the caller parses them again and reports the error.
-    let matches = command.clone().try_get_matches_from(&arguments).ok();
+    // Return early for a subcommand or `--help`, which need no configuration. Ignore invalid arguments, because
+    // a flag may require a setting from another source. The caller parses the result and reports any errors.
+    let matches = command.clone().ignore_errors(true).try_get_matches_from(&arguments).ok();
     let Some(matches) = matches.filter(|matches| matches.subcommand().is_none()) else {
         return Ok(Configuration { arguments, warnings });
     };
-    let Sources { config_file, etcd_env } =
-        clap::FromArgMatches::from_arg_matches(&matches).map_err(|why: clap::Error| why.to_string())?;
-
-    let variables: Vec<Setting> = environment.filter_map(setting_of_variable).collect();
-    if etcd_env {
-        settings.extend(variables);
-    } else if !variables.is_empty() {
-        let names: Vec<String> = variables.into_iter().map(|setting| setting.origin).collect();
-        warnings.push(format!("without --etcd-env, these variables are ignored: {}", names.join(", ")));
-    }
-    let named_by_variable = settings.iter().find(|setting| setting.name == "config-file");
-    if let Some(path) = config_file.or(named_by_variable.map(|setting| PathBuf::from(&setting.value))) {
-        settings.extend(file::read(&path, &mut warnings)?);
-    }
-
+    let variables = variables::read(command, environment, &mut warnings)?;
+    settings.extend(read_sources(&matches, variables, &mut warnings)?);
     for setting in &mut settings {
         setting.value = values::translate(setting);
     }
@@ -99,15 +89,21 @@ pub(crate) fn resolve(
 
     let mut seen = BTreeSet::new();
     let mut ignored = Vec::new();
+    let mut added = Vec::new();
     let is_set = |setting: &Setting| !setting.value.is_empty();
     for setting in settings.into_iter().filter(is_set).filter(|setting| seen.insert(setting.name.clone())) {
-        match flag_named(command, &setting.name) {
+        match find_flag(command, &setting.name) {
             // Skip a setting that is also on the command line, which takes precedence. Never skip `auto-tls`
             // or `peer-auto-tls`: they are aliases of a single flag here, so giving either would hide the
             // other.
-            Some(flag) if is_given(flag, &arguments) && !setting.name.ends_with("auto-tls") => {}
-            Some(_) => arguments.push(format!("--{}={}", setting.name, setting.value).into()),
-            None => ignored.extend(unsupported::check(&setting)?),
+            Some(flag) if is_given(flag, &arguments) && !setting.name.ends_with("auto-tls") => {
+                check_conflict(flag, &setting, &matches)?;
+            }
+            Some(flag) => added.extend(to_argument(command, flag, &setting)?),
+            None => {
+                check_spelling(command, &setting)?;
+                ignored.extend(unsupported::check(&setting)?);
+            }
         }
     }
     if !ignored.is_empty() {
@@ -116,34 +112,115 @@ pub(crate) fn resolve(
             ignored.join(", ")
         ));
     }
+    arguments.extend(added);
     Ok(Configuration { arguments, warnings })
 }
 
-fn setting_of_variable((name, value): (OsString, OsString)) -> Option<Setting> {
-    let origin = name.into_string().ok()?;
-    let name = origin.strip_prefix(PREFIX)?.to_ascii_lowercase().replace('_', "-");
-    Some(Setting { name, value: value.to_string_lossy().into_owned(), origin, source: Source::Variable })
+/// Finds a flag by its name, whether or not it takes a value.
+fn find_flag<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
+    flag_named(command, name).or_else(|| command.get_arguments().find(|flag| flag.get_long() == Some(name)))
 }
 
-/// Fails if an upgrade would silently switch the node to a different data directory. Releases up to 0.1.4
-/// ignored keys with capital letters, such as `Data-Dir` or `Name`, and kept the data in the default
-/// directory instead.
+/// Returns true if this server or etcd has a flag with this name.
+fn is_known(command: &Command, name: &str) -> bool {
+    find_flag(command, name).is_some() || unsupported::is_flag_of_etcd(name)
+}
+
+/// Returns true if the command line has `--etcd-env`.
+fn combines_sources(matches: &ArgMatches) -> bool {
+    matches.get_one("etcd_env") == Some(&true)
+}
+
+/// Returns the settings of the variables and the file that apply, in order of precedence.
+fn read_sources(
+    matches: &ArgMatches,
+    mut variables: Vec<Setting>,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<Setting>, String> {
+    let variable = variables.extract_if(.., |setting| setting.name == "config-file").next();
+    let flag = matches.get_one::<PathBuf>("config_file").cloned();
+    let Some(path) = flag.or(variable.map(|setting| setting.value.into())) else { return Ok(variables) };
+    if !combines_sources(matches) && !variables.is_empty() {
+        let names: Vec<String> = variables.drain(..).map(|setting| setting.origin).collect();
+        warnings.push(format!(
+            "as in etcd, a configuration file replaces these variables, unless you pass --etcd-env: {}",
+            names.join(", ")
+        ));
+    }
+    variables.extend(file::read(&path, warnings)?);
+    Ok(variables)
+}
+
+/// Fails if a variable contradicts the flag that the command line has for the same setting.
+fn check_conflict(flag: &Arg, setting: &Setting, matches: &ArgMatches) -> Result<(), String> {
+    if setting.source != Source::Variable || combines_sources(matches) {
+        return Ok(());
+    }
+    let values = matches.get_raw(flag.get_id().as_str()).into_iter().flatten();
+    if values.collect::<Vec<_>>().join(",".as_ref()) == *setting.value {
+        return Ok(());
+    }
+    let Setting { name, origin, .. } = setting;
+    Err(format!(
+        "{origin} and --{name} have different values\n  hint: remove one of them, or pass --etcd-env to let flags \
+         override variables"
+    ))
+}
+
+/// Fails if a key of the file would be a setting if it had dashes instead of underscores.
+fn check_spelling(command: &Command, Setting { name, origin, .. }: &Setting) -> Result<(), String> {
+    let dashed = name.replace('_', "-");
+    if dashed != *name && is_known(command, &dashed) {
+        return Err(format!("unknown key `{origin}`\n  hint: did you mean `{dashed}`?"));
+    }
+    Ok(())
+}
+
+/// Converts a setting to an argument. Returns `None` for a switch that is off.
+fn to_argument(command: &Command, flag: &Arg, setting: &Setting) -> Result<Option<OsString>, String> {
+    let Setting { name, value, origin, .. } = setting;
+    if !flag.get_action().takes_values() {
+        let is_on = values::boolean(value).ok_or_else(|| format!("{origin}: must be true or false"))?;
+        return Ok(is_on.then(|| format!("--{name}").into()));
+    }
+    // Check the value now, so that the error can name the variable or key.
+    let argument = format!("--{name}={value}");
+    match command.clone().try_get_matches_from([command.get_name(), &argument]) {
+        Err(error) if matches!(error.kind(), ErrorKind::InvalidValue | ErrorKind::ValueValidation) => {
+            Err(format!("{origin}: {}", error.to_string().trim_start_matches("error: ").trim_end()))
+        }
+        _ => Ok(Some(argument.into())),
+    }
+}
+
+/// Fails if an upgrade would silently switch the node to a different data directory. Earlier releases ignored
+/// some settings, and kept the data in the default directory instead. Up to 0.1.4, these were keys with capital
+/// letters, such as `Data-Dir`. Up to 0.1.6, they were all variables, unless the node had `--etcd-env`.
 fn protect_existing_data(settings: &[Setting], matches: &ArgMatches) -> Result<(), String> {
-    let was_ignored = |setting: &Setting| setting.source == Source::File && setting.origin != setting.name;
-    let old = data_dir(matches, settings.iter().filter(|setting| !was_ignored(setting)));
+    let has_data = |directory: &Path| directory.join(wal::Identity::FILE).exists();
     let new = data_dir(matches, settings.iter());
+    let ignored_variables = !combines_sources(matches) && !has_data(&new);
+    let was_ignored = |setting: &Setting| match setting.source {
+        Source::Flag => false,
+        Source::Variable => ignored_variables,
+        // Without the flag, `ETCD_CONFIG_FILE` has named the file.
+        Source::File => {
+            setting.origin != setting.name || ignored_variables && !matches.contains_id("config_file")
+        }
+    };
+    let old = data_dir(matches, settings.iter().filter(|setting| !was_ignored(setting)));
     let is_same = old.canonicalize().ok() == new.canonicalize().ok();
-    if is_same || !old.join(wal::Identity::FILE).exists() {
+    if is_same || !has_data(&old) {
         return Ok(());
     }
 
     let find = |name| settings.iter().find(|setting| setting.name == name && was_ignored(setting));
-    let Some(Setting { name, origin, .. }) = find("data-dir").or_else(|| find("name")) else { return Ok(()) };
+    let Some(Setting { origin, .. }) = find("data-dir").or_else(|| find("name")) else { return Ok(()) };
     let old = old.display();
     let new = new.display();
     Err(format!(
-        "the key `{origin}` selects the data directory {new}, but earlier releases ignored that key, and {old} \
-         contains data\n  hint: to keep using that data, remove the key `{origin}`; to use {new}, spell the key `{name}`"
+        "`{origin}` selects the data directory {new}, but earlier releases ignored that setting, and {old} contains \
+         data\n  hint: to keep using that data, remove `{origin}`; to use {new}, move {old} away"
     ))
 }
 
@@ -246,10 +323,89 @@ mod tests {
         assert_eq!((&flags[..], &warnings[..]), ("--name a --etcd-env --data-dir=b --snapshot-count=5", ""));
     }
 
+    /// Like `resolved`, but without a file.
+    fn without_file(flags: &str, variables: &[(&str, &str)]) -> Result<(String, String), String> {
+        let arguments =
+            ["raft-node"].into_iter().chain(flags.split_whitespace()).map(OsString::from).collect();
+        let variables = variables.iter().map(|(name, value)| (name.into(), value.into()));
+        let command =
+            crate::command().arg(Arg::new("switch").long("switch").action(clap::ArgAction::SetTrue));
+        let Configuration { arguments, warnings } = resolve(&command, arguments, variables)?;
+        Ok((arguments[1..].join(" ".as_ref()).into_string().unwrap(), warnings.join("\n")))
+    }
+
     #[test]
-    fn variables_need_their_flag() {
-        let (flags, warnings) = resolved("", &[("ETCD_DATA_DIR", "/elsewhere")], "").unwrap();
-        assert!(flags.is_empty() && warnings.ends_with("ignored: ETCD_DATA_DIR"), "{flags} {warnings}");
+    fn variables_become_flags() {
+        for (flags, variable, expected) in [
+            ("", ("ETCD_INITIAL_CLUSTER_STATE", "existing"), "--initial-cluster-state=existing"),
+            ("", ("ETCD_PEER_PASSWORD_FILE", "p"), "--peer-password-file=p"),
+            ("", ("ETCD_CLIENT_CERT_AUTH", "T"), "--client-cert-auth=true"),
+            ("", ("ETCD_QUOTA_BACKEND_BYTES", "-1"), "--quota-backend-bytes=-1"),
+            ("", ("ETCD_SWITCH", "1"), "--switch"),
+            ("", ("ETCD_SWITCH", "false"), ""),
+            ("", ("ETCD_DATA_DIR", ""), ""),
+            ("--name a", ("ETCD_NAME", "a"), "--name a"),
+            ("--client-cert-auth", ("ETCD_CLIENT_CERT_AUTH", "1"), "--client-cert-auth"),
+            ("--client-crl-file c", ("ETCD_TRUSTED_CA_FILE", "t"), "--client-crl-file c --trusted-ca-file=t"),
+        ] {
+            assert_eq!(
+                without_file(flags, &[variable]),
+                Ok((expected.to_owned(), String::new())),
+                "{variable:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn variable_that_cannot_be_applied_is_named() {
+        for (flags, variable) in [
+            ("--name a", ("ETCD_NAME", "b")),
+            ("--client-cert-auth=false", ("ETCD_CLIENT_CERT_AUTH", "true")),
+            ("", ("ETCD_SNAPSHOT_COUNT", "many")),
+            ("", ("ETCD_SWITCH", "maybe")),
+            ("", ("ETCD_DISCOVERY_SRV", "example.com")),
+            ("", ("ETCD_FORCE_NEW_CLUSTER", "1")),
+        ] {
+            assert!(without_file(flags, &[variable]).unwrap_err().starts_with(variable.0), "{variable:?}");
+        }
+    }
+
+    #[test]
+    fn unknown_variable_causes_a_warning() {
+        for name in ["ETCD_SERVICE_HOST", "ETCD_PORT", "ETCD_DISCOVERY_PORT", "ETCD_VERSION", "ETCD_name"] {
+            let (flags, warnings) = without_file("", &[(name, "x"), ("ETCDCTL_API", "3")]).unwrap();
+            assert!(flags.is_empty() && warnings.ends_with(&format!("no effect: {name}")), "{warnings}");
+        }
+    }
+
+    #[test]
+    fn file_replaces_the_variables() {
+        let (flags, warnings) = resolved("", &[("ETCD_DATA_DIR", "elsewhere")], "name: a").unwrap();
+        assert!(flags == "--name=a" && warnings.ends_with(": ETCD_DATA_DIR"), "{flags} {warnings}");
+
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "name: a").unwrap();
+        let variables = [("ETCD_NAME", "b"), ("ETCD_CONFIG_FILE", file.path().to_str().unwrap())];
+        assert_eq!(without_file("", &variables).unwrap().0, "--name=a");
+    }
+
+    #[test]
+    fn variable_does_not_abandon_data() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name| directory.path().join(name).display().to_string();
+        let add_data = |name| {
+            std::fs::create_dir(path(name)).unwrap();
+            std::fs::write(Path::new(&path(name)).join(wal::Identity::FILE), "").unwrap();
+        };
+        add_data("a.raft");
+        std::fs::write(path("etcd.yml"), format!("data-dir: {}", path("new"))).unwrap();
+        let flags = format!("--name {}", path("a"));
+        for variable in [("ETCD_DATA_DIR", &path("new")[..]), ("ETCD_CONFIG_FILE", &path("etcd.yml"))] {
+            assert!(without_file(&flags, &[variable]).unwrap_err().contains("a.raft contains data"));
+            assert!(without_file(&format!("{flags} --etcd-env"), &[variable]).is_ok());
+        }
+        add_data("new");
+        assert!(without_file(&flags, &[("ETCD_DATA_DIR", &path("new"))]).is_ok());
     }
 
     #[test]
@@ -338,10 +494,38 @@ mod tests {
 
     #[test]
     fn setting_that_is_unsafe_to_ignore_is_rejected() {
-        for file in ["discovery-srv: example.com", "host-whitelist: a", "client-transport-security: {x: y}"] {
+        for setting in [
+            "discovery-srv=example.com",
+            "proxy=on",
+            "host-whitelist=a",
+            "cors=https://example.com",
+            "auth-token=jwt",
+            "bcrypt-cost=12",
+            "wal-dir=wal",
+            "force-new-cluster=true",
+            "listen-client-http-urls=http://127.0.0.1:1",
+            "experimental-corrupt-check-time=5m",
+            "experimental-enable-lease-checkpoint=true",
+            "feature-gates=InitialCorruptCheck=true,CompactHashCheck=true",
+        ] {
+            let (name, value) = setting.split_once('=').unwrap();
+            let variable = format!("ETCD_{}", name.to_uppercase().replace('-', "_"));
+            for result in [
+                without_file(&format!("--{setting}"), &[]),
+                without_file("", &[(&variable, value)]),
+                resolved("", &[], &format!("{name}: {value}")),
+            ] {
+                assert!(result.unwrap_err().contains("is not supported"), "{setting}");
+            }
+        }
+        for file in ["client-transport-security: {x: y}", "discovery-config: {token: t}", "data_dir: d"] {
             assert!(resolved("", &[], file).is_err(), "{file}");
         }
-        assert!(resolved("", &[], "host-whitelist: '*'\nproxy: 'off'\nforce-new-cluster: false").is_ok());
+        let defaults =
+            "host-whitelist: '*'\nproxy: 'off'\nforce-new-cluster: false\nwal-dir:\nbcrypt-cost: 10";
+        assert_eq!(resolved("", &[], defaults), Ok((String::new(), String::new())));
+        let kubeadm = "--experimental-initial-corrupt-check=true --feature-gates=InitialCorruptCheck=true";
+        assert!(without_file(kubeadm, &[]).is_ok());
         assert!(resolved("", &[], "name: [").unwrap_err().contains("etcd.yml"));
     }
 

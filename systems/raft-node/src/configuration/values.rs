@@ -5,10 +5,12 @@ use std::time::Duration;
 use super::{Setting, Source};
 
 const BOOLEANS: [&str; 5] =
-    ["auto-tls", "peer-auto-tls", "client-cert-auth", "peer-client-cert-auth", "force-new-cluster"];
-const INTEGERS: [&str; 5] = [
+    ["auto-tls", "peer-auto-tls", "client-cert-auth", "peer-client-cert-auth", "enable-grpc-gateway"];
+const INTEGERS: [&str; 7] = [
     "election-timeout",
     "heartbeat-interval",
+    "max-request-bytes",
+    "max-txn-ops",
     "quota-backend-bytes",
     "snapshot-catchup-entries",
     "snapshot-count",
@@ -43,7 +45,7 @@ fn log_level(value: &str) -> Option<String> {
 }
 
 /// Parses a boolean in YAML 1.1 syntax (for etcd's file) or Go syntax (for its flags and variables).
-fn boolean(value: &str) -> Option<bool> {
+pub(super) fn boolean(value: &str) -> Option<bool> {
     match value.to_ascii_lowercase().as_str() {
         "true" | "t" | "yes" | "y" | "on" | "1" => Some(true),
         "false" | "f" | "no" | "n" | "off" | "0" => Some(false),

@@ -36,8 +36,6 @@ use crate::{metrics, probes};
 type Request = http::Request<Body>;
 type Response = http::Response<Body>;
 
-/// The maximum size of a JSON request in bytes. It fits the largest message, with base64 and field names.
-const MAX_JSON_BYTES: usize = 4 << 20;
 /// The size of a gRPC message's prefix, which holds a compression flag and the length.
 const HEAD: usize = 5;
 
@@ -118,15 +116,15 @@ where
         }
         let grpc = self.0.clone();
         let page = page(&self.1, &request);
-        let api = self.1.api.clone();
+        let services = Arc::clone(&self.1);
         let uri = request.uri().clone();
         let answer = async move {
             if let Some(page) = page {
                 return page;
             }
-            match probes::page(&api, &uri).await {
+            match probes::page(&services.api, &uri).await {
                 Some((code, kind, body)) => respond(code, kind, Body::new(body)),
-                None => translate(grpc, request).await.unwrap_or_else(|error| failure(&error)),
+                None => translate(&services, grpc, request).await.unwrap_or_else(|error| failure(&error)),
             }
         };
         Either::Right(answer.map(Ok).boxed())
@@ -186,15 +184,21 @@ fn method_at(path: &str) -> Option<&'static schema::Method> {
 }
 
 async fn translate(
+    services: &Services,
     grpc: impl Service<Request, Response = Response, Error = Infallible>,
     request: Request,
 ) -> Result<Response, Status> {
+    if !services.has_gateway {
+        return Err(Status::not_found("the JSON API is turned off by --enable-grpc-gateway=false"));
+    }
     let (head, body) = request.into_parts();
     let method = method_at(head.uri.path()).filter(|_| head.method == Method::POST).ok_or_else(|| {
         Status::not_found(format!("raft-node does not support {} {}", head.method, head.uri.path()))
     })?;
-    let body =
-        Limited::new(body, MAX_JSON_BYTES).collect().await.map_err(|_| crate::refusal::Rejected::TooLarge)?;
+    let body = Limited::new(body, services.api.limits().json_bytes())
+        .collect()
+        .await
+        .map_err(|_| crate::refusal::Rejected::TooLarge)?;
     let body = body.to_bytes();
     let body = compute(body.len(), move || messages(method.request, &body)).await?;
     let mut call = Request::new(Body::new(Full::new(body)));

@@ -68,7 +68,7 @@ impl Maintenance for Api {
             format!("memberID:{} alarm:{} ", one.member_id, one.alarm().as_str_name())
         };
         let errors = alarms.iter().map(text).collect();
-        let db_size_quota = self.quota().cast_signed();
+        let db_size_quota = self.quota().unwrap_or(0).cast_signed();
         Ok(Response::new(pb::StatusResponse {
             errors,
             db_size_quota,
@@ -145,7 +145,8 @@ impl Maintenance for Api {
         let frozen = self.handle().inspect(|state| (state.freeze(), state.store().revision())).await;
         let (frozen, revision) = frozen.ok_or_else(refusal::stopped)?;
         let header = self.header(revision);
-        let image = saved::Image::from_frozen(self.operators().ids().name(), frozen);
+        let image =
+            saved::Image::new(self.operators().ids().name(), frozen, self.handle().has_default_quota());
         let pieces = futures_util::stream::iter(image).map(move |piece| {
             let saved::Piece { blob, remaining_bytes } = piece;
             let version = VERSION.to_owned();

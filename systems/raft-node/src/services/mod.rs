@@ -41,6 +41,8 @@ pub(crate) struct Services {
     pub(crate) election: Duration,
     /// The interval between watch progress notifications.
     pub(crate) progress_every: Duration,
+    /// True if the client port serves the API as JSON too.
+    pub(crate) has_gateway: bool,
     /// Cancelled when the server stops.
     pub(crate) closing: CancellationToken,
 }

@@ -372,6 +372,26 @@ async fn quota_stops_writes_until_compaction_and_disarming() {
 }
 
 #[tokio::test]
+async fn request_limits_follow_their_flags() {
+    let mut cluster = Cluster::new(1);
+    cluster.nodes[0].add_flag("--max-request-bytes", "3000000");
+    cluster.nodes[0].add_flag("--max-txn-ops", "200");
+    let cluster = cluster.started().await;
+    let mut kv = cluster.nodes[0].kv();
+
+    let long = |length| pb::PutRequest { value: vec![0; length].into(), ..put("a", "") };
+    kv.put(long(2_900_000)).await.unwrap();
+    assert_eq!(error(kv.put(long(3_000_000)).await).1, "etcdserver: request is too large");
+
+    let reads = |count| pb::TxnRequest {
+        success: vec![op(Op::RequestRange(range("b"))); count],
+        ..Default::default()
+    };
+    kv.txn(reads(200)).await.unwrap();
+    assert_eq!(error(kv.txn(reads(201)).await).1, "etcdserver: too many operations in txn request");
+}
+
+#[tokio::test]
 async fn history_is_compacted_automatically() {
     let mut cluster = Cluster::new(1);
     let node = &mut cluster.nodes[0];

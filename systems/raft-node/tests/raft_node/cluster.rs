@@ -3,7 +3,7 @@
 //! On a busy machine a leader can be deposed at any time, and calls then fail. A test either repeats its
 //! calls, or uses [`Cluster::steady`].
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -29,6 +29,15 @@ const STEADY: Duration = Duration::from_secs(5);
 /// Returns the path of the binary under test. Set `RAFT_NODE` to test a different build.
 pub(crate) fn program() -> OsString {
     std::env::var_os("RAFT_NODE").unwrap_or_else(|| env!("CARGO_BIN_EXE_raft-node").into())
+}
+
+/// Returns a command that doesn't inherit the `ETCD_*` variables, from which a node would read more flags.
+pub(crate) fn isolated(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"ETCD_")) {
+        command.env_remove(name);
+    }
+    command
 }
 
 /// One node: its flags, and its process while it runs.
@@ -68,7 +77,7 @@ impl Node {
 
     /// Returns the command that starts the node.
     pub(crate) fn command(&self) -> Command {
-        let mut command = Command::new(program());
+        let mut command = isolated(program());
         command.args(&self.flags);
         command
     }
@@ -96,7 +105,7 @@ impl Node {
 
     /// Returns a command that runs a shell script. In the script, `"$0" "$@"` starts the node.
     pub(crate) fn script(&self, script: &str) -> Command {
-        let mut command = Command::new("sh");
+        let mut command = isolated("sh");
         command.args(["-c", script]).arg(program()).args(&self.flags);
         command
     }
@@ -114,7 +123,7 @@ impl Node {
         let place = place.display();
         let mount = format!("mkdir -p {place} && mount -t tmpfs -o size={size} tmpfs {place}");
         let shell = self.script(&format!("{mount} && {{ {script}; }}"));
-        let mut command = Command::new("unshare");
+        let mut command = isolated("unshare");
         command.args(namespace).arg(shell.get_program()).args(shell.get_args());
         Some(command)
     }
@@ -251,13 +260,14 @@ impl Cluster {
         self
     }
 
-    /// Starts all nodes, and waits until every node knows a leader.
+    /// Starts all nodes, and waits until every node has caught up with a leader.
     pub(crate) async fn started(mut self) -> Cluster {
         for node in &mut self.nodes {
             node.start();
         }
         for node in &self.nodes {
-            node.leader().await;
+            let request = pb::MemberListRequest { linearizable: true };
+            eventually("it has caught up", || async { node.members().member_list(request).await.ok() }).await;
         }
         self
     }

@@ -89,3 +89,18 @@ async fn node_without_a_quorum_is_live_but_not_ready() {
         }
     }
 }
+
+#[tokio::test]
+async fn gateway_can_be_turned_off() {
+    let mut cluster = Cluster::new(1);
+    cluster.nodes[0].add_flag("--enable-grpc-gateway", "false");
+    let cluster = cluster.started().await;
+    let node = &cluster.nodes[0];
+    assert_response(
+        Request::new(&node.client_url, "POST /v3/kv/put").body(r#"{"key":"YQ=="}"#),
+        "404 Not Found",
+    )
+    .await;
+    assert_response(Request::new(&node.client_url, "GET /livez"), "200 OK").await;
+    assert_eq!(crate::api::read(node, "a").await, None);
+}

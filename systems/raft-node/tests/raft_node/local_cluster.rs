@@ -29,6 +29,8 @@ struct Local {
 fn cluster_command(scratch: &Path, flags: &[&str]) -> Command {
     let mut command = Command::new(program());
     command.args(["cluster", "--port", "0"]).args(flags).current_dir(scratch).env("TMPDIR", scratch);
+    // The nodes would exit if they inherited this variable.
+    command.env("ETCD_NAME", "other");
     command
 }
 

@@ -404,8 +404,8 @@ async fn members_have_equal_hashes_and_a_snapshot_is_readable() {
     while let Some(piece) = pieces.message().await.unwrap() {
         file.extend(piece.blob);
     }
-    let (name, store) = saved::read(&Bytes::from(file)).unwrap();
-    assert_eq!((&name[..], store.revision().0), ("test", revision + 1));
+    let backup = saved::read(&Bytes::from(file)).unwrap();
+    assert_eq!((&backup.cluster[..], backup.state.store().revision().0), ("test", revision + 1));
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@ use wire::etcdserverpb as pb;
 use crate::cluster::{Cluster, Node};
 use crate::fixtures::wait::eventually;
 use crate::lifecycle::{put, put_with_retry, usage_error, value, value_with_retry};
+use crate::watches::{of, watch};
 
 /// Starts a cluster that takes a snapshot every 50 entries, and keeps the 10 entries before each snapshot in
 /// the log.
@@ -223,24 +224,106 @@ async fn node_with_data_from_an_earlier_cluster_exits() {
     assert_eq!(value_with_retry(&cluster.nodes[2], "a").await, b"new");
 }
 
+/// Recovers a cluster from `source`, and starts its node.
+async fn recovered(cluster: &Cluster, name: &str, source: &Path, flags: &[&str]) -> Node {
+    let mut node = cluster.joiner(name);
+    let mut command = std::process::Command::new(crate::cluster::program());
+    command.args(["recover", "--name", name, "--initial-advertise-peer-urls", &node.peer_url]);
+    command.arg("--from").arg(source).arg("--data-dir").arg(node.data());
+    let output = command.args(flags).output().expect("the program starts");
+    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+    node.start();
+    node.leader().await;
+    node
+}
+
 #[tokio::test]
 async fn recovery_skips_the_revisions_that_clients_may_hold() {
     let mut cluster = Cluster::start(1).await;
-    put_with_retry(&cluster.nodes[0], "a", "1").await;
+    for value in ["1", "2"] {
+        cluster.nodes[0].kv().put(put("a", value)).await.unwrap();
+    }
     cluster.nodes[0].kill().await;
-    let mut alone = cluster.joiner("n9");
-    let mut command = std::process::Command::new(crate::cluster::program());
-    command.args(["recover", "--name", "n9", "--initial-advertise-peer-urls", &alone.peer_url]);
-    command.arg("--from").arg(cluster.nodes[0].data()).arg("--data-dir").arg(alone.data());
-    let output = command.args(["--bump-revision", "1000", "--mark-compacted"]).output().unwrap();
-    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
 
-    alone.start();
-    assert_eq!(value_with_retry(&alone, "a").await, b"1");
-    let held = pb::RangeRequest { key: "a".into(), revision: 500, ..pb::RangeRequest::default() };
-    let refused = alone.kv().range(held).await.unwrap_err();
-    assert!(refused.message().contains("compacted"), "{refused}");
-    assert!(alone.kv().put(put("a", "2")).await.unwrap().into_inner().header.unwrap().revision > 1000);
+    for (name, flags, next_revision, is_compacted) in [
+        ("default", &[][..], 1_000_000_004, true),
+        ("smaller", &["--bump-revision", "1000"], 1004, true),
+        ("none", &["--bump-revision", "0"], 4, false),
+        ("compacted", &["--bump-revision", "0", "--mark-compacted"], 4, true),
+    ] {
+        let node = recovered(&cluster, name, &cluster.nodes[0].data(), flags).await;
+        assert_eq!(value_with_retry(&node, "a").await, b"2");
+        let header = node.kv().put(put("a", "3")).await.unwrap().into_inner().header.unwrap();
+        assert_eq!(header.revision, next_revision, "{name}");
+
+        // With a gap, this is a revision that only the old cluster can have reached.
+        let mut stream = watch(&node, of("a", next_revision - 2)).await;
+        let response = stream.message().await.unwrap().unwrap();
+        assert_eq!(response.compact_revision > 0, is_compacted, "{name}: {response:?}");
+        assert_eq!(quota(&node).await, DEFAULT_QUOTA);
+    }
+}
+
+const DEFAULT_QUOTA: i64 = 2 << 30;
+
+/// Returns a node's quota once the node has caught up, or 0 if it has none.
+async fn quota(node: &Node) -> i64 {
+    put_with_retry(node, "quota", "").await;
+    eventually("it reports its status", || node.status()).await.db_size_quota
+}
+
+/// Replaces the only member of a cluster with a new member that starts from a snapshot.
+async fn replace(old: &mut Node, mut new: Node) -> Node {
+    put_with_retry(old, "before", "").await;
+    old.maintenance().defragment(pb::DefragmentRequest {}).await.expect("the disk works");
+    new.add_flag(
+        "--initial-cluster",
+        &format!("{}={},{}={}", old.name, old.peer_url, new.name, new.peer_url),
+    );
+    let request = pb::MemberAddRequest { peer_urls: vec![new.peer_url.clone()], is_learner: false };
+    old.members().member_add(request).await.expect("a single node has a quorum");
+    new.start();
+    let id = old.status().await.and_then(|status| status.header).expect("it runs").member_id;
+    // The removal is rejected until the new member is a voter.
+    let remove = || async {
+        let result = new.members().member_remove(pb::MemberRemoveRequest { id }).await;
+        result.err().is_none_or(|error| error.code() == tonic::Code::NotFound).then_some(())
+    };
+    eventually("the old member is removed", remove).await;
+    old.exit().await;
+    new
+}
+
+#[tokio::test]
+async fn new_cluster_keeps_its_default_quota() {
+    let mut cluster = Cluster::start(1).await;
+    assert_eq!(quota(&cluster.nodes[0]).await, DEFAULT_QUOTA);
+    let joiner = cluster.joiner("n2");
+    let mut node = replace(&mut cluster.nodes[0], joiner).await;
+    assert_eq!(quota(&node).await, DEFAULT_QUOTA);
+
+    node.maintenance().defragment(pb::DefragmentRequest {}).await.unwrap();
+    for (flag, expected) in [("-1", 0), ("5000000", 5_000_000), ("0", DEFAULT_QUOTA)] {
+        node.kill().await;
+        node.add_flag("--quota-backend-bytes", flag);
+        node.start();
+        assert_eq!(quota(&node).await, expected, "{flag}");
+    }
+}
+
+#[tokio::test]
+async fn cluster_of_an_earlier_release_gets_no_default_quota() {
+    let cluster = Cluster::new(1);
+    let file = cluster.directory.path().join("saved");
+    let image = raft_node::saved::Image::new("test", raft::StateMachine::freeze(&kv::Store::new()), false);
+    std::fs::write(&file, image.map(|piece| piece.blob).collect::<Vec<Bytes>>().concat()).unwrap();
+    let mut old = recovered(&cluster, "n2", &file, &[]).await;
+    assert_eq!(quota(&old).await, 0);
+
+    let mut node = replace(&mut old, cluster.joiner("n3")).await;
+    assert_eq!(quota(&node).await, 0);
+    node.kill().await;
+    assert_eq!(quota(&recovered(&cluster, "n4", &node.data(), &[]).await).await, 0);
 }
 
 #[tokio::test]
@@ -275,7 +358,6 @@ async fn saved_file_is_recovered_into_a_new_cluster() {
     std::fs::write(format!("{new}.draft/identity"), "half").unwrap();
     let output = recover(&flags);
     assert_eq!(output.status.code(), Some(0));
-    assert!(String::from_utf8_lossy(&output.stderr).contains("watchers can miss writes"), "{output:?}");
     let again = [flags[0], ("--data-dir", &format!("{new}-again"))];
     assert_eq!(recover(&again).status.code(), Some(0));
     let cluster_in =
@@ -289,7 +371,8 @@ async fn saved_file_is_recovered_into_a_new_cluster() {
         "as it was saved"
     );
     let revision = alone.kv().put(put("a", "3")).await.unwrap().into_inner().header.unwrap().revision;
-    assert_eq!(revision, 3, "its history goes on");
+    assert_eq!(revision, 1_000_000_003, "revision 3 was used after the backup");
+    assert_eq!(quota(&alone).await, DEFAULT_QUOTA);
 }
 
 #[tokio::test]
@@ -314,7 +397,7 @@ async fn invalid_source_of_recovery_is_named() {
     assert!(refused("nowhere").contains("No such file"));
     std::fs::write(path("foreign"), "something else").unwrap();
     assert!(refused("foreign").contains("not a snapshot saved from"));
-    let cut = raft_node::saved::Image::new("c", &kv::Store::new())
+    let cut = raft_node::saved::Image::new("c", raft::StateMachine::freeze(&kv::Store::new()), true)
         .map(|piece| piece.blob)
         .collect::<Vec<Bytes>>()
         .concat();

@@ -2,10 +2,13 @@
 
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use crate::cluster::{Cluster, program};
+use wire::etcdserverpb as pb;
+
+use crate::cluster::{Cluster, isolated, program};
 use crate::fixtures::wait::eventually;
+use crate::lifecycle::{put_with_retry, value_with_retry};
 
 #[tokio::test]
 async fn node_without_a_quorum_notifies_systemd_once_it_listens() {
@@ -46,13 +49,36 @@ async fn heartbeat_interval_of_etcd_needs_no_election_timeout() {
     )
     .unwrap();
 
-    let mut command = Command::new(program());
+    let mut command = isolated(program());
     command.arg("--config-file").arg(&file);
     node.start_with(command, Stdio::null());
     node.leader().await;
 
-    let mut command = Command::new(program());
+    let mut command = isolated(program());
     let output =
         command.arg("--config-file").arg(&file).args(["--election-timeout", "300"]).output().unwrap();
     assert!(crate::lifecycle::usage_error(&output).contains("less than five times"));
+}
+
+#[tokio::test]
+async fn variables_make_a_node_join_its_cluster() {
+    let cluster = Cluster::start(1).await;
+    let first = &cluster.nodes[0];
+    put_with_retry(first, "a", "1").await;
+    let mut second = cluster.joiner("n2");
+    let request = pb::MemberAddRequest { peer_urls: vec![second.peer_url.clone()], is_learner: true };
+    first.members().member_add(request).await.unwrap();
+
+    let mut command = isolated(program());
+    command.env("ETCD_DATA_DIR", second.data()).envs([
+        ("ETCD_NAME", "n2"),
+        ("ETCD_INITIAL_CLUSTER", &format!("n1={},n2={}", first.peer_url, second.peer_url)),
+        ("ETCD_INITIAL_CLUSTER_STATE", "existing"),
+        ("ETCD_INITIAL_CLUSTER_TOKEN", "test"),
+        ("ETCD_SERVICE_HOST", "ignored"),
+    ]);
+    command.args(["--listen-client-urls", &second.client_url, "--listen-peer-urls", &second.peer_url]);
+    command.current_dir(cluster.directory.path());
+    second.start_with(command, Stdio::null());
+    assert_eq!(value_with_retry(&second, "a").await, b"1");
 }

@@ -18,12 +18,12 @@ use crate::fixtures::wait::eventually;
 /// without a leader, which leaves time for several elections.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
-fn of(key: &'static str, start_revision: i64) -> pb::WatchCreateRequest {
+pub(crate) fn of(key: &'static str, start_revision: i64) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest { key: key.into(), start_revision, ..Default::default() }
 }
 
 /// Opens a stream that requires a leader, and waits until `watch` is created.
-async fn watch(node: &Node, watch: pb::WatchCreateRequest) -> Streaming<pb::WatchResponse> {
+pub(crate) async fn watch(node: &Node, watch: pb::WatchCreateRequest) -> Streaming<pb::WatchResponse> {
     let mut request = Request::new(stream::iter([pb::WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(watch)),
     }]));

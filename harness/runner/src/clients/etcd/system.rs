@@ -67,7 +67,12 @@ impl System for Raft {
             ("advertise-client-urls".into(), url(endpoints.client).into()),
             ("listen-peer-urls".into(), url(endpoints.peer).into()),
         ]);
-        bundled::launch("raft-node", flags, node, plan)
+        let mut launch = bundled::launch("raft-node", flags, node, plan);
+        // The node would read more flags from these variables, and the run wouldn't record them.
+        let inherited = std::env::vars_os().map(|(name, _)| name);
+        let removed = inherited.filter(|name| name.as_encoded_bytes().starts_with(b"ETCD_"));
+        launch.environment.extend(removed.map(|name| (name, None)));
+        launch
     }
 }
 

@@ -76,7 +76,7 @@ impl TestStore {
     fn execute(&mut self, call: &Call) -> Reply {
         match call {
             Call::Read(query) => {
-                assert_eq!(kv::check::query(query), Ok(()), "the request is valid");
+                assert_eq!(kv::check::query(query, kv::check::MAX_OPS), Ok(()), "the request is valid");
                 if self.has_bug(StoreBug::OldReads, 20) {
                     self.old.query(query)
                 } else {
@@ -86,7 +86,7 @@ impl TestStore {
             Call::Write { request, command } => {
                 assert_eq!(*request, None, "only the replica assigns request IDs");
                 let command = kv::codec::decode(command.clone()).unwrap();
-                assert_eq!(kv::check::command(&command), Ok(()), "the request is valid");
+                assert_eq!(kv::check::command(&command, kv::check::MAX_OPS), Ok(()), "the request is valid");
                 if self.one_in(50) {
                     self.old = self.store.clone();
                 }
