@@ -122,7 +122,6 @@ pub(crate) struct ClusterUpdates {
     pub(crate) answers: Vec<(Asker, Result<String, String>)>,
     /// The shards whose primary term on this node has ended, even if the node has become their primary again.
     pub(crate) moved: Vec<usize>,
-    pub(crate) has_new_map: bool,
     /// The clients that other nodes want to relay to this node.
     pub(crate) links: Vec<(Stream<TcpStream>, relay::Header)>,
 }
@@ -397,7 +396,6 @@ impl Cluster {
         }
         if let Some(map) = newest {
             updates.should_retry = true;
-            updates.has_new_map = true;
             let led: Vec<_> = (0..map.shards.len()).map(|shard| self.node.term(shard)).collect();
             self.learn(&map)?;
             let has_moved = |shard: &usize| led[*shard].is_some() && led[*shard] != self.node.term(*shard);

@@ -49,7 +49,7 @@ use crate::logins::Pause;
 use crate::metrics::Metrics;
 use crate::pubsub::{Outbox, Publication, Subscriptions};
 use crate::relay::{self, LINKS, Protection, Route, View};
-use crate::sentinel::Sentinel;
+use crate::sentinel::{self, Sentinel};
 use crate::tls;
 use crate::turn;
 
@@ -509,9 +509,7 @@ impl Server {
         let is_doubtful = cluster.may_have_been_deposed();
         if updates.should_retry {
             self.check_routes(turns);
-        }
-        if updates.has_new_map {
-            self.announce_primary();
+            self.update_sentinel();
         }
         for (stream, header) in updates.links {
             self.accept_link(stream, header);
@@ -613,9 +611,10 @@ impl Server {
             let is_sentinel = self.listeners[index].1;
             let error = loop {
                 match self.listeners[index].0.accept() {
-                    Ok(stream) => self.add(stream, is_sentinel),
+                    Ok(stream) if is_sentinel && !self.sentinel.is_open() => sentinel::reject(stream),
+                    Ok(stream) => _ = self.add(stream, is_sentinel),
                     Err(error) => break error,
-                };
+                }
             };
             // After any error other than `WouldBlock`, such as running out of descriptors, accept again in
             // the next pass.

@@ -55,7 +55,7 @@ class Cluster:
             flags += f" --port {port} --sentinel 127.0.0.1:{sentinel}"
             self.nodes[port] = spawn(stack, directory / f"n{number}.log", [server, *flags.split()])
         until("every node has a copy", self.is_ready)
-        # A node reports the primary as down until its failure detector has noticed the new peers.
+        # A Sentinel port closes connections until the failure detector has noticed the new peers.
         until("every Sentinel reports the primary as up", self.is_primary_up)
 
     def is_ready(self):
@@ -66,7 +66,10 @@ class Cluster:
         return all(b"smallest_set:3" in status and b"unplaced:0" in status for status in statuses)
 
     def is_primary_up(self):
-        return not any(connect(port).sentinel_masters()["mymaster"]["is_sdown"] for port in self.sentinels)
+        try:
+            return not any(connect(port).sentinel_masters()["mymaster"]["is_sdown"] for port in self.sentinels)
+        except redis.ConnectionError:
+            return False
 
     def primary(self):
         """Returns the primary's client port."""

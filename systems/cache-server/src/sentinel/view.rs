@@ -1,11 +1,13 @@
 //! Describes the nodes of the cluster as Sentinel describes masters, replicas and other Sentinels.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use node::About;
 use prost::Message as _;
 use raft::NodeId;
 
+use super::events::{Instance, Role};
 use crate::cluster::Cluster;
 use crate::topology::{host_and_port, id};
 
@@ -95,6 +97,36 @@ pub(super) fn sentinels(cluster: &Cluster) -> Vec<Fields> {
         Some(describe(id(node), node, (host, port.into()), "sentinel", cluster.hears(node)))
     };
     map.nodes.keys().copied().filter(|node| *node != cluster.node.id()).filter_map(sentinel).collect()
+}
+
+/// Returns a node's client address as `host port`, the format in events.
+pub(super) fn address(cluster: &Cluster, node: NodeId) -> String {
+    let (host, port) = host_and_port(cluster.node.map(), node);
+    format!("{host} {port}")
+}
+
+/// Returns the replicas and the other Sentinels, each with a flag that is true if it is reachable.
+pub(super) fn instances(cluster: &Cluster) -> BTreeMap<Instance, bool> {
+    let map = cluster.node.map();
+    let mut instances = BTreeMap::new();
+    for node in map.nodes.keys().copied() {
+        let (host, port) = host_and_port(map, node);
+        let mut add = |role, name, port: i64| {
+            instances.insert(
+                Instance { role, name, address: format!("{host} {port}") },
+                is_reachable(cluster, node),
+            );
+        };
+        if Some(node) != primary(cluster) {
+            add(Role::Replica, format!("{host}:{port}"), port);
+        }
+        if node != cluster.node.id()
+            && let Some(port) = sentinel_port(cluster, node)
+        {
+            add(Role::Sentinel, id(node), port.into());
+        }
+    }
+    instances
 }
 
 fn describe(name: String, node: NodeId, (host, port): (String, i64), role: &str, is_up: bool) -> Fields {

@@ -1,6 +1,8 @@
 //! Tests of the Sentinel port. On a busy machine the primary can change at any time, so the tests poll until
 //! they get the expected reply.
 
+use nemesis_net::Port;
+
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::fixtures::server::{free_port, free_ports, initial_cluster};
@@ -9,8 +11,17 @@ use crate::running::{Running, try_ask};
 
 const LOOKUP: &str = "SENTINEL get-master-addr-by-name mymaster";
 
+/// True if the Sentinel port responds on a new connection.
+fn is_open(port: &Port) -> bool {
+    try_ask(port.address(), b"PING\r\n").is_ok_and(|reply| !reply.is_empty())
+}
+
+fn connect(port: &Port) -> Client {
+    until("the Sentinel port is open", || is_open(port).then(|| Client::of(port.address())))
+}
+
 fn sentinel(cluster: &Cluster, node: usize) -> Client {
-    Client::of(cluster.sentinels[node].address())
+    connect(&cluster.sentinels[node])
 }
 
 /// Returns a node's client address as `host port`, the format in Sentinel's replies.
@@ -88,8 +99,35 @@ fn subscribers_get_failovers_but_no_application_messages() {
 }
 
 #[test]
-fn isolated_primary_reports_itself_as_down() {
+fn events_follow_a_primary_that_is_replaced_and_returns() {
     let mut cluster = Cluster::start_unsharded(&[]);
+    let old = cluster.unsharded_primary();
+    let [mut subscriber, mut client] = [(); 2].map(|()| sentinel(&cluster, (old + 1) % 3));
+    subscriber.ask("PSUBSCRIBE *");
+    let mut wait_for = |start: &str| {
+        poll(|| subscriber.receive().line(), |event| event.starts_with(&format!("*4 pmessage * {start}")))
+    };
+    let replica = format!("slave {} {} @ mymaster ", cluster.nodes[old].address, address(&cluster, old));
+
+    cluster.nodes[old].process.pause().unwrap();
+    let event = wait_for(&format!("+slave {replica}"));
+    assert!(!event.ends_with(&address(&cluster, old)), "{event}");
+    assert_ne!(client.ask(LOOKUP), format!("*2 {}", address(&cluster, old)));
+    wait_for(&format!("+sdown {replica}"));
+
+    cluster.nodes[old].process.resume().unwrap();
+    wait_for(&format!("-sdown {replica}"));
+    let event = wait_for("-sdown sentinel ");
+    assert!(event.contains(&format!(" {} @ mymaster ", cluster.sentinels[old].address().port())), "{event}");
+}
+
+#[test]
+fn isolated_primary_reports_itself_as_down_and_closes_new_connections() {
+    let mut cluster = Cluster::start_unsharded(&[]);
+    let mut clients = [0, 1, 2].map(|node| [sentinel(&cluster, node), sentinel(&cluster, node)]);
+    for [_, subscriber] in &mut clients {
+        subscriber.ask("PSUBSCRIBE ?sdown");
+    }
     // Pause both replicas, and retry unless they were in sync at that moment. A primary with the only copy
     // can't be replaced, so it wouldn't report itself as down.
     let primary = until("the primary is cut off from a replica", || {
@@ -109,15 +147,40 @@ fn isolated_primary_reports_itself_as_down() {
         None
     });
 
-    let mut client = sentinel(&cluster, primary);
+    let [client, subscriber] = &mut clients[primary];
     poll(|| client.ask(LOOKUP), |reply| reply == "*-1");
     poll(|| client.ask("SENTINEL masters"), |reply| reply.contains("flags s_down,master"));
+    let master = format!("master mymaster {}", address(&cluster, primary));
+    poll(|| subscriber.receive().line(), |event| event.ends_with(&format!("+sdown {master}")));
+    poll(|| is_open(&cluster.sentinels[primary]), |is_open| !is_open);
+
+    for other in [(primary + 1) % 3, (primary + 2) % 3] {
+        cluster.nodes[other].process.resume().unwrap();
+    }
+    poll(|| is_open(&cluster.sentinels[primary]), |is_open| *is_open);
+}
+
+#[test]
+fn starting_node_closes_connections_until_it_knows_the_primary() {
+    let peers = free_ports(3);
+    let port = free_port();
+    let directory = tempfile::tempdir().unwrap();
+    let flags = [
+        format!("--initial-cluster={}", initial_cluster(&peers)),
+        format!("--data-dir={}", directory.path().join("data").display()),
+        format!("--sentinel={}", port.address()),
+        "--name=n1".to_owned(),
+    ];
+    // The other nodes never start, so there is no primary.
+    let node = Running::start_in(directory, &flags);
+    assert_eq!(node.ask(b"PING\r\n"), "+PONG\r\n");
+    assert!(!is_open(&port));
 }
 
 #[test]
 fn discovery_requires_a_login() {
-    let peers = free_ports(3);
     let port = free_port();
+    let peers = free_ports(1);
     let directory = tempfile::tempdir().unwrap();
     let flags = [
         format!("--initial-cluster={}", initial_cluster(&peers)),
@@ -128,14 +191,11 @@ fn discovery_requires_a_login() {
         "--requirepass=sesame".to_owned(),
     ];
     let _node = Running::start_in(directory, &flags);
-    until("the Sentinel port is open", || try_ask(port.address(), b"PING\r\n").ok());
 
-    let mut client = Client::of(port.address());
+    let mut client = connect(&port);
     for commands in ["SENTINEL masters", "INFO", "PSUBSCRIBE *", "CLIENT ID", "AUTH wrong; ROLE"] {
         assert!(client.ask(commands).starts_with("-NOAUTH"), "{commands}");
     }
     assert_eq!(client.ask("AUTH sesame; ROLE"), "*2 sentinel *1 shop");
-    // The other nodes never start, so there is no primary.
-    assert_eq!(client.ask("SENTINEL masters"), "*0");
     assert!(client.ask("RESET; ROLE").starts_with("-NOAUTH"));
 }
