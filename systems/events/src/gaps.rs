@@ -1,4 +1,4 @@
-//! Gaps in positions, which a restore can leave so that it doesn't reuse the positions of lost events.
+//! Gaps in positions, which a restore leaves so that it doesn't reuse the positions of lost events.
 //!
 //! Suppose a backup ends at position 10, and a subscriber had reached 15 before the cluster was lost. If new
 //! events got positions 11 to 15, the subscriber would skip them, and no server could tell its checkpoint
@@ -84,8 +84,15 @@ impl View {
 
     /// The number of events. This equals the last position unless there are gaps.
     pub fn event_count(&self) -> u64 {
-        let skipped: u64 = self.gaps.iter().map(|gap| gap.after - gap.before - 1).sum();
-        self.position() - skipped
+        self.count_events_up_to(self.position())
+    }
+
+    /// Counts the events at or before `position`. Use this instead of subtracting positions, because a
+    /// difference includes the gaps.
+    pub fn count_events_up_to(&self, position: u64) -> u64 {
+        let last = self.position_at_or_before(position.min(self.position()));
+        let passed = self.gaps.iter().filter(|gap| gap.after <= last);
+        last - passed.map(|gap| gap.after - gap.before - 1).sum::<u64>()
     }
 
     fn gap_containing(&self, position: u64) -> Option<&Gap> {

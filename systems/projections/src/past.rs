@@ -88,6 +88,6 @@ pub fn state_at(
             fold.apply_stored(view, event);
         }
     }
-    let folded = fold.position() - begin;
+    let folded = view.count_events_up_to(fold.position()) - view.count_events_up_to(begin);
     Ok((fold, folded))
 }

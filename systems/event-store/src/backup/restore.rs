@@ -48,10 +48,10 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "TEXT", default_value = "cluster")]
     initial_cluster_token: String,
 
-    /// Skip this many positions, such as 1000000000, so that subscribers of $all can't miss new events; use
-    /// the same value for all nodes [default: reuse the positions after the backup]
-    #[arg(long, alias = "bump-revision", value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
-    bump_position: Option<u64>,
+    /// Number of positions to skip, so that subscribers of $all can't miss new events; use the same value for
+    /// all nodes, or 0 to reuse the positions after the backup
+    #[arg(long, alias = "bump-revision", value_name = "COUNT", default_value_t = 1_000_000_000)]
+    bump_position: u64,
 }
 
 impl Restore {
@@ -96,14 +96,16 @@ impl Restore {
     }
 
     /// Applies `--bump-position`. Returns a line that tells the operator which positions new events will get.
+    ///
+    /// A scavenged backup gets a gap too. Nothing in a backup shows whether a cluster accepted appends after it
+    /// was taken.
     fn bump(&self, store: &mut Store, stamp: Wall) -> Result<String, Failure> {
-        let Some(count) = self.bump_position else {
-            return Ok(
-                "warning: later positions will be reused, so a subscriber with a later checkpoint will miss \
-                       events; to prevent that, restore with --bump-position 1000000000"
-                    .to_owned(),
-            );
-        };
+        let count = self.bump_position;
+        if count == 0 {
+            let warning = "warning: later positions will be reused, so a subscriber with a later checkpoint will \
+                           miss events";
+            return Ok(warning.to_owned());
+        }
         let skipped = store.skip_positions(count, stamp);
         let position = skipped.map_err(|why| Failure::wrong(format!("--bump-position {count}: {why}")))?;
         Ok(format!("new events start after position {position}"))

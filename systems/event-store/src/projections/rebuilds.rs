@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use events::access::Caller;
-use events::{EventId, Expected};
+use events::{EventId, Expected, View};
 use futures_util::future::join_all;
 use projections::registry::{Named, STREAM};
 use projections::{Fold, RebuildState};
@@ -57,6 +57,8 @@ impl Call for WatchNode {
 /// The progress of a rebuild on one node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum NodeProgress {
+    /// `position` of `last` events have been replayed. Both numbers count events, so they exclude the gaps that
+    /// restores leave in the positions.
     Replaying {
         position: u64,
         last: u64,
@@ -133,8 +135,9 @@ impl Service {
         }
         let last = self.figures.position();
         let known = self.projections.latest(request, u64::MAX).await;
+        let view = self.view(false).await?;
         if known.position < request {
-            return Ok(NodeProgress::Replaying { position: 0, last });
+            return Ok(replaying(&view, 0, last));
         }
         let Some((entry, shown)) = known.current(&name).filter(|(entry, _)| entry.current.number == version)
         else {
@@ -145,22 +148,28 @@ impl Service {
         // request. A paused projection only replays up to where it was paused.
         let last = entry.paused_at.unwrap_or(last);
         Ok(match &shown.rebuild {
-            Some((_, RebuildState::Replaying(position))) => {
-                NodeProgress::Replaying { position: *position, last }
-            }
+            Some((_, RebuildState::Replaying(position))) => replaying(&view, *position, last),
             Some((_, RebuildState::Failed(why))) => NodeProgress::Failed { reason: why.to_string() },
-            _ => after_replay(&shown.fold, shown.records, request, last),
+            _ => after_replay(&view, &shown.fold, shown.records, request, last),
         })
+    }
+}
+
+/// Returns the progress of a replay that has reached `position`, and will end at position `last`.
+fn replaying(view: &View, position: u64, last: u64) -> NodeProgress {
+    NodeProgress::Replaying {
+        position: view.count_events_up_to(position),
+        last: view.count_events_up_to(last),
     }
 }
 
 /// Returns a rebuild's progress after the rebuilt state has replaced the old state. The rebuild isn't done
 /// until the new state reaches position `request` (or `last`, if lower).
-fn after_replay(fold: &Fold, records: usize, request: u64, last: u64) -> NodeProgress {
+fn after_replay(view: &View, fold: &Fold, records: usize, request: u64, last: u64) -> NodeProgress {
     let position = fold.position();
     match fold.failure() {
         Some(failure) => NodeProgress::Failed { reason: format!("the projection {failure}") },
-        None if position < request.min(last) => NodeProgress::Replaying { position, last },
+        None if position < request.min(last) => replaying(view, position, last),
         None => NodeProgress::Done { position, records },
     }
 }

@@ -87,10 +87,27 @@ async fn restored_store_has_the_events_and_projections() {
     assert_eq!(restore(&backup, &folder).status.code(), Some(254), "the directory is in use");
     let restored = Running::start_in(folder, NO_FLAGS);
     restored.client().await;
-    for question in ["read $all", "query counts"] {
+    for question in ["read $all --to 81", "query counts"] {
         assert_eq!(restored.answer(question), server.answer(question));
     }
-    assert_eq!(restored.answer("append a next 1"), "a: appended at position 82");
+    assert_eq!(restored.answer("append a next 1"), "a: appended at position 1000000083");
+}
+
+#[tokio::test]
+async fn each_restore_leaves_a_gap_unless_it_is_told_not_to() {
+    let mut server = store_with_files().await;
+    for (flags, position) in
+        [(&[][..], 1_000_000_043), (&[], 2_000_000_045), (&["--bump-position", "0"], 2_000_000_046)]
+    {
+        let backup = server.folder.path().join("backup");
+        assert!(back_up(&server, &backup).status.success());
+        server = start_restored(&backup, flags, &[]);
+        server.client().await;
+        assert_eq!(server.answer("append a next 1"), format!("a: appended at position {position}"));
+    }
+    assert!(server.answer("verify").contains("events        46;"));
+    let past = server.run("query counts --as-of 2000000045", "");
+    assert!(String::from_utf8_lossy(&past.stderr).contains("; 45 events applied"), "{past:?}");
 }
 
 #[tokio::test]

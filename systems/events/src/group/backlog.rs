@@ -262,7 +262,7 @@ impl Scan {
     /// The result of the scan. Events that were not scanned yet count as matches.
     fn unread(&self, view: &View) -> Unread {
         let matches: u64 = self.spans.iter().map(|(_, matches)| matches).sum();
-        let unscanned = (view.position() + 1).saturating_sub(self.end);
+        let unscanned = view.event_count() - view.count_events_up_to(self.end - 1);
         let last = if unscanned > 0 { view.position() } else { self.last_match };
         Unread { count: matches + unscanned, last, is_exact: unscanned == 0 }
     }

@@ -1,4 +1,4 @@
-//! Tests reads across gaps in event positions, which `restore --bump-position` creates.
+//! Tests reads across gaps in event positions, which `restore` creates.
 
 use events::audit::Audit;
 use events::cursor::{Begin, Request, Source};
@@ -18,6 +18,7 @@ fn check(node: &Node, all: &[u64], orders: &[u64]) {
     for at in all.iter().flat_map(|position| [position - 1, *position, position + 1]) {
         let later: Vec<u64> = all.iter().copied().filter(|position| *position > at).collect();
         assert_eq!(positions(node, Request::new(Source::All, Begin::At(at))), later);
+        assert_eq!(view.count_events_up_to(at), (all.len() - later.len()) as u64);
         let next = view.events_after(&node.archive, at).unwrap();
         assert_eq!(next.first().map(|event| event.position), later.first().copied());
         assert_eq!(view.stored_event(&node.archive, at).unwrap().is_some(), all.contains(&at));

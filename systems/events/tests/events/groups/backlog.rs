@@ -81,7 +81,8 @@ fn lag_follows_a_group_through_a_long_backlog_and_a_failover() {
 #[test]
 fn interrupted_scan_gives_an_upper_bound_and_continues() {
     let mut leader = Leader::new(filtered(Field::Type, "job"));
-    leader.node.append(&vec![("clicks", "click", ""); 6000]);
+    leader.node.append(&vec![("clicks", "click", ""); 5999]);
+    leader.node.store.skip_positions(1_000_000_000, raft::Wall(1)).unwrap();
     let view = leader.node.store.view();
     let group = view.group(&leader.id).unwrap();
     let mut meter = leader.meter();
