@@ -156,6 +156,12 @@ impl View {
         }
     }
 
+    /// True if the name of a stream starts with `prefix`. Deleted streams count too.
+    pub fn has_stream_with_prefix(&self, prefix: &[u8]) -> bool {
+        let mut names = self.streams.range((std::ops::Bound::Included(prefix), std::ops::Bound::Unbounded));
+        names.next().is_some_and(|(name, _)| name.starts_with(prefix))
+    }
+
     /// Returns the revision of a stream's last event, even if the stream was deleted.
     pub fn revision(&self, stream: &[u8]) -> Option<u64> {
         self.streams.get(stream).map(|row| row.revision)

@@ -182,7 +182,12 @@ impl Definition {
 
     /// True if the projection can emit events. This is always true for a Rust projection.
     pub fn emits(&self) -> bool {
-        matches!(self.logic, Logic::Code(..)) || self.emits_by_rules()
+        self.is_code() || self.emits_by_rules()
+    }
+
+    /// True if the projection is written in Rust.
+    pub(crate) fn is_code(&self) -> bool {
+        matches!(self.logic, Logic::Code(..))
     }
 
     /// True if the definition has a rule that emits events.
@@ -192,7 +197,7 @@ impl Definition {
 
     /// True if updating one record can depend on other records, which is only possible in a Rust projection.
     pub(crate) fn needs_all_records(&self) -> bool {
-        matches!(self.logic, Logic::Code(..))
+        self.is_code()
     }
 
     /// Records the effects of an event in `changes`.

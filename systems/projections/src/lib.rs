@@ -41,6 +41,7 @@
 mod changes;
 mod code;
 mod codec;
+mod copies;
 mod definition;
 mod fold;
 mod memory;
@@ -64,6 +65,7 @@ mod version;
 
 pub use changes::Changes;
 pub use code::{Codes, Projection};
+pub use copies::EmittedCopies;
 pub use definition::{BadDefinition, Definition};
 pub use fold::{Failure, Fold, Record};
 pub use rebuild::{RebuildError, RebuildState};

@@ -29,6 +29,10 @@ pub(crate) struct OutputCheckpoint {
     pub(crate) position: u64,
     /// The number of events that had been emitted up to `position`.
     pub(crate) emitted: u64,
+    /// The revision after the last emitted event that depends on erased input. A later scavenge can't recompute
+    /// it either.
+    #[serde(default)]
+    pub(crate) derived_end: u64,
 }
 
 /// A change to the set of projections, which is stored as an event in [`STREAM`].
@@ -313,6 +317,7 @@ impl Registry {
             // events erased by an earlier scavenge make the projection stop sooner.
             version.emits.scavenged_upto = version.emits.scavenged_upto.max(checkpoint.position);
             version.emits.first_revision = checkpoint.emitted;
+            version.emits.derived_end = checkpoint.derived_end;
         }
     }
 

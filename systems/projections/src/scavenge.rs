@@ -14,7 +14,7 @@ use std::fmt;
 
 use events::{Event, View};
 
-use crate::fold::{Failure, Fold, output_metadata};
+use crate::fold::{Failure, Fold};
 use crate::registry::{OutputCheckpoint, Registry, SCAVENGED, STREAM};
 use crate::version::Version;
 
@@ -28,13 +28,6 @@ pub struct ScavengeImpact {
     paused_at: Option<u64>,
     checkpoint: OutputCheckpoint,
     output_stream: String,
-    /// The output stream revision just after the last event that was derived from an erased input event.
-    derived_end: u64,
-    /// The metadata by which to recognize the last derived event, if it was emitted before an earlier
-    /// scavenge. See `track_earlier_output`.
-    derived_metadata: Option<String>,
-    /// The revision after the last erased event of the output stream.
-    erased_end: u64,
 }
 
 /// The reason why a projection prevents a scavenge.
@@ -65,14 +58,17 @@ impl ScavengeImpact {
         let entry = registry.entries().get(&name).filter(|entry| entry.current.number == number);
         let old = Fold::new(version.clone());
         ScavengeImpact {
-            checkpoint: OutputCheckpoint { name, version: number, position: 0, emitted: old.emitted() },
+            checkpoint: OutputCheckpoint {
+                name,
+                version: number,
+                position: 0,
+                emitted: old.emitted(),
+                derived_end: version.emits.derived_end,
+            },
             old,
             new: None,
             paused_at: entry.and_then(|entry| entry.paused_at),
             output_stream: version.output(),
-            derived_end: 0,
-            derived_metadata: None,
-            erased_end: 0,
         }
     }
 
@@ -83,8 +79,8 @@ impl ScavengeImpact {
         if self.new.is_none() && is_altered && self.has_different_effect(event, copy) {
             self.new = Some(self.old.clone());
         }
-        self.track_earlier_output(event, is_altered);
-        let emitted = self.old.apply_stored(old_view, event);
+        let is_derived = !old_view.is_erased(event) && self.has_different_output(event, copy);
+        self.old.apply_stored(old_view, event);
         // Don't pass the projection's own output to the new state, unless that event stopped the old state.
         // The new state may have emitted fewer events, so it would reject valid output as not its own.
         let is_output = event.stream == self.output_stream;
@@ -100,33 +96,25 @@ impl ScavengeImpact {
         if self.paused_at.is_none_or(|last| event.position <= last) {
             self.checkpoint.position = self.old.position();
             self.checkpoint.emitted = self.old.emitted();
-            if is_altered && !emitted.is_empty() {
-                self.derived_end = self.old.emitted();
-                self.derived_metadata = None;
+            // If the output is from before an earlier scavenge, a replay can't compute its revision. The count
+            // then covers everything that was emitted before that scavenge.
+            if is_derived {
+                self.checkpoint.derived_end = self.old.emitted();
             }
-        }
-        if is_output && copy.is_none() {
-            self.erased_end = event.revision + 1;
         }
     }
 
-    /// Tracks output that was derived from a newly erased event, but emitted before an earlier scavenge. A
-    /// replay can't compute the revision of such output, so it is found by the causation ID in its metadata.
-    fn track_earlier_output(&mut self, event: &Event, is_altered: bool) {
-        let window = self.old.version().emits;
-        if event.stream == self.output_stream {
-            if self.derived_metadata.as_ref().is_some_and(|metadata| event.sent.metadata == *metadata) {
-                self.derived_end = event.revision + 1;
-            }
-        } else if is_altered && event.position <= window.scavenged_upto {
-            let (changes, _) = self.old.evaluate(self.old.definition(), event, false);
-            if !changes.emitted.is_empty() {
-                // Until the derived event is found in the output stream, conservatively assume that it was
-                // the last event emitted before the earlier scavenge.
-                self.derived_end = window.first_revision;
-                self.derived_metadata = Some(output_metadata(event));
-            }
+    /// True if Rust code emits something for the next event that it wouldn't emit after the scavenge. Unlike a
+    /// rule, code can copy erased data from its records into the output for an event that isn't erased.
+    fn has_different_output(&self, event: &Event, copy: Option<&Event>) -> bool {
+        let Some(new) = &self.new else { return false };
+        let definition = self.old.definition();
+        if !definition.is_code() || self.old.failure().is_some() {
+            return false;
         }
+        let before = self.old.evaluate(definition, event, false).0.emitted;
+        !before.is_empty()
+            && before != new.evaluate(definition, copy.unwrap_or(event), copy.is_none()).0.emitted
     }
 
     fn has_different_effect(&self, event: &Event, copy: Option<&Event>) -> bool {
@@ -176,10 +164,10 @@ impl ScavengeImpact {
         Ok(Some((STREAM, SCAVENGED, serde_json::json!(self.checkpoint).to_string())))
     }
 
-    /// Checks whether output that was derived from erased events survives the scavenge. If so, returns the
-    /// output stream's name and the revision just after the last such event.
-    pub fn surviving_output(&self) -> Option<(&str, u64)> {
-        (self.derived_end > self.erased_end).then_some((&self.output_stream, self.derived_end))
+    /// Returns the output stream's name, and the revision after the last event that Rust code derived from
+    /// erased data.
+    pub(crate) fn derived_output(&self) -> (&str, u64) {
+        (&self.output_stream, self.checkpoint.derived_end)
     }
 }
 

@@ -11,7 +11,7 @@ use crate::definition::{Definition, EmitFrom};
 pub type Id = (String, u64);
 
 /// The prefix of output stream names.
-const OUTPUT: &str = "emitted-";
+pub(crate) const OUTPUT: &str = "emitted-";
 
 /// A version of a projection.
 #[derive(Clone, PartialEq, Debug)]
@@ -38,6 +38,8 @@ pub(crate) struct Window {
     pub(crate) scavenged_upto: u64,
     /// The revision of the first event that is emitted after `scavenged_upto`.
     pub(crate) first_revision: u64,
+    /// See [`OutputCheckpoint::derived_end`](crate::registry::OutputCheckpoint::derived_end).
+    pub(crate) derived_end: u64,
 }
 
 impl Window {

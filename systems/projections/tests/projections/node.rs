@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::rc::Rc;
 
-use events::{Append, Archive, Command, EventId, Expected, NewEvent, NoFiles, Store, Write};
+use events::{Append, Archive, Command, Event, EventId, Expected, NewEvent, NoFiles, Store, Write};
 use projections::registry::{Change, Named, STREAM};
 use projections::state_file::ReadAt;
 use projections::storage::Content;
-use projections::{Id, Options, Runner, Storage};
+use projections::{Changes, Codes, Id, Options, Projection, Runner, Storage};
 use raft::{Entry, EntryId, Mono, Payload, StateMachine as _, Wall};
 
 /// The state files of one version, in memory. Clones share them.
@@ -86,8 +86,32 @@ pub(crate) fn named() -> Named {
     Named { name: "orders".to_owned(), version: 1 }
 }
 
+/// A Rust projection that counts `placed` events and remembers the data of the last one. For a `shipped` event,
+/// it emits that data.
+struct Orders;
+
+impl Projection for Orders {
+    fn apply(&self, event: &Event, changes: &mut Changes<'_>) -> Result<(), String> {
+        if event.sent.kind == "placed" {
+            changes.add("all", "placed", 1);
+            changes.set("all", "last", String::from_utf8_lossy(&event.sent.data).into_owned());
+        } else if event.sent.kind == "shipped" {
+            let last = changes.get("all").map(|record| record["last"].clone());
+            changes.emit("due", &last)?;
+        }
+        Ok(())
+    }
+}
+
+/// The definition that selects the Rust projection.
+pub(crate) const CODE: &str = "name = 'orders'\ncode = 'orders'";
+
+pub(crate) fn codes() -> Codes {
+    Codes::default().with("orders", Orders)
+}
+
 fn new_runner(disk: &Disk) -> Runner<Disk> {
-    Runner::new(disk.clone(), Options { files_every: Some(3000), ..Options::default() })
+    Runner::new(disk.clone(), Options { codes: codes(), files_every: Some(3000), ..Options::default() })
 }
 
 impl Node {

@@ -5,14 +5,22 @@ use std::collections::BTreeMap;
 
 use events::{Archive, NewEvent, NoFiles, Scavenge};
 use projections::registry::{Change, Named};
-use projections::{Codes, RebuildState, Registry, ScavengeError, ScavengeImpact};
+use projections::{Codes, EmittedCopies, RebuildState, Registry, ScavengeError, ScavengeImpact};
 use raft::Wall;
 
-use crate::node::{Disk, Node, id, named};
+use crate::node::{CODE, Disk, Node, codes, id, named};
 
 const MAILS: &str = "emit_from = 'start'\nname = 'orders'\n[[rule]]\ntype = 'placed'\nkey = 'stream'\n\
                      set.last = 'data.n'\nemit.type = 'due'\nemit.data.n = 'data.n'\n";
 const OUTPUT: &str = "emitted-orders-1";
+
+/// The effects of a scavenge.
+#[derive(Debug)]
+struct Effects {
+    impacts: Vec<ScavengeImpact>,
+    /// The output streams that keep copies of erased data, each with the revision after its last copy.
+    copies: Vec<(String, u64)>,
+}
 
 impl Node {
     fn write(&mut self, stream: &'static str, kind: &'static str, data: String) {
@@ -29,18 +37,19 @@ impl Node {
         self.write(metadata_stream, "$metadata", format!(r#"{{"$tb":{before}}}"#));
     }
 
-    /// Scavenges the store, and restarts the node without its state files. Returns the effect on the first
-    /// projection version.
-    fn scavenge(&mut self) -> Result<ScavengeImpact, ScavengeError> {
+    /// Scavenges the store, and restarts the node without its state files.
+    fn scavenge(&mut self) -> Result<Effects, ScavengeError> {
         let view = self.store.view();
         let archive = Archive::new(NoFiles);
-        let mut registry = Registry::default();
+        let mut registry = Registry::new(codes());
         registry.update(&view, &archive).unwrap();
         let mut impacts: Vec<_> =
             registry.versions().map(|version| ScavengeImpact::new(&registry, version)).collect();
+        let mut copies = EmittedCopies::new(&view);
         let mut scavenge = Scavenge::new(self.store.clone(), Wall(1));
         for event in (1..=view.position()).map(|position| view.event(position).unwrap()) {
             let copy = scavenge.copy(&event, |_, _| Err("the store has no files")).unwrap();
+            copies.add(&event, copy.as_ref());
             for impact in &mut impacts {
                 impact.compare(&view, &event, copy.as_ref());
             }
@@ -49,7 +58,7 @@ impl Node {
         self.store = scavenge.finish(appended?.into_iter().flatten());
         self.disk = Disk::default();
         self.restart();
-        Ok(impacts.remove(0))
+        Ok(Effects { copies: copies.surviving(&impacts), impacts })
     }
 
     /// Waits for all output, verifies the node, and returns the numbers in an output stream.
@@ -81,19 +90,25 @@ fn output_continues_across_scavenges_restarts_and_rebuilds() {
     node.order("b", 2);
     node.truncate("$$a", 1);
     node.settle();
-    let impact = node.scavenge().unwrap();
-    assert_eq!(impact.to_string(), "orders, version 1: its records change (1 removed, 0 updated)");
-    assert_eq!(impact.surviving_output(), Some((OUTPUT, 1)));
+    let effects = node.scavenge().unwrap();
+    assert_eq!(
+        effects.impacts[0].to_string(),
+        "orders, version 1: its records change (1 removed, 0 updated)"
+    );
+    assert_eq!(effects.copies, [(OUTPUT.to_owned(), 1)]);
     node.order("b", 3);
     node.order("b", 4);
     assert_eq!(node.verified_output(OUTPUT), [1, 2, 3, 4]);
-    assert!(!node.scavenge().unwrap().is_affected());
+    assert!(!node.scavenge().unwrap().impacts[0].is_affected());
 
     node.truncate("$$b", 2);
     node.truncate("$$emitted-orders-1", 3);
-    let impact = node.scavenge().unwrap();
-    assert_eq!(impact.to_string(), "orders, version 1: its history changes, but not its current records");
-    assert_eq!(impact.surviving_output(), None);
+    let effects = node.scavenge().unwrap();
+    assert_eq!(
+        effects.impacts[0].to_string(),
+        "orders, version 1: its history changes, but not its current records"
+    );
+    assert_eq!(effects.copies, []);
     node.settle();
     node.runner.snapshot(&id()).unwrap();
     node.restart();
@@ -109,7 +124,7 @@ fn erasing_only_output_does_not_affect_a_projection() {
     node.order("a", 1);
     node.settle();
     node.truncate("$$emitted-orders-1", 1);
-    assert!(!node.scavenge().unwrap().is_affected());
+    assert!(!node.scavenge().unwrap().impacts[0].is_affected());
     node.order("a", 2);
     assert_eq!(node.verified_output(OUTPUT), [2]);
 }
@@ -136,7 +151,7 @@ fn stopped_projection_continues_if_the_bad_event_is_erased() {
     node.order("a", 3);
     node.truncate("$$a", 2);
     node.settle();
-    assert!(node.scavenge().unwrap().to_string().ends_with("it no longer stops at position 3"));
+    assert!(node.scavenge().unwrap().impacts[0].to_string().ends_with("it no longer stops at position 3"));
     assert_eq!(node.verified_output(OUTPUT), [1, 3]);
 }
 
@@ -179,9 +194,62 @@ fn output_from_before_an_earlier_scavenge_is_reported() {
     node.scavenge().unwrap();
 
     node.truncate("$$b", 1);
-    assert_eq!(node.scavenge().unwrap().surviving_output(), Some((OUTPUT, 2)));
+    assert_eq!(node.scavenge().unwrap().copies, [(OUTPUT.to_owned(), 2)]);
     node.order("c", 4);
     assert_eq!(node.verified_output(OUTPUT), [1, 2, 3, 4]);
+}
+
+#[test]
+fn copies_are_reported_until_they_are_erased_whatever_became_of_the_projection() {
+    let replace = [
+        Change::Created(MAILS.replace("emit_from = 'start'", "")),
+        Change::Replaced(Named { version: 2, ..named() }),
+    ];
+    for changes in [&[][..], &[Change::Deleted(named())], &replace] {
+        let mut node = Node::with_definition(MAILS);
+        node.order("a", 1);
+        node.order("b", 2);
+        node.order("c", 3);
+        node.settle();
+        for change in changes {
+            node.change(change);
+        }
+        node.truncate("$$b", 1);
+        node.settle();
+        for _ in 0..2 {
+            assert_eq!(node.scavenge().unwrap().copies, [(OUTPUT.to_owned(), 2)], "{changes:?}");
+        }
+        node.truncate("$$emitted-orders-1", 2);
+        assert_eq!(node.scavenge().unwrap().copies, [], "{changes:?}");
+    }
+}
+
+#[test]
+fn copy_of_a_copy_is_reported() {
+    let mut node = Node::with_definition(MAILS);
+    node.change(&Change::Created(
+        "name = 'relay'\n[[rule]]\nstream = 'emitted-orders-1'\nemit.type = 'x'".into(),
+    ));
+    node.order("a", 1);
+    node.truncate("$$a", 1);
+    node.settle();
+    assert_eq!(node.scavenge().unwrap().copies, [(OUTPUT.to_owned(), 1), ("emitted-relay-2".to_owned(), 1)]);
+}
+
+#[test]
+fn copy_that_code_took_from_its_records_is_reported() {
+    let mut node = Node::with_definition(CODE);
+    for stream in ["erased", "kept"] {
+        node.write(stream, "placed", stream.to_owned());
+        node.write("parcels", "shipped", String::new());
+    }
+    node.truncate("$$erased", 1);
+    node.settle();
+    for _ in 0..2 {
+        assert_eq!(node.scavenge().unwrap().copies, [(OUTPUT.to_owned(), 1)]);
+    }
+    node.truncate("$$emitted-orders-1", 1);
+    assert_eq!(node.scavenge().unwrap().copies, []);
 }
 
 #[test]

@@ -26,10 +26,9 @@ pub(crate) enum Error {
         "{0}: this is not an empty directory; choose another one, or delete it if an interrupted scavenge left it"
     )]
     NotEmpty(PathBuf),
-    #[error(
-        "no backup was written, because projections would change; to accept that, add --allow-projection-changes"
-    )]
-    ProjectionsChange,
+    /// The scavenge has these side effects, which the operator hasn't accepted.
+    #[error("no backup was written: {}", .0.join("; "))]
+    NotAllowed(Vec<&'static str>),
     #[error(transparent)]
     Projection(#[from] ScavengeError),
     /// The `state` file can't be read.
@@ -62,7 +61,7 @@ impl From<Error> for Failure {
             | Error::InUse(_)
             | Error::InsideInput(_)
             | Error::NotEmpty(_)
-            | Error::ProjectionsChange => Failure::wrong(why),
+            | Error::NotAllowed(_) => Failure::wrong(why),
             Error::NoBackup(_) => Failure::damaged(why),
             Error::State(failure) => failure,
             Error::Check(path, fault) => Failure::of_fault(&path, &fault),

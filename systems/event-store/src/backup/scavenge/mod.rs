@@ -26,7 +26,7 @@ use wal::Identity;
 
 use self::error::Error;
 use self::output::Output;
-use self::report::Report;
+use self::report::{Allowed, Report};
 use super::state;
 use crate::client::print;
 use crate::files::Shelf;
@@ -44,7 +44,7 @@ Exit codes:
   0    success
   3    the backup is damaged or incomplete
   4    the disk is full
-  254  wrong arguments, or --allow-projection-changes is needed
+  254  wrong arguments, or one of the --allow flags is needed
   1    anything else";
 
 #[derive(Args, Clone, Debug)]
@@ -61,9 +61,8 @@ pub(crate) struct Scavenge {
     #[arg(long)]
     dry_run: bool,
 
-    /// Proceed even if erasing the events changes the results of projections
-    #[arg(long)]
-    allow_projection_changes: bool,
+    #[command(flatten)]
+    allowed: Allowed,
 }
 
 impl Scavenge {
@@ -81,11 +80,12 @@ impl Scavenge {
         let registry = Registry::new(codes.clone()).with_most_memory(node::memory() / 3);
         let (store, report) = self.rewrite(registry.clone(), output.as_ref())?;
 
-        let Some(output) = output else { return Ok(report.dry_run(self.allow_projection_changes)) };
-        if report.changes_projections() && !self.allow_projection_changes {
+        let Some(output) = output else { return Ok(report.dry_run(self.allowed)) };
+        let obstacles = report.obstacles(self.allowed);
+        if !obstacles.is_empty() {
             // Ignore a failure to print the affected projections, so that the error below is still returned.
             let _ = print(&report.projection_lines().join("\n"));
-            return Err(Error::ProjectionsChange);
+            return Err(Error::NotAllowed(obstacles));
         }
         let summary = report.completed(output.path());
         let draft = output.write_state(&store)?;
@@ -169,14 +169,15 @@ impl Scavenge {
 
 /// Runs the checks of `event-store verify` on a backup.
 fn verify(store: &Store, directory: &Path, registry: Registry) -> Result<(), Error> {
-    let progress = progress_bar("verifying", store.position());
+    let view = store.view();
+    let progress = progress_bar("verifying", view.event_count());
     let result = projections::verify::check_with(
-        store.view(),
+        view.clone(),
         Shelf::new(directory).archive(),
         &StateFiles::new(directory),
         (registry, &BTreeMap::new()),
         |position| {
-            progress.set_position(position);
+            progress.set_position(view.count_events_up_to(position));
             true
         },
     );

@@ -7,16 +7,30 @@ use events::group::Losses;
 use events::{Event, View, delete_guard};
 use history::printable;
 use indicatif::HumanBytes;
-use projections::ScavengeImpact;
+use projections::{EmittedCopies, ScavengeImpact};
 
 const NEXT_STEPS: &str =
     "restore every node from this backup, and then delete the old data directories and backups";
 const NOTHING_TO_ERASE: &str =
     "the backup has nothing to erase; delete or truncate the streams first, and then update the backup";
 
+/// The side effects that the operator has accepted.
+#[derive(clap::Args, Clone, Copy, Debug)]
+#[command(about = None, long_about = None)]
+pub(super) struct Allowed {
+    /// Proceed even if erasing the events changes the results of projections
+    #[arg(long = "allow-projection-changes")]
+    projection_changes: bool,
+
+    /// Proceed even if events that projections have emitted may keep copies of erased data
+    #[arg(long = "allow-emitted-copies")]
+    emitted_copies: bool,
+}
+
 #[derive(Default)]
 pub(super) struct Report {
     pub(super) projections: Vec<ScavengeImpact>,
+    copies: EmittedCopies,
     streams: BTreeMap<Vec<u8>, Counts>,
     total: Counts,
     group_losses: Losses,
@@ -46,7 +60,12 @@ impl Counts {
 
 impl Report {
     pub(super) fn new(old_view: &View, projections: Vec<ScavengeImpact>) -> Report {
-        Report { projections, group_losses: Losses::new(old_view), ..Report::default() }
+        Report {
+            projections,
+            copies: EmittedCopies::new(old_view),
+            group_losses: Losses::new(old_view),
+            ..Report::default()
+        }
     }
 
     /// Records an event of the old store and its copy, which is `None` if the event is erased.
@@ -54,6 +73,7 @@ impl Report {
         for projection in &mut self.projections {
             projection.compare(old_view, event, copy);
         }
+        self.copies.add(event, copy);
         if copy.is_some() && delete_guard::was_undeleted(old_view, event) {
             self.undeleted.insert(event.stream.to_vec(), event.revision + 1);
         }
@@ -66,8 +86,17 @@ impl Report {
         }
     }
 
-    pub(super) fn changes_projections(&self) -> bool {
-        self.projections.iter().any(ScavengeImpact::is_affected)
+    /// Describes each side effect that the operator hasn't accepted, and which therefore prevents the scavenge.
+    pub(super) fn obstacles(&self, allowed: Allowed) -> Vec<&'static str> {
+        let mut obstacles = Vec::new();
+        if !allowed.projection_changes && self.projections.iter().any(ScavengeImpact::is_affected) {
+            obstacles.push("projections would change, which needs --allow-projection-changes");
+        }
+        if !allowed.emitted_copies && !self.copies.surviving(&self.projections).is_empty() {
+            obstacles
+                .push("emitted copies would remain, so truncate their streams or add --allow-emitted-copies");
+        }
+        obstacles
     }
 
     /// Returns the JSON data of the `$scavenged` event, which records the totals. `time` is in Unix seconds.
@@ -81,12 +110,11 @@ impl Report {
         let mut lines = Vec::new();
         for projection in &self.projections {
             lines.push(format!("projection {projection}"));
-            if let Some((stream, revision)) = projection.surviving_output() {
-                lines.push(format!(
-                    "  warning: {stream} keeps the events that were emitted for erased events"
-                ));
-                lines.push(format!("  hint: to erase them and all earlier output, run `event-store truncate {stream} --before {revision}` and back up again"));
-            }
+        }
+        for (stream, revision) in self.copies.surviving(&self.projections) {
+            let stream = printable(&stream);
+            lines.push(format!("warning: {stream} keeps emitted events that may contain erased data"));
+            lines.push(format!("  hint: to erase them and all earlier output, run `event-store truncate {stream} --before {revision}` and back up again"));
         }
         lines
     }
@@ -115,7 +143,7 @@ impl Report {
     }
 
     /// The output of a dry run.
-    pub(super) fn dry_run(&self, allows_projection_changes: bool) -> String {
+    pub(super) fn dry_run(&self, allowed: Allowed) -> String {
         let mut lines = Vec::new();
         if !self.streams.is_empty() {
             lines.push("    ERASED  REDACTED        FREED  STREAM".to_owned());
@@ -134,11 +162,7 @@ impl Report {
             events(erased),
             HumanBytes(bytes)
         ));
-        if self.changes_projections() && !allows_projection_changes {
-            lines.push(
-                "projections would change, so the scavenge needs --allow-projection-changes".to_owned(),
-            );
-        }
+        lines.extend(self.obstacles(allowed).into_iter().map(str::to_owned));
         if self.streams.is_empty() {
             lines.push(NOTHING_TO_ERASE.to_owned());
         }

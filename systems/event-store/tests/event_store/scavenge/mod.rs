@@ -199,8 +199,8 @@ async fn commands_match_their_transcript_and_leave_the_input_unchanged() {
     server.create("name = 'mails'\n[[rule]]\nstream = 'user-*'\nemit.type = 'due'");
     Groups::new(channel(&server)).create(define_named("$ce-user", "workers")).await.unwrap();
     append(&mut client, "$$user-1", vec![event(1, r#"{"owner":"secret"}"#)]).await.unwrap();
-    for stream in ["user-1", "odd\n\x1b[2Jname"] {
-        append(&mut client, stream, vec![event(1, r#"{"name":"secret"}"#)]).await.unwrap();
+    for (id, stream) in [(2, "user-1"), (3, "odd\n\x1b[2Jname")] {
+        append(&mut client, stream, vec![event(id, r#"{"name":"secret"}"#)]).await.unwrap();
         tombstone(&mut client, stream).await;
     }
     poll(|| server.answer("read $all"), |events| events.contains("emitted-mails-3"));
