@@ -45,6 +45,7 @@ pub struct Fold {
     failure: Option<Failure>,
     /// True if the projection has stopped because its state exceeded this node's memory limit.
     is_too_large: bool,
+    is_outdated: bool,
 }
 
 /// The counters that decide when the next state file is due: the number and size of the events since the last
@@ -68,6 +69,8 @@ pub(crate) struct State {
     pub(crate) memory: u64,
     /// The size of the file.
     pub(crate) size: u64,
+    /// See [`Fold::is_outdated`].
+    pub(crate) is_outdated: bool,
 }
 
 /// The error that stopped a projection, with the event that caused it.
@@ -99,15 +102,28 @@ impl Fold {
     pub fn new(version: Version) -> Fold {
         let (last, records) = (Default::default(), Map::default());
         let emitted = version.emits.first_revision;
-        Fold::resume(version, State { position: 0, last, emitted, records, memory: 0, size: 0 }, Scope::All)
+        let state = State { position: 0, last, emitted, records, memory: 0, size: 0, is_outdated: false };
+        Fold::resume(version, state, Scope::All)
     }
 
     /// Resumes from a stored state, computing only the records in `scope`.
     pub(crate) fn resume(version: Version, state: State, scope: Scope) -> Fold {
-        let State { position, last, emitted, records, memory, size } = state;
+        let State { position, last, emitted, records, memory, size, is_outdated } = state;
         let since_file = Scanned { events: 0, bytes: 0, last_file: size, min_events: MIN_EVENTS_PER_FILE };
         let (failure, is_too_large) = (None, false);
-        Fold { version, position, last, records, memory, emitted, scope, since_file, failure, is_too_large }
+        Fold {
+            version,
+            position,
+            last,
+            records,
+            memory,
+            emitted,
+            scope,
+            since_file,
+            failure,
+            is_too_large,
+            is_outdated,
+        }
     }
 
     /// Restricts further changes to the records in `scope`.
@@ -176,6 +192,14 @@ impl Fold {
     /// projection may still run on other nodes.
     pub fn is_too_large(&self) -> bool {
         self.is_too_large
+    }
+
+    /// True if this state may differ from a replay of its events, because an older release computed part of it.
+    ///
+    /// Up to release 0.1.5, an append to a field that wasn't a list overwrote the field. Only Rust code can make
+    /// such an append, because rules can change a field in just one way.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.is_outdated
     }
 
     /// True if the failure is specific to this node, because it lacks the memory or the Rust code. Other

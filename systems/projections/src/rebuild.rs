@@ -8,6 +8,9 @@
 //! The replay only stages its state files, so a failed rebuild changes nothing. At the end, the staged files
 //! replace the old files, and the node records the request as done. A node that crashes before then finds the
 //! request again, and starts over.
+//!
+//! A node also rebuilds an [outdated](Fold::is_outdated) state without a request, unless the projection has
+//! emitted events.
 
 use std::collections::BTreeSet;
 
@@ -57,7 +60,7 @@ pub enum RebuildError {
 /// The latest rebuild of a projection version on this node. A rebuild replays all events from the start.
 #[derive(Debug)]
 pub(crate) struct Rebuild {
-    /// The position of the event that requested the rebuild.
+    /// The position of the event that requested the rebuild, or 0 if there was no request.
     pub(crate) request: u64,
     stage: Stage,
 }
@@ -76,12 +79,14 @@ struct Replay {
 }
 
 impl Rebuild {
-    /// Starts a rebuild from an empty state, unless this node finished it before a restart.
-    pub(crate) fn start(request: u64, empty: Fold, files: &impl Storage) -> Rebuild {
+    /// Returns a rebuild that this node finished before a restart.
+    pub(crate) fn finished(request: u64) -> Rebuild {
+        Rebuild { request, stage: Stage::Ended(Ok(())) }
+    }
+
+    /// Starts a rebuild from an empty state.
+    pub(crate) fn start(request: u64, empty: Fold) -> Rebuild {
         let id = empty.version().id();
-        if files.last_rebuild(&id) == Some(request) {
-            return Rebuild { request, stage: Stage::Ended(Ok(())) };
-        }
         tracing::info!(projection = id.0, version = id.1, "rebuilding a projection from the first event");
         let replay = Replay { fold: empty, written: BTreeSet::new() };
         Rebuild { request, stage: Stage::Replaying(Box::new(replay)) }

@@ -261,17 +261,28 @@ impl<S: Storage> Runner<S> {
             }
         }
         self.files.retain(&|name, version| self.registry.is_gone(name, version));
-        self.start_rebuilds();
+        self.start_rebuilds(view);
     }
 
-    /// Starts the rebuilds that were requested. A new request replaces a rebuild that is in progress.
-    fn start_rebuilds(&mut self) {
+    /// Starts the rebuilds that were requested, and rebuilds outdated states. A new request replaces a rebuild
+    /// that is in progress.
+    fn start_rebuilds(&mut self, view: &View) {
         for (id, running) in &mut self.running {
-            let Some(request) = self.registry.rebuild_request(id) else { continue };
-            if running.rebuild.as_ref().is_none_or(|rebuild| rebuild.request != request) {
-                let empty = self.options.schedule_files(Fold::new(running.fold.version().clone()));
-                running.rebuild = Some(Rebuild::start(request, empty, &self.files));
+            let needs_upgrade = running.needs_upgrade(view);
+            let Some(request) = self.registry.rebuild_request(id).or(needs_upgrade.then_some(0)) else {
+                continue;
+            };
+            if running.rebuild.as_ref().is_some_and(|rebuild| rebuild.request == request) {
+                continue;
             }
+            running.rebuild = Some(if !needs_upgrade && self.files.last_rebuild(id) == Some(request) {
+                Rebuild::finished(request)
+            } else {
+                Rebuild::start(
+                    request,
+                    self.options.schedule_files(Fold::new(running.fold.version().clone())),
+                )
+            });
         }
     }
 
@@ -344,6 +355,13 @@ impl Running {
     fn can_continue(&self) -> bool {
         let is_held = self.fold.is_file_due() || self.outbox.is_full();
         self.fold.failure().is_none() && !is_held && !self.has_reached_end()
+    }
+
+    /// True if the state is outdated, and can be rebuilt without a request. If the projection has emitted events,
+    /// a different state could contradict them, so the operator has to decide.
+    fn needs_upgrade(&self, view: &View) -> bool {
+        let has_output = view.revision(self.fold.version().output().as_bytes()).is_some();
+        self.fold.is_outdated() && !has_output && !self.fold.definition().lacks_code()
     }
 
     /// True if this version has reached the position at which its successor takes over.

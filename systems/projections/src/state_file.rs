@@ -6,7 +6,7 @@
 //! ```text
 //! header   magic "evt-proj", version u16, SHA-256 of the definition (32), position u64,
 //!          ID (16) and time u64 (ns) of the event at that position
-//!          version 2 adds: number of emitted events u64, position u64 after which the output
+//!          versions 2 and 3 add: number of emitted events u64, position u64 after which the output
 //!          begins (2^64-1 if it hasn't begun)
 //! blocks   about 16 KiB each: records in key order, see `codec`
 //! marks    the block index; per block: offset u64, length u32, CRC-32C u32, first key (u32 + bytes)
@@ -14,10 +14,12 @@
 //!          CRC-32C u32 of the header, the marks and the footer so far, magic "evt-last"
 //! ```
 //!
-//! The *digest* is the SHA-256 of the position, the number of emitted events (in version 2), and all records.
+//! The *digest* is the SHA-256 of the position, the number of emitted events (from version 2 on), and all records.
 //! Nodes with equal states have equal digests.
 //!
-//! A file has version 2 if the projection can emit events, and version 1 otherwise.
+//! A file has version 1 if the projection can't emit events, version 2 if its rules can, and version 3 if it is
+//! written in Rust. Older releases wrote version 2 for Rust projections too. Such a state is
+//! [outdated](Fold::is_outdated), and keeps version 2 until it is rebuilt.
 
 use std::io;
 use std::sync::Arc;
@@ -37,8 +39,10 @@ use crate::version::Version;
 
 const MAGIC: [u8; 8] = *b"evt-proj";
 const END: [u8; 8] = *b"evt-last";
-/// The format versions: 1 for projections that can't emit events, and 2 for those that can.
-const VERSIONS: [u16; 2] = [1, 2];
+/// The format versions.
+const WITHOUT_OUTPUT: u16 = 1;
+const WITH_OUTPUT: u16 = 2;
+const OF_CODE: u16 = 3;
 const HEADER: usize = 8 + 2 + 32 + 8 + 16 + 8;
 const FOOTER: usize = 8 + 4 + 4 + 8 + 32 + 8;
 /// The target block size in bytes. A block's last record may extend past it.
@@ -64,6 +68,16 @@ pub fn digest(fold: &Fold) -> Digest {
     hash.finalize().into()
 }
 
+fn format_version(fold: &Fold) -> u16 {
+    if fold.definition().is_code() && !fold.is_outdated() {
+        OF_CODE
+    } else if fold.definition().emits() {
+        WITH_OUTPUT
+    } else {
+        WITHOUT_OUTPUT
+    }
+}
+
 /// Writes the state file of a fold, and returns its size.
 ///
 /// # Errors
@@ -71,7 +85,7 @@ pub fn digest(fold: &Fold) -> Digest {
 pub fn write(fold: &Fold, out: &mut impl io::Write) -> io::Result<u64> {
     let mut header = Vec::with_capacity(HEADER);
     header.put_slice(&MAGIC);
-    header.put_u16_le(VERSIONS[usize::from(fold.definition().emits())]);
+    header.put_u16_le(format_version(fold));
     header.put_slice(&fold.definition().hash());
     header.put_u64_le(fold.position());
     header.put_slice(&fold.last().0.0);
@@ -135,6 +149,7 @@ pub trait ReadAt {
 #[derive(Debug)]
 pub struct StateFile<F> {
     file: F,
+    format_version: u16,
     size: u64,
     position: u64,
     last: (EventId, Wall),
@@ -196,16 +211,17 @@ impl<F: ReadAt> StateFile<F> {
             return Err(damaged("it is not a state file, or it is truncated"));
         }
         let version = header.get_u16_le();
-        if !VERSIONS.contains(&version) {
-            let known = VERSIONS[1];
-            return Err(damaged(format!("it has format {version}, but this program supports 1 to {known}")));
+        if !(WITHOUT_OUTPUT..=OF_CODE).contains(&version) {
+            return Err(damaged(format!(
+                "it has format {version}, but this program supports 1 to {OF_CODE}"
+            )));
         }
         let hash = header.split_to(32);
         let position = header.get_u64_le();
         let mut id = EventId::default();
         header.copy_to_slice(&mut id.0);
         let last = (id, Wall(header.get_u64_le()));
-        let has_output = version == VERSIONS[1];
+        let has_output = version >= WITH_OUTPUT;
         let (emitted, after) =
             if has_output { (header.get_u64_le(), header.get_u64_le()) } else { (0, u64::MAX) };
         let after = Some(after).filter(|after| *after < u64::MAX);
@@ -225,7 +241,18 @@ impl<F: ReadAt> StateFile<F> {
             return Err(damaged("it belongs to another definition"));
         }
         let blocks = blocks(&mut Bytes::from(marks), count)?;
-        Ok(StateFile { file, size, position, last, emitted, after, records, digest, blocks })
+        Ok(StateFile {
+            file,
+            format_version: version,
+            size,
+            position,
+            last,
+            emitted,
+            after,
+            records,
+            digest,
+            blocks,
+        })
     }
 
     /// The position of the last event that the saved state includes.
@@ -285,6 +312,8 @@ impl<F: ReadAt> StateFile<F> {
             return Err(damaged("some of its records are missing"));
         }
         let (position, last, emitted) = (self.position, self.last, self.emitted);
-        Ok(Fold::resume(version, State { position, last, emitted, records, memory, size: self.size }, scope))
+        let is_outdated = version.definition.is_code() && self.format_version < OF_CODE;
+        let state = State { position, last, emitted, records, memory, size: self.size, is_outdated };
+        Ok(Fold::resume(version, state, scope))
     }
 }

@@ -5,7 +5,7 @@ use projections::registry::Change;
 use projections::{Fold, RebuildError, RebuildState, Storage as _, Value, state_file};
 use raft::Wall;
 
-use crate::node::{Node, id, named};
+use crate::node::{CODE, Node, id, named};
 
 const COUNTING: &str = "name = 'orders'\n[[rule]]\ntype = 'placed'\ncount = 'placed'\n";
 const EMITTING: &str =
@@ -36,6 +36,21 @@ impl Node {
         extra.sent.kind = "placed".into();
         fold.apply(&extra);
         self.disk.write(&id(), fold.position(), &|mut out| state_file::write(&fold, &mut out)).unwrap();
+        self.restart();
+    }
+
+    /// Converts the state files to format version 2, in which older releases saved Rust projections, and
+    /// restarts the node.
+    fn downgrade_files(&mut self) {
+        for file in self.disk.files.borrow_mut().values_mut() {
+            file[8] = 2;
+            // The checksum covers the 90 bytes of the header, and everything from the marks up to the checksum.
+            let footer = file.len() - 64;
+            let checksum = file.len() - 12;
+            let marks = usize::from_le_bytes(file[footer..footer + 8].try_into().unwrap());
+            let sum = crc32c::crc32c_append(crc32c::crc32c(&file[..90]), &file[marks..checksum]);
+            file[checksum..checksum + 4].copy_from_slice(&sum.to_le_bytes());
+        }
         self.restart();
     }
 
@@ -73,6 +88,38 @@ fn rebuild_corrects_the_state_and_its_files() {
     node.restart();
     node.step();
     assert_eq!((node.state(), node.placed()), (RebuildState::Done, ORDERS + 10));
+}
+
+#[test]
+fn state_from_an_older_release_is_rebuilt_once() {
+    let mut node = Node::with_orders(CODE);
+    node.plant_wrong_state();
+    node.downgrade_files();
+    node.place_orders(1);
+    node.step();
+    assert_eq!((node.state(), node.placed()), (RebuildState::Replaying(4096), ORDERS + 2));
+
+    // A snapshot of the outdated state is outdated too.
+    node.runner.snapshot(&id()).unwrap();
+    node.restart();
+    node.settle();
+    assert_eq!((node.state(), node.placed()), (RebuildState::Done, ORDERS + 1));
+
+    node.restart();
+    node.step();
+    assert_eq!((node.runner.rebuild(&id()), node.placed()), (None, ORDERS + 1));
+}
+
+#[test]
+fn state_from_an_older_release_is_kept_if_it_has_emitted_events() {
+    let mut node = Node::with_orders(CODE);
+    let shipped = NewEvent { id: node.next_id(), kind: "shipped".into(), ..NewEvent::default() };
+    node.append("parcels", vec![shipped]);
+    node.settle();
+    node.plant_wrong_state();
+    node.downgrade_files();
+    node.settle();
+    assert_eq!((node.runner.rebuild(&id()), node.placed()), (None, ORDERS + 1));
 }
 
 #[test]
