@@ -92,12 +92,13 @@ pub(crate) struct Flags {
 #[derive(clap::Args, Clone, Debug)]
 #[command(next_help_heading = "Authentication", about = None, long_about = None)]
 struct AuthFlags {
-    /// If authentication is off, turn it on for the whole cluster, and create the user `admin` with the
-    /// password in this file
+    /// If authentication is off, turn it on for the whole cluster; if there is no admin, also create the user
+    /// `admin` with the password in this file
     #[arg(long, value_name = "FILE", value_parser = Secret::from_file)]
     admin_password_file: Option<Secret>,
 
-    /// Apply --admin-password-file even if authentication is already on, to replace a lost password
+    /// Replace a lost password of `admin` with the password in --admin-password-file; each password is applied
+    /// only once, so another reset needs a new password
     #[arg(long, requires = "admin_password_file")]
     reset_admin_password: bool,
 
@@ -111,7 +112,11 @@ impl AuthFlags {
         let Some(password) = &self.admin_password_file else { return Ok(None) };
         peer_port?;
         let password_hash = Secret(hash_password(&password.0)?);
-        Ok(Some(AdminSetup { password_hash, is_reset: self.reset_admin_password }))
+        Ok(Some(AdminSetup {
+            password: password.clone(),
+            password_hash,
+            is_reset: self.reset_admin_password,
+        }))
     }
 }
 
@@ -196,6 +201,14 @@ pub(crate) struct Plan {
     pub(crate) max_projection_state: u64,
     pub(crate) disk: DiskKind,
     pub(crate) bugs: Bugs,
+}
+
+impl Plan {
+    /// True if clients need a certificate, but callers of the metrics port don't.
+    pub(crate) fn metrics_port_skips_certificates(&self) -> bool {
+        let needs_certificate = |tls: &Option<Tls>| tls.as_ref().is_some_and(|tls| !tls.admits_anonymous());
+        needs_certificate(&self.tls) && !needs_certificate(&self.security.metrics)
+    }
 }
 
 /// Why the flags are invalid.

@@ -4,7 +4,7 @@
 //! [`events`] is the state machine, and [`node`] replicates it. This crate adds the API and the command line:
 //!
 //! - `streams` is the main service. It delegates requests to `writing`, `batches` and `reading`.
-//! - `auth` checks passwords and manages users.
+//! - `auth` checks passwords and manages users. `catch_up` holds back requests after a start.
 //! - `convert` and `errors` translate between the store's types and the API's types.
 //! - `multi_appends` writes to multiple streams, and `groups` serves persistent subscriptions.
 //! - `indexing` builds the indexes for reading categories.
@@ -20,6 +20,7 @@ mod args;
 mod auth;
 mod backup;
 mod batches;
+mod catch_up;
 mod client;
 mod convert;
 mod deadlines;

@@ -13,7 +13,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::middleware::map_request;
 use axum::response::Response;
 use axum::routing::{get, post};
-use events::access::AuthStore;
+use events::access::{AuthStore, Caller};
 use events::{Limits, Store};
 use node::cluster::{JoinError, join_secured};
 use node::operators::{Ids, Operators};
@@ -37,6 +37,7 @@ use crate::ahead::Ahead;
 use crate::args::Plan;
 use crate::auth::{Auth, LocalAccess};
 use crate::backup;
+use crate::catch_up::CatchUp;
 use crate::deadlines;
 use crate::extension::Extension;
 use crate::features::Features;
@@ -191,14 +192,14 @@ fn with_gate(router: Router, auth: Arc<Auth>, incomplete: Incomplete, largest: u
 fn with_pages(router: Router, extension: Arc<Extension>) -> Router {
     let router = extension.groups.add_routes(router);
     let router = extension.projections.add_routes(router);
-    let handle = extension.handle.clone();
-    let more = Arc::clone(&extension.more);
-    let metrics =
-        move || async move { ([(CONTENT_TYPE, MetricsPage::CONTENT_TYPE)], extension.metrics().await) };
+    let for_health = Arc::clone(&extension);
     let health = move || {
-        let (is_healthy, body) = handle.health(more().illness);
-        let status = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+        let (status, body) = for_health.health();
         ready((status, [(CONTENT_TYPE, "application/json")], body))
+    };
+    let metrics = move |request: Request| {
+        let caller: Caller = request.extensions().get().cloned().unwrap_or_default();
+        async move { ([(CONTENT_TYPE, MetricsPage::CONTENT_TYPE)], extension.metrics_for(&caller).await) }
     };
     router
         .route("/health/live", get(|| async { StatusCode::NO_CONTENT }))
@@ -297,6 +298,9 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         more,
         groups: Arc::clone(&groups),
         projections: Arc::new(read_models.clone()),
+        auth: Arc::clone(&auth),
+        catch_up: CatchUp::new(handle.clone()),
+        metrics_port_skips_certificates: plan.metrics_port_skips_certificates(),
     }
     .install();
     let backups = backup::Service::new(handle.clone(), reader, plan.data_dir.clone());

@@ -13,6 +13,7 @@
 //! - Level 2: enabling [links to deletions](crate::links::deletions).
 //! - Level 3: commands with a caller, and changes to users.
 //! - Level 4: enabling the [`delete_guard`].
+//! - Level 5: recording a reset of the admin's password.
 
 use bytes::{Buf, BufMut as _, Bytes};
 
@@ -74,7 +75,7 @@ impl AnyCommand {
             AnyCommand::Level0(_) => 0,
             AnyCommand::MultiAppend(_) | AnyCommand::Group(_) => 1,
             AnyCommand::EnableDeletionLinks => 2,
-            AnyCommand::Access(_) => access::LEVEL,
+            AnyCommand::Access(change) => change.level(),
             AnyCommand::EnableDeleteGuard => delete_guard::LEVEL,
         }
     }

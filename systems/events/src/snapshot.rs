@@ -35,6 +35,8 @@
 //!
 //! Version 8 is written at level 4. It has the same layout as version 7, and means that the delete guard is
 //! on.
+//!
+//! Version 9 is written at level 5. It is like 8, and its piece for access control lists password resets.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -64,6 +66,7 @@ const LEVEL_2: u8 = 5;
 const LEVEL_3: u8 = 6;
 const WITH_ERASED: u8 = 7;
 const LEVEL_4: u8 = 8;
+const LEVEL_5: u8 = 9;
 /// The target size of a snapshot piece, in bytes. The last item of a piece may exceed it.
 const PIECE: usize = 64 << 10;
 
@@ -101,7 +104,8 @@ impl Frozen {
             2 => LEVEL_2,
             3 if view.erased.is_empty() => LEVEL_3,
             3 => WITH_ERASED,
-            _ => LEVEL_4,
+            4 => LEVEL_4,
+            _ => LEVEL_5,
         };
         let mut first = vec![version];
         put_numbers([view.limits.bytes, view.limits.events], &mut first);
@@ -206,7 +210,7 @@ pub(crate) fn thaw(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Mal
     let mut first = pieces.next().ok_or(Malformed::Short)?;
     match first.try_get_u8()? {
         1 => thaw_version_1(pieces),
-        version @ (PLAIN | WITH_ENDS | LEVEL_1 | LEVEL_2 | LEVEL_3 | WITH_ERASED | LEVEL_4) => {
+        version @ PLAIN..=LEVEL_5 => {
             let limits = Limits { bytes: first.try_get_u64_le()?, events: first.try_get_u64_le()? };
             let ends = (version != PLAIN)
                 .then(|| get_list(&mut first, |from| Ok(from.try_get_u64_le()?)))
@@ -233,6 +237,9 @@ pub(crate) fn thaw(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Mal
             }
             if version >= LEVEL_4 {
                 view.level = delete_guard::LEVEL;
+            }
+            if version >= LEVEL_5 {
+                view.level = access::RESETS_LEVEL;
             }
             for mut piece in pieces {
                 let kind = piece.try_get_u8()?;

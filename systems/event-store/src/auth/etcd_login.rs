@@ -6,7 +6,7 @@
 //! stops working as soon as the password does.
 
 use axum::http::HeaderValue;
-use events::access::{Caller, Role};
+use events::access::Caller;
 use tonic::{Request, Response, Status};
 use wire::etcdserverpb::{AuthenticateRequest, AuthenticateResponse, auth_server};
 
@@ -27,7 +27,7 @@ impl auth_server::Auth for Auth {
         let header = Login { user: name, password: Secret(password) }.to_header();
         let token = header.to_str().expect("Base64 is ASCII").to_owned();
         let header = HeaderValue::from_str(&token).expect("Base64 is ASCII");
-        if self.identify(Rule::Local(Role::User), Some(&header), address).await? == Caller::Anonymous {
+        if self.identify(Rule::Status, Some(&header), address).await? == Caller::Anonymous {
             // etcd clients match this exact message, and then continue without a token.
             return Err(Status::failed_precondition("etcdserver: authentication is not enabled"));
         }

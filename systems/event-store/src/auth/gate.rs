@@ -2,7 +2,8 @@
 //!
 //! Most requests are checked against this node's own state, which needs no round trip. That state may lag,
 //! for example just after a user was created through another node. Before rejecting a login, we therefore
-//! catch up with a linearizable read and check again.
+//! catch up with a linearizable read and check again. After a start, that state isn't used at all until the
+//! node has caught up, except to report the node's status.
 //!
 //! A client can send a request's headers, and hold back its body until after its access is revoked. A
 //! privileged call is therefore checked again at the end of its body, which is when the handler starts.
@@ -52,6 +53,7 @@ impl Auth {
         let is_page = matches!(*request.method(), Method::GET | Method::HEAD);
         let caller = match self.identify(rule, header.as_ref(), address).await {
             Ok(caller) => caller,
+            Err(_) if matches!(rule, Rule::Optional(_)) => Caller::Anonymous,
             Err(status) if is_page => return Err(http_error(&status, header.is_some())),
             Err(status) => return Err(status.into_http()),
         };
@@ -77,7 +79,7 @@ impl Auth {
         let result = match rule {
             Rule::Local(role) => self.local.get().require(caller, role),
             Rule::Latest(role) => self.latest().await?.require(caller, role),
-            Rule::Public | Rule::Login => Ok(()),
+            Rule::Public | Rule::Optional(_) | Rule::Status | Rule::Login => Ok(()),
         };
         result.map_err(|why| Error::Access(why).into())
     }
@@ -103,8 +105,16 @@ impl Auth {
         header: Option<&HeaderValue>,
         address: Option<IpAddr>,
     ) -> Result<Caller, Status> {
+        let needs_current_state = matches!(rule, Rule::Local(_) | Rule::Latest(_) | Rule::Login);
+        if needs_current_state && let Err(why) = self.catch_up.wait().await {
+            return Err(Box::pin(self.streams.redirect.apply(why)).await);
+        }
         let (role, access) = match rule {
-            Rule::Public => return Ok(Caller::Anonymous),
+            Rule::Optional(role) if header.is_some() && self.handle.has_caught_up() => {
+                (role, self.local.get())
+            }
+            Rule::Public | Rule::Optional(_) => return Ok(Caller::Anonymous),
+            Rule::Status => (Role::User, self.access_for(header.is_some()).await),
             Rule::Local(role) => (role, self.access_for(header.is_some()).await),
             Rule::Latest(role) => (role, Box::pin(self.latest()).await?),
             Rule::Login => (Role::User, Box::pin(self.latest()).await?),

@@ -6,19 +6,20 @@
 //! against the view that it reads, and the store authorizes a write when it applies the entry. See
 //! [`events::access`].
 //!
-//! `users` serves `KurrentDB`'s `Users` service. `switch` turns authentication on and off. `etcd_login` lets
-//! `etcdctl` log in. `typos` finds mistyped access rules.
+//! `users` serves `KurrentDB`'s `Users` service. `switch` turns authentication on and off, and `setup` creates
+//! the first admin. `etcd_login` lets `etcdctl` log in. `typos` finds mistyped access rules.
 
 mod etcd_login;
 mod gate;
 mod login;
 mod rules;
+mod setup;
 mod switch;
 pub(crate) mod typos;
 mod users;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use events::access::{AccessControl, AccessError, AuthStore, Caller, Change};
 use events::{Reply, Store};
@@ -31,7 +32,9 @@ use wire::event_store::client::users::users_server::UsersServer;
 
 use self::gate::FailedLogins;
 pub(crate) use self::login::{Login, Secret};
-pub(crate) use self::switch::{AdminSetup, DisableAuth, EnableAuth, GetAuthStatus};
+pub(crate) use self::setup::AdminSetup;
+pub(crate) use self::switch::{DisableAuth, EnableAuth, GetAuthStatus};
+use crate::catch_up::CatchUp;
 use crate::errors::{Error, exception};
 use crate::streams::Service;
 
@@ -68,6 +71,7 @@ pub(crate) struct Auth {
     handle: Handle<AuthStore>,
     streams: Service,
     local: LocalAccess,
+    catch_up: CatchUp,
     /// An error if this node's peer port is unprotected, which would let clients bypass authentication.
     peer_port: Result<(), OpenPeerPortError>,
     hasher: PasswordHasher,
@@ -92,6 +96,7 @@ impl Auth {
         setup: Option<AdminSetup>,
     ) -> Arc<Auth> {
         let auth = Arc::new(Auth {
+            catch_up: CatchUp::new(handle.clone()),
             handle,
             streams,
             local,
@@ -104,6 +109,11 @@ impl Auth {
             tokio::spawn(Arc::clone(&auth).set_up_admin(setup));
         }
         auth
+    }
+
+    /// True if this node knows that clients need no login.
+    pub(crate) fn is_off(&self) -> bool {
+        self.handle.has_caught_up() && !self.is_setting_up.load(Ordering::Relaxed) && !self.local.is_enabled()
     }
 
     /// Returns `KurrentDB`'s `Users` service.

@@ -10,6 +10,12 @@ use events::access::Role;
 pub(super) enum Rule {
     /// Anyone may call the method, and credentials are ignored.
     Public,
+    /// Anyone may call the method. The handler learns who the caller is only if the caller logs in and has this
+    /// role.
+    Optional(Role),
+    /// Like `Local(Role::User)`, but also served before this node has caught up. The method must only describe
+    /// the cluster's members.
+    Status,
     /// The caller needs this role according to this node's own state. A method that writes, or that makes a
     /// linearizable read, must check the caller again at that point.
     Local(Role),
@@ -23,7 +29,7 @@ pub(super) enum Rule {
 /// Returns the rule for a path, or `None` if the server doesn't serve it.
 pub(super) fn rule(path: &str) -> Option<Rule> {
     use Role::{Admin, Ops, User};
-    use Rule::{Latest, Local, Login, Public};
+    use Rule::{Latest, Local, Login, Optional, Public, Status};
 
     let path = path.strip_prefix('/')?;
     let (service, method) = path.split_once('/').unwrap_or((path, ""));
@@ -74,7 +80,7 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
         ("events.backup.v1.Backup", "State" | "File") => Latest(Admin),
 
         ("etcdserverpb.Cluster", _) => match method {
-            "MemberList" => Local(User),
+            "MemberList" => Status,
             "MemberAdd" | "MemberRemove" | "MemberUpdate" | "MemberPromote" => Latest(Admin),
             _ => return None,
         },
@@ -91,8 +97,9 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
         ("event_store.client.gossip.Gossip", "Read")
         | ("etcdserverpb.Auth", "Authenticate")
         | ("event_store.client.server_features.ServerFeatures", "GetSupportedMethods")
-        | ("" | "metrics", "")
+        | ("", "")
         | ("health", "" | "live") => Public,
+        ("metrics", "") => Optional(Ops),
         _ => return None,
     })
 }

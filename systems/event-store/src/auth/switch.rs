@@ -2,33 +2,24 @@
 //!
 //! There are two ways to turn it on. An admin can call [`EnableAuth`], or a node can start with
 //! `--admin-password-file`. The flag needs no login, because whoever can start a member can also read its
-//! data directory. That makes it the way to recover from a lost password too.
+//! data directory. That makes it the way to recover from a lost password too. See `setup`.
 //!
 //! A peer can propose any log entry, including one from the server's own identity. Passwords would therefore
 //! be useless with an open peer port, so the two are never allowed together.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use axum::Router;
-use events::access::{Caller, Change, StoredSettings};
+use events::access::{Change, StoredSettings};
 use events::{Archive, Damaged, Files, View};
 use node::OpenPeerPortError;
 use replica::Reclaim;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
 use tonic::Status;
 
 use super::Auth;
 use crate::admin::{self, Call};
 use crate::files::Job;
-
-/// The wait between two attempts to apply `--admin-password-file`.
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The number of failed attempts to apply `--admin-password-file` that aren't logged. Early attempts usually
-/// fail because the cluster is still forming.
-const QUIET_ATTEMPTS: u32 = 10;
 
 /// Turns authentication on. The caller must log in as an admin.
 #[derive(Debug, Serialize, Deserialize)]
@@ -55,14 +46,6 @@ pub(crate) struct GetAuthStatus {}
 impl Call for GetAuthStatus {
     const NAME: &'static str = "GetAuthStatus";
     type Response = bool;
-}
-
-/// The admin account that `--admin-password-file` asks the node to create or reset.
-#[derive(Clone, Debug)]
-pub(crate) struct AdminSetup {
-    pub(crate) password_hash: super::Secret,
-    /// True with `--reset-admin-password`.
-    pub(crate) is_reset: bool,
 }
 
 /// A job that reads the default ACLs from the `$settings` stream.
@@ -99,7 +82,7 @@ impl Auth {
 
     /// Checks that no member has an unprotected peer port, and reads the default ACLs that are about to take
     /// effect.
-    async fn prepare_to_enable(&self) -> Result<StoredSettings, Status> {
+    pub(super) async fn prepare_to_enable(&self) -> Result<StoredSettings, Status> {
         // Do the linearizable read first, so that `check_peer_ports` sees up-to-date information about each
         // member.
         let view = self.streams.reader.view(true).await?;
@@ -110,38 +93,6 @@ impl Auth {
             tracing::warn!("the last event in $settings is invalid, so it grants no permissions");
         }
         Ok(settings)
-    }
-
-    /// Applies `--admin-password-file`, and retries until that succeeds.
-    pub(super) async fn set_up_admin(self: Arc<Self>, setup: AdminSetup) {
-        let mut last_logged = String::new();
-        let mut attempts = 0;
-        while let Err(why) = self.try_to_set_up_admin(&setup).await {
-            attempts += 1;
-            if attempts > QUIET_ATTEMPTS && why.message() != last_logged {
-                why.message().clone_into(&mut last_logged);
-                tracing::warn!(why = why.message(), "--admin-password-file has not taken effect yet");
-            }
-            sleep(RETRY_INTERVAL).await;
-        }
-        self.is_setting_up.store(false, Ordering::Relaxed);
-        if setup.is_reset {
-            tracing::warn!(
-                "the password of admin was reset; remove --reset-admin-password before the next start"
-            );
-        }
-    }
-
-    async fn try_to_set_up_admin(&self, setup: &AdminSetup) -> Result<(), Status> {
-        if !setup.is_reset && self.latest().await?.is_enabled() {
-            return Ok(());
-        }
-        let change = Change::SetUpAdmin {
-            password_hash: setup.password_hash.0.clone(),
-            settings: self.prepare_to_enable().await?,
-            is_reset: setup.is_reset,
-        };
-        self.commit(&Caller::System, &change, "").await
     }
 
     /// Watches for authentication being turned on or off, and takes a Raft snapshot after each change.
@@ -158,8 +109,8 @@ impl Auth {
             if is_enabled != was_enabled {
                 was_enabled = is_enabled;
                 tracing::info!("authentication is {}", if is_enabled { "on" } else { "off" });
-                // Take a snapshot now. A restarted node serves stale reads from its snapshot until a leader
-                // contacts it, and a snapshot from before authentication was enabled would let anyone read.
+                // Take a snapshot now. Until a restarted node has caught up, only its snapshot tells it whether
+                // its peer port and its member list need protection.
                 if let Err(why) = self.handle.reclaim(Reclaim::Shrunk).await {
                     tracing::warn!(%why, "cannot save the new state of authentication in a snapshot");
                 }

@@ -31,6 +31,7 @@ use raft::Term;
 use tonic::{Code, Status};
 
 pub(crate) use self::admin::{ChangeParked, ListGroups};
+pub(crate) use self::metrics::MetricsDetail;
 pub(crate) use self::parked::ParkedAction;
 pub(crate) use self::report::{GroupReport, GroupStatus};
 use self::task::Running;

@@ -25,12 +25,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum time that the thread holds one view of the store. Views are copy-on-write, so holding one
 /// slows down appends.
 const TIME_SLICE: Duration = Duration::from_millis(100);
-/// The initial timeout of the linearizable read at startup. It doubles after each timeout, up to
-/// `MAX_READ_TIMEOUT`.
-const MIN_READ_TIMEOUT: Duration = Duration::from_millis(250);
-const MAX_READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// The delay between retries at startup, while there is no leader.
-const ELECTION_POLL: Duration = Duration::from_millis(20);
 /// The pause after each round of applying events, so that events are processed in larger batches under load.
 const BATCH_DELAY: Duration = Duration::from_millis(2);
 /// The capacity of the queue for appending emitted events.
@@ -98,10 +92,9 @@ async fn send_views(
     mut wanted: mpsc::Receiver<ViewRequest>,
 ) {
     let mut all = news.of(&Source::All);
-    // At startup, the node may not know which log entries are committed, so the first view uses a
-    // linearizable read. In a stale view, a projection could be missing and its files would look obsolete.
-    let mut has_caught_up = false;
-    let mut allowed = MIN_READ_TIMEOUT;
+    // Wait for a current view. In a stale view, a projection could be missing and its files would look
+    // obsolete.
+    handle.caught_up().await;
     while let Some(ViewRequest { after, is_idle, has_output, reply }) = wanted.recv().await {
         let mut is_due = false;
         let view = loop {
@@ -112,22 +105,8 @@ async fn send_views(
             }
             // Reset the receiver before taking the view, so that no later event is missed.
             all.mark_unchanged();
-            let reply = if has_caught_up {
-                handle.stale(()).await
-            } else {
-                // Just after startup, the request to the leader may be lost. Retrying is faster than waiting
-                // for its timeout.
-                let Ok(reply) = timeout(allowed, handle.read(())).await else {
-                    allowed = (2 * allowed).min(MAX_READ_TIMEOUT);
-                    continue;
-                };
-                reply
-            };
-            has_caught_up |= matches!(reply, Outcome::Done(_));
-            match reply {
+            match handle.stale(()).await {
                 Outcome::Done(Ok(Reply::View(view))) if view.position() > after || is_due => break view,
-                // The first read failed, probably because there is no leader yet. Retry shortly.
-                _ if !has_caught_up => tokio::time::sleep(ELECTION_POLL).await,
                 // There are no new events, or the read failed. Wait for an event, a wakeup or the next poll.
                 _ => {
                     is_due |= tokio::select! {

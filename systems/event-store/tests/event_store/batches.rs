@@ -104,12 +104,7 @@ async fn appends_execute_while_responses_are_unread() {
 
 #[tokio::test]
 async fn node_without_a_leader_reports_unavailable() {
-    // Configure three nodes but start only one, so that there is never a leader.
-    let others = [(); 2].map(|()| Port::reserve().unwrap());
-    let own = Port::reserve().unwrap();
-    let [second, third] = others.each_ref().map(Port::address);
-    let all = format!("n1=http://{},n2=http://{second},n3=http://{third}", own.address());
-    let server = Running::start_with(&["--name", "n1", "--initial-cluster", &all]);
+    let (server, _peers) = Running::start_without_quorum().await;
     let endpoint = server.endpoint();
     let channel = retry(async || endpoint.connect().await).await;
     let parts = vec![part(7, vec![event(1, "1")], true)];

@@ -88,16 +88,10 @@ async fn filtered_subscription_gets_a_checkpoint_every_32_events() {
 
 #[tokio::test]
 async fn stale_read_header_is_case_insensitive() {
-    // The two other nodes never start, so this one has no leader.
-    let peers = free_ports(3);
-    let server = Running::start_with(&["--name", "n1", "--initial-cluster", &initial_cluster(&peers)]);
-    let mut client = StreamsClient::new(server.endpoint().connect_lazy());
-    retry(async || {
-        let mut request = tonic::Request::new(all(AllFrom::Start, 1));
-        request.metadata_mut().insert("requires-leader", "False".parse().unwrap());
-        client.read(request).await
-    })
-    .await;
+    let (server, _peers) = Running::start_without_quorum().await;
+    let mut request = tonic::Request::new(all(AllFrom::Start, 1));
+    request.metadata_mut().insert("requires-leader", "False".parse().unwrap());
+    StreamsClient::new(server.endpoint().connect_lazy()).read(request).await.unwrap();
 }
 
 /// Protobuf decodes an unknown kind of expectation or filter as unset. The server must reject such a request

@@ -7,8 +7,8 @@ use tonic::transport::{Channel, Endpoint};
 use wire::event_store::client::streams::streams_client::StreamsClient;
 
 use crate::fixtures::http::get;
-use crate::fixtures::server::{Program, Server, free_port, launch, url};
-use crate::fixtures::wait::retry;
+use crate::fixtures::server::{Program, Server, free_port, free_ports, initial_cluster, launch, url};
+use crate::fixtures::wait::{poll, retry};
 use crate::{AllFrom, all, read};
 
 pub(crate) type Running = Server<EventStore>;
@@ -32,6 +32,18 @@ impl Program for EventStore {
 }
 
 impl Running {
+    /// Starts a node that has caught up, and then lost its quorum. Keep the peer ports reserved while it runs.
+    pub(crate) async fn start_without_quorum() -> (Running, Vec<Port>) {
+        let peers = free_ports(2);
+        let members = initial_cluster(&peers);
+        let [node, other] =
+            ["n1", "n2"].map(|name| Running::start_with(&["--name", name, "--initial-cluster", &members]));
+        node.client().await;
+        drop(other);
+        poll(|| node.metric("raft_leader"), |leader| *leader == 0);
+        (node, peers)
+    }
+
     pub(crate) fn endpoint(&self) -> Endpoint {
         Endpoint::from_shared(format!("http://{}", self.address)).unwrap()
     }

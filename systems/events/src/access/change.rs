@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::acl::DefaultAcls;
 use super::users::{ADMINS, MAX_GROUPS, MAX_NAME_LENGTH, MAX_USERS};
-use super::{AccessControl, AccessError, Caller, Role, StoredSettings, User};
+use super::{AccessControl, AccessError, Caller, LEVEL, RESETS_LEVEL, Role, StoredSettings, User};
 use crate::codec::{Malformed, get_long, put_long};
 use crate::command::{ACCESS, begin};
 use crate::reply::Reply;
@@ -78,6 +78,14 @@ pub enum Change {
         /// If false, the change has no effect while authentication is on.
         is_reset: bool,
     },
+    /// Adds a password to [`AccessControl::resets`]. Only the server itself may do this.
+    ///
+    /// This is separate from [`Change::SetUpAdmin`] because it needs a higher feature level. An operator must be
+    /// able to regain access even if a member can't be upgraded, because only an admin can remove that member.
+    RecordReset {
+        /// The hash of the password.
+        password_hash: String,
+    },
 }
 
 impl Change {
@@ -98,6 +106,11 @@ impl Change {
         serde_json::from_slice(&get_long(from)?).map_err(|_| Malformed::Unknown("change of a user"))
     }
 
+    /// The feature level that a node needs to apply the change.
+    pub(crate) fn level(&self) -> u32 {
+        if matches!(self, Change::RecordReset { .. }) { RESETS_LEVEL } else { LEVEL }
+    }
+
     fn check(&self) -> Result<(), AccessError> {
         let is_valid = match self {
             Change::CreateUser { name, full_name, groups, .. }
@@ -110,14 +123,16 @@ impl Change {
             Change::DeleteUser { name }
             | Change::SetDisabled { name, .. }
             | Change::SetPassword { name, .. } => is_login_name(name),
-            Change::Enable(_) | Change::Disable | Change::SetUpAdmin { .. } => true,
+            Change::Enable(_) | Change::Disable | Change::SetUpAdmin { .. } | Change::RecordReset { .. } => {
+                true
+            }
         };
         if is_valid { Ok(()) } else { Err(AccessError::InvalidUser) }
     }
 
     pub(super) fn authorize(&self, access: &AccessControl, caller: &Caller) -> Result<(), AccessError> {
         let is_allowed = match (self, caller) {
-            (Change::SetUpAdmin { .. }, _) => *caller == Caller::System,
+            (Change::SetUpAdmin { .. } | Change::RecordReset { .. }, _) => *caller == Caller::System,
             (Change::Enable(_), _) => access.logged_in_user(caller)?.is_admin(),
             (Change::SetPassword { name, .. }, Caller::User { name: own, .. }) if name == own => {
                 return access.require(caller, Role::User);
@@ -144,8 +159,7 @@ impl Store {
         // Work on a copy, so that a rejected change leaves no trace.
         let mut access = AccessControl::clone(&self.view.access);
         access.apply(&self.view, now, change)?;
-        let has_admin = access.users().any(|user| user.is_admin() && !user.is_disabled);
-        if access.is_enabled && !has_admin {
+        if access.is_enabled && access.any_admin().is_none() {
             return Err(AccessError::LastAdmin);
         }
         self.view.access = Arc::new(access);
@@ -194,6 +208,7 @@ impl AccessControl {
                 self.insert_user(FIRST_ADMIN.to_owned(), String::new(), groups, password_hash, now);
                 self.enable(view, settings)?;
             }
+            Change::RecordReset { password_hash } => self.resets.push(password_hash),
         }
         Ok(())
     }

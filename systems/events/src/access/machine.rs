@@ -6,9 +6,8 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use raft::machine::{Attachment, Content, Unreadable};
 use raft::{Entry, Membership, StateMachine};
 
-use super::{AccessError, LEVEL};
+use super::{AccessError, LEVEL, RESETS_LEVEL};
 use crate::command::{AnyCommand, Command};
-use crate::delete_guard;
 use crate::reply::{Refusal, Reply};
 use crate::snapshot::Frozen;
 use crate::store::{Store, required_level};
@@ -49,7 +48,7 @@ impl StateMachine for AuthStore {
     }
 
     fn level(&self) -> u32 {
-        delete_guard::LEVEL
+        RESETS_LEVEL
     }
 
     fn level_of(&self, command: &Bytes) -> u32 {

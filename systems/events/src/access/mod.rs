@@ -36,6 +36,8 @@ use crate::command::WITH_CALLER;
 
 /// The feature level of log entries that record a caller or change users.
 pub(crate) const LEVEL: u32 = 3;
+/// The feature level of [`Change::RecordReset`].
+pub(crate) const RESETS_LEVEL: u32 = 5;
 
 const SYSTEM: u8 = 0;
 const USER: u8 = 1;

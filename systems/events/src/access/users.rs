@@ -87,7 +87,7 @@ impl fmt::Debug for User {
 }
 
 /// The users and the default ACLs of a store, and whether they are enforced.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AccessControl {
     pub(super) is_enabled: bool,
@@ -97,6 +97,20 @@ pub struct AccessControl {
     pub(super) last_password_version: u64,
     /// The content of `$settings`. It is only kept up to date while authentication is on.
     pub(super) defaults: DefaultAcls,
+    /// See [`AccessControl::resets`]. Releases below feature level 5 reject this field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) resets: Vec<String>,
+}
+
+/// Omits `resets`, which has password hashes.
+impl fmt::Debug for AccessControl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AccessControl")
+            .field("is_enabled", &self.is_enabled)
+            .field("users", &self.users)
+            .field("defaults", &self.defaults)
+            .finish_non_exhaustive()
+    }
 }
 
 impl AccessControl {
@@ -113,6 +127,17 @@ impl AccessControl {
     /// Iterates over all users, ordered by login name.
     pub fn users(&self) -> impl Iterator<Item = &User> {
         self.users.values()
+    }
+
+    /// Returns an enabled member of `$admins`, if there is one.
+    pub fn any_admin(&self) -> Option<&User> {
+        self.users().find(|user| user.is_admin() && !user.is_disabled)
+    }
+
+    /// The hashes of the passwords to which a server has reset the user `admin`, oldest first. Servers use them
+    /// to apply each reset only once.
+    pub fn resets(&self) -> &[String] {
+        &self.resets
     }
 
     /// Checks that a caller has a role. While authentication is off, every caller has every role.

@@ -149,6 +149,21 @@ fn only_admins_change_users_and_one_admin_remains() {
 }
 
 #[test]
+fn only_the_server_records_resets_and_older_releases_reject_them() {
+    let mut node = Node::with_users();
+    let record = Change::RecordReset { password_hash: "hash".into() };
+    let machine = AuthStore::from(node.store.clone());
+    assert_eq!(machine.level_of(&Caller::System.attach(record.encode().unwrap())), 5);
+    assert!(!machine.freeze().any(|piece| String::from_utf8_lossy(&piece).contains("resets")));
+
+    assert_eq!(node.change(&node.login("admin"), &record), Err(AccessError::Denied));
+    node.change(&Caller::System, &record).unwrap();
+    node.restart();
+    assert_eq!(node.store.access().resets(), ["hash"]);
+    assert_eq!(node.store.freeze().next().unwrap()[0], 9);
+}
+
+#[test]
 fn number_of_users_is_limited() {
     let mut node = Node::with_users();
     let mut results =

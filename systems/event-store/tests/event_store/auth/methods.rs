@@ -205,6 +205,48 @@ fn get_page(server: &Running, client: &Client, path: &str) -> u16 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn started_member_only_reports_its_status_until_it_has_caught_up() {
+    let peers = free_ports(2);
+    let members = initial_cluster(&peers);
+    let flags = |name| ["--name", name, "--initial-cluster", &members];
+    let mut first = Running::start_with(&flags("n1"));
+    let mut second = Running::start_with(&flags("n2"));
+    first.client().await;
+    retry(async || first.anonymous().append("secret", "1").await).await;
+    second.process.kill().unwrap();
+    first.kill_and_restart(&flags("n1"));
+    poll(|| std::net::TcpStream::connect(first.address), Result::is_ok).unwrap();
+
+    let client = first.anonymous();
+    let is_status = |path: &str| path.ends_with("/MemberList") || path.ends_with("/Status");
+    let is_private = |needs| !matches!(needs, Needs::Nothing | Needs::NotServed);
+    let calls = listed_methods().filter(|(path, needs)| is_private(*needs) || is_status(path)).map(
+        async |(path, _)| match client.exchange(&path, requests(&path)).await {
+            Ok(_) => assert!(is_status(&path), "{path}"),
+            Err(why) => {
+                assert!(!is_status(&path) && why.message() == "no leader", "{path}: {why}");
+                assert_eq!(why.code(), Code::Unavailable);
+            }
+        },
+    );
+    futures_util::future::join_all(calls).await;
+    for (path, status) in
+        [("/subscriptions", 503), ("/health", 503), ("/health/live", 204), ("/metrics", 200)]
+    {
+        assert_eq!(get(first.address, path).status, status, "{path}");
+    }
+
+    // Once it has caught up, the member serves stale reads even without a quorum.
+    second.start_again(&flags("n2"));
+    let mut streams = first.client().await;
+    second.process.kill().unwrap();
+    let mut stale = tonic::Request::new(of_stream("secret", 0));
+    stale.metadata_mut().insert("requires-leader", "false".parse().unwrap());
+    let event = streams.read(stale).await.unwrap().into_inner().message().await.unwrap().unwrap();
+    assert!(matches!(event.content, Some(Content::Event(_))), "{event:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn every_method_and_page_has_an_access_rule() {
     let server = Running::start_with_admin(&[]).await;
     let admin = server.user("admin");

@@ -6,7 +6,7 @@ use std::path::Path;
 use wire::etcdserverpb::MemberAddRequest;
 
 use super::*;
-use crate::backups::start_restored;
+use crate::backups::{restore, start_restored};
 
 impl Running {
     /// Waits until the node has saved a snapshot in which authentication is on. A node saves such a snapshot
@@ -105,6 +105,77 @@ async fn lost_admin_password_is_only_replaced_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn each_reset_is_applied_once() {
+    let [first, second] = ["first", "second"].map(password_file);
+    let reset = |file| ["--admin-password-file", file, "--reset-admin-password"];
+    let mut server = Running::start_with(&reset(&first));
+    server.login("admin", &password("first")).wait_until_served().await;
+    server.until_logged("--reset-admin-password has set the password");
+    server.process.kill().unwrap();
+    std::fs::write(server.folder.path().join("stderr"), "").unwrap();
+    server.start_again(&reset(&second));
+    server.login("admin", &password("second")).wait_until_served().await;
+    server.until_logged("--reset-admin-password has set the password");
+    let change = format!("user set-password admin --new-password-file {}", password_file("admin"));
+    assert!(server.run(&format!("{change} --user admin --password-file {second}"), "").status.success());
+
+    // A restored node has nothing but the replicated state, like another member.
+    let backup = server.folder.path().join("backup");
+    assert!(server.run_as("admin", &format!("backup {}", backup.display())).status.success());
+    for file in [&first, &second] {
+        let folder = tempfile::tempdir().unwrap();
+        assert!(restore(&backup, &folder).status.success());
+        let restored = Running::start_in(folder, &reset(file));
+        restored.until_logged("--reset-admin-password was already applied");
+        restored.user("admin").read("orders").await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn password_file_turns_authentication_on_again_and_keeps_the_users() {
+    let mut server = Running::start_with_admin(&[]).await;
+    let flags = ["--admin-password-file", &password_file("old")];
+    assert!(server.run_as("admin", "auth disable").status.success());
+    server.kill_and_restart(&flags);
+    server.user("admin").wait_until_served().await;
+    assert_denied(server.anonymous().read("orders").await);
+
+    // A deleted admin doesn't come back.
+    server.user("admin").create_user("ann", &["$admins"]).await.unwrap();
+    server.user("ann").manage_user("Delete", "admin").await.unwrap();
+    assert!(server.run_as("ann", "auth disable").status.success());
+    server.kill_and_restart(&flags);
+    server.user("ann").wait_until_served().await;
+    assert_denied(server.anonymous().read("orders").await);
+    assert_eq!(code(server.login("admin", &password("old")).read("orders").await), Code::Unauthenticated);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn metrics_name_groups_only_for_operators() {
+    let server = Running::start_with_admin(&[]).await;
+    let admin = server.user("admin");
+    admin.create_user("app", &[]).await.unwrap();
+    for stream in ["secret-1", "secret-2"] {
+        let create = "/event_store.client.persistent_subscriptions.PersistentSubscriptions/Create";
+        admin.call(create, groups::define_named(stream, "secret-workers")).await.unwrap();
+        admin.append(stream, "1").await.unwrap();
+    }
+    let metrics = |address, client: &Client| {
+        let request = http::Request::new(address, "GET /metrics");
+        request.header("authorization", client.authorization.as_deref()).send().unwrap().text
+    };
+    for page in [
+        metrics(server.program.admin.address(), &server.anonymous()),
+        metrics(server.address, &server.anonymous()),
+        metrics(server.address, &server.user("app")),
+        metrics(server.address, &server.login("admin", "guess")),
+    ] {
+        assert!(!page.contains("secret") && page.contains("\nevent_store_group_lag 2\n"), "{page}");
+    }
+    assert!(metrics(server.address, &admin).contains(r#"event_store_group_lag{event_stream_id="secret-1""#));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn writes_continue_while_a_new_member_has_not_started() {
     let peers = [(); 2].map(|()| Port::reserve().unwrap());
     let [own, added] = peers.each_ref().map(|port| format!("http://{}", port.address()));
@@ -178,12 +249,12 @@ async fn authentication_needs_every_member_and_survives_a_failover() {
     }
 
     // Restart one node alone. Without a quorum it only has the state in its snapshot, and must still require
-    // a login.
+    // a login for its status.
     let mut last = nodes.pop().unwrap();
     drop(nodes);
     last.kill_and_restart(&flags(if leader == Some(2) { "n2" } else { "n3" }));
     poll(|| TcpStream::connect(last.address), Result::is_ok).unwrap();
-    assert_eq!(get(last.address, "/subscriptions").status, 401);
+    assert_denied(last.anonymous().call("/etcdserverpb.Cluster/MemberList", Empty {}).await);
 }
 
 impl Client {
