@@ -25,6 +25,7 @@ mod client;
 mod convert;
 mod deadlines;
 mod deletion_features;
+mod environment;
 mod errors;
 mod extension;
 mod features;
@@ -101,6 +102,9 @@ pub fn main_with(codes: Codes, arguments: Vec<OsString>) -> ExitCode {
         Ok(plan) => plan,
         Err(why) => return report_error(&why.to_string(), WRONG),
     };
+    if let Err(why) = environment::check(std::env::vars_os(), &plan) {
+        return report_error(&why.to_string(), WRONG);
+    }
     node::logs::start("info", node::logs::Format::Text);
     let end = runtime.block_on(serve::serve(&plan, codes));
     node::logs::flush();

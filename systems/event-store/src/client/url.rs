@@ -1,7 +1,6 @@
 //! Parses `--url`: a list of `http://` or `https://` addresses, or a `KurrentDB` connection string.
 
 use std::ffi::OsStr;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::builder::TypedValueParser;
@@ -24,8 +23,6 @@ pub(super) struct NodeList {
     pub(super) tls: Option<Tls>,
     /// The credentials in a connection string.
     pub(super) login: Option<Login>,
-    /// True if a login was removed from an `http://` or `https://` address.
-    has_ignored_login: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -38,8 +35,12 @@ pub(super) enum UrlError {
     Address(String),
     #[error("the option `tls` must be `true` or `false`")]
     TlsOption,
-    #[error("credentials need the form kurrentdb://USER:PASSWORD@HOST, with any `?` or `%` percent-encoded")]
+    #[error(
+        "credentials need the form kurrentdb://USER:PASSWORD@HOST, with any `?` or `%` percent-encoded; or use --user and --password-file"
+    )]
     Credentials,
+    #[error("the options `userCertFile` and `userKeyFile` need TLS and `tlsCaFile`")]
+    UnusedCertificate,
     #[error(transparent)]
     Certificates(#[from] BadTls),
 }
@@ -61,14 +62,6 @@ impl TypedValueParser for UrlParser {
         let url = value.to_string_lossy();
         let Some((before, after)) = url.rsplit_once('@') else { return parse.parse_ref(command, arg, value) };
         if let Ok(nodes) = parse(&url) {
-            if nodes.has_ignored_login {
-                // Ignore a write error, so that an unprintable warning doesn't fail the command.
-                let _ = writeln!(
-                    std::io::stderr(),
-                    "warning: the login in --url is ignored; to log in, use --user and --password-file, or a \
-                     kurrentdb:// connection string"
-                );
-            }
             return Ok(nodes);
         }
         // The URL is invalid. Parse it again with placeholder credentials, so that the error doesn't quote
@@ -85,44 +78,31 @@ fn parse(url: &str) -> Result<NodeList, UrlError> {
     if CONNECTION_STRING_SCHEMES.contains(&scheme) {
         return parse_connection_string(rest);
     }
+    // Only a connection string can have a login. Dropping it would run the command as someone else.
+    if rest.contains('@') {
+        return Err(UrlError::Credentials);
+    }
     let address = |item: &str| match item.trim().split_once("://") {
         Some((scheme @ ("http" | "https"), host)) => uri(scheme, host),
         Some(_) => Err(UrlError::Scheme),
         // In `http://a:1,b:2`, the first scheme applies to every node.
         None => uri(scheme, item.trim()),
     };
-    let addresses = without_logins(url)?.split(',').map(address).collect::<Result<_, _>>()?;
-    Ok(NodeList { addresses, tls: None, login: None, has_ignored_login: rest.contains('@') })
-}
-
-/// Removes the `USER:PASSWORD@` after each scheme, so that credentials aren't sent with every request or
-/// quoted in errors.
-fn without_logins(url: &str) -> Result<String, UrlError> {
-    let mut parts = Vec::new();
-    // Split at `://` instead of at the commas between addresses, because a password can contain a comma.
-    for part in url.split("://") {
-        let (login, rest) = part.rsplit_once('@').unwrap_or(("", part));
-        // Reject an `@` that follows `/`, `?` or `#`. It is part of a path, query or fragment, so the text
-        // after it is not the host.
-        if login.contains(['/', '?', '#']) {
-            return Err(UrlError::Credentials);
-        }
-        parts.push(rest);
-    }
-    Ok(parts.join("://"))
+    let addresses = url.split(',').map(address).collect::<Result<_, _>>()?;
+    Ok(NodeList { addresses, tls: None, login: None })
 }
 
 /// Parses `[USER:PASSWORD@]HOST[:PORT],…[/][?OPTION=VALUE&…]`.
 fn parse_connection_string(rest: &str) -> Result<NodeList, UrlError> {
     let (authority, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (login, hosts) = match authority.rsplit_once('@') {
-        Some((credentials, hosts)) => (parse_credentials(credentials), hosts),
+        Some((credentials, hosts)) => (Some(parse_credentials(credentials)?), hosts),
         None => (None, authority),
     };
     let hosts = hosts.trim_end_matches('/');
 
-    // Look up options by name, ignoring case. Unknown options are ignored, because they tune client
-    // libraries.
+    // Look up options by name, ignoring case. The other options tune client libraries. Ignoring them
+    // is safe, because TLS and the verification of certificates stay on.
     let option = |name: &str| {
         let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
         let (_, value) = pairs.rfind(|(key, _)| key.eq_ignore_ascii_case(name))?;
@@ -146,16 +126,19 @@ fn parse_connection_string(rest: &str) -> Result<NodeList, UrlError> {
         Some(ca) if uses_tls => {
             Some(load_tls(&ca, path("userCertFile").as_deref(), path("userKeyFile").as_deref())?)
         }
+        _ if path("userCertFile").or(path("userKeyFile")).is_some() => {
+            return Err(UrlError::UnusedCertificate);
+        }
         _ => None,
     };
-    Ok(NodeList { addresses, tls, login, has_ignored_login: false })
+    Ok(NodeList { addresses, tls, login })
 }
 
-/// Parses `USER:PASSWORD`. A user without a password can't log in, so that is the same as no credentials.
-fn parse_credentials(credentials: &str) -> Option<Login> {
-    let (user, password) = credentials.split_once(':')?;
+/// Parses `USER:PASSWORD`.
+fn parse_credentials(credentials: &str) -> Result<Login, UrlError> {
+    let (user, password) = credentials.split_once(':').ok_or(UrlError::Credentials)?;
     let decode = |part| percent_decode_str(part).decode_utf8_lossy().into_owned();
-    Some(Login { user: decode(user), password: Secret(decode(password)) })
+    Ok(Login { user: decode(user), password: Secret(decode(password)) })
 }
 
 fn uri(scheme: &str, host: &str) -> Result<Uri, UrlError> {
@@ -178,7 +161,6 @@ mod tests {
         for (url, expected) in [
             ("http://a:1/", "http://a:1/"),
             ("http://a:1, https://b:2,c:3", "http://a:1/ https://b:2/ http://c:3/"),
-            ("http://u:1,p@ss@a:1,b:2,https://u@c:3", "http://a:1/ http://b:2/ https://c:3/"),
             ("kurrentdb://a:1,b?tls=false", "http://a:1/ http://b:2113/"),
             (
                 "esdb://admin:p@ss@[::1],[::1]:2/?keepAliveInterval=1&Tls=False",
@@ -199,6 +181,11 @@ mod tests {
             ("http://a:1,", "`` is not a valid HOST:PORT"),
             ("esdb://a:port", "`a:port` is not a valid HOST:PORT"),
             ("esdb://?tls=false", "is not a valid HOST:PORT"),
+            ("http://u:p@a:1", "credentials need the form"),
+            ("http://a:1,https://u@c:3", "credentials need the form"),
+            ("esdb://u@a:1", "credentials need the form"),
+            ("esdb://a?userCertFile=c&userKeyFile=k", "need TLS and `tlsCaFile`"),
+            ("esdb://a?tls=false&tlsCaFile=ca&userKeyFile=k", "need TLS and `tlsCaFile`"),
             ("esdb://a?tls=no", "must be `true` or `false`"),
             ("esdb://a?tlsCaFile=%2Fmissing.crt", "tlsCaFile /missing.crt"),
         ] {

@@ -61,6 +61,23 @@ impl Groups {
     }
 }
 
+/// Rejects an update that asks for a change which it can't make.
+fn check_update(group: &Group, new: &Definition) -> Result<(), Status> {
+    // Clients send `Start::End` if the application doesn't choose a start, so that isn't a request to move.
+    let is_moved =
+        new.settings.start != Start::End && new.settings.start != group.definition().settings.start;
+    let setting = if is_moved && group.checkpoint().is_some() {
+        "the start of a group that has a checkpoint"
+    } else if new.filter.is_some() && new.filter != group.definition().filter {
+        "the filter of a group"
+    } else {
+        return Ok(());
+    };
+    Err(Status::invalid_argument(format!(
+        "{setting} cannot be changed; delete the group and create it again"
+    )))
+}
+
 /// Checks that a caller may see the state of a group: operators may, and so may the readers of its stream.
 fn authorize_info(view: &View, caller: &Caller, id: &GroupId) -> Result<(), AccessError> {
     view.access().require(caller, Role::Ops).or_else(|_| view.authorize_read(caller, &id.source()))
@@ -90,6 +107,11 @@ impl PersistentSubscriptions for Groups {
         let caller = caller(&request);
         let definition = definition(request.into_inner())?;
         let first = self.first_place(&caller, &definition).await?;
+        let view = self.node.streams.reader.view(false).await?;
+        if let Some(group) = view.group(&definition.id) {
+            check_update(group, &definition)?;
+        }
+        drop(view);
         let Definition { id, settings, .. } = definition;
         self.replace(&caller, &id, Change::Update { id: id.clone(), settings, start: first }).await
     }

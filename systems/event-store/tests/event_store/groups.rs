@@ -132,6 +132,9 @@ async fn group_on_a_category_resumes_after_a_kill() {
     client.replay_parked(ReplayParkedReq { options: Some(options) }).await.unwrap();
     assert_eq!(consumer.next().await.unwrap().1, "2");
 
+    let moved =
+        client.update(define("$ce-order", Settings { revision: 2, ..settings.clone() })).await.unwrap_err();
+    assert!(moved.message().contains("has a checkpoint cannot be changed"), "{moved}");
     client.update(define("$ce-order", settings)).await.unwrap();
     let dropped = consumer.next().await.unwrap_err();
     assert_eq!(dropped.metadata().get("exception").unwrap(), "persistent-subscription-dropped");

@@ -205,16 +205,11 @@ async fn subcommands_manage_users_and_log_in() {
         url("admin:hunter2-a?b"),
         url("admin:hunter2-a") + "x",
         "http://admin:hunter2-a@127.0.0.1:port".to_owned(),
+        format!("http://admin:hunter2-admin@{}", server.address),
     ] {
         let error = String::from_utf8(status(&invalid).stderr).unwrap();
         assert!(error.contains("USER:PASSWORD@") && !error.contains(PASSWORD_PREFIX), "{error}");
     }
-
-    // A login in an http:// URL is never sent, so even the correct password doesn't log in.
-    let ignored = status(&format!("http://admin:hunter2-admin@{}", server.address));
-    let error = String::from_utf8(ignored.stderr).unwrap();
-    assert_eq!(error.matches("warning: the login in --url is ignored").count(), 1, "{error}");
-    assert!(error.contains("check --user") && !error.contains(PASSWORD_PREFIX), "{error}");
 
     let listed: serde_json::Value =
         serde_json::from_slice(&server.run_as("admin", "user list --json").stdout).unwrap();
