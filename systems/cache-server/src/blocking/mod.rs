@@ -98,7 +98,8 @@ impl Turn<'_> {
     }
 
     /// Copies a request that is about to wait. Each `$` of `XREAD` is replaced with the stream's current last
-    /// ID, because a later attempt would otherwise skip the entry that woke it.
+    /// ID, because a later attempt would otherwise skip the entry that woke it. A `+` stays, because it
+    /// asks for the last entry at the time of the reply, as in Redis.
     fn words_for_retry(&mut self, spec: &Spec, words: &[&[u8]]) -> Result<Vec<Bytes>, Refusal> {
         let mut saved: Vec<Bytes> = words.iter().copied().map(Bytes::copy_from_slice).collect();
         if spec.has(table::STREAM) {

@@ -109,3 +109,21 @@ fn stream_reader_keeps_its_position_when_the_key_is_replaced() {
     client.ask("DEL log; XADD log 4 f early; XADD new 6 f late; RENAME new log");
     assert_eq!(reader.receive().line(), "*1 *2 log *1 *2 6-0 *2 f late");
 }
+
+#[test]
+fn plus_reads_the_last_entry_that_exists() {
+    let server = Running::start();
+    let mut client = Client::of(server.address);
+    client.ask("XADD log 1 f a; XADD log 2 f b; XADD log 3 f c; XDEL log 3; XADD empty MAXLEN 0 1 f a");
+    let last = "*2 log *1 *2 2-0 *2 f b";
+    assert_eq!(client.ask("XREAD COUNT 5 BLOCK 0 STREAMS missing log empty + + +"), format!("*1 {last}"));
+    assert_eq!(
+        client.ask("XREAD STREAMS log log + 0"),
+        format!("*2 {last} *2 log *2 *2 1-0 *2 f a *2 2-0 *2 f b")
+    );
+    assert_eq!(client.ask("XREAD STREAMS missing empty + +"), "*-1");
+
+    let [mut reader] = block(&server, ["XREAD BLOCK 0 STREAMS missing empty + +"]);
+    client.ask("MULTI; XADD empty 2 f b; XADD empty 3 f c; EXEC");
+    assert_eq!(reader.receive().line(), "*1 *2 empty *1 *2 3-0 *2 f c");
+}

@@ -131,12 +131,14 @@ pub(crate) fn xread(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let mut found = Vec::new();
     for (&key, &id) in keys.iter().zip(ids) {
         let (stream, _) = call.collection(key, Type::Stream)?;
-        let after = match id {
-            b"$" => stream.last_id(),
+        let count = stream.entry_count();
+        let first = match id {
+            b"$" => count,
+            b"+" => count.saturating_sub(1),
             b">" => return Err(Refused::Other(GROUP_ID)),
-            _ => parse_id(id, 0)?,
+            _ => stream.between(StreamId::MIN, parse_id(id, 0)?).end,
         };
-        let range = stream.between(StreamId::MIN, after).end..stream.entry_count();
+        let range = first..count;
         if !range.is_empty() {
             found.push((key, range));
         }
