@@ -18,6 +18,7 @@ use node::local::ClusterCommand;
 use node::tls::{BadTls, Tls};
 use node::{Password, Security};
 
+use crate::protected_mode::is_remote;
 use crate::tls::TlsFlags;
 use crate::{acl, admin};
 
@@ -29,9 +30,8 @@ pub(crate) const DEFAULT_SENTINEL_NAME: &str = "mymaster";
 
 /// An in-memory cache that speaks the Redis protocol.
 ///
-/// Without --initial-cluster, it runs as a single node and writes no files. The most common directives of
-/// Redis are also accepted as flags, such as --save "", --appendonly no and --notify-keyspace-events KEA. Use
-/// --pubsub-buffer-limit SIZE to limit the unsent messages of each subscriber.
+/// Without --initial-cluster, it runs as a single node and writes no files. The directives of Redis are also
+/// accepted as flags, such as --save "", --appendonly no and --notify-keyspace-events KEA.
 #[derive(Parser, Clone, Debug)]
 #[command(
     name = "cache-server",
@@ -53,10 +53,10 @@ pub(crate) struct Flags {
     #[arg(long)]
     port: Option<u16>,
 
-    /// Address to listen on. Without a password or client certificates, anyone who can connect can read and
-    /// write
-    #[arg(long, default_value = "127.0.0.1")]
-    bind: IpAddr,
+    /// Addresses to listen on. Clients on other hosts need a password or a certificate, unless you pass
+    /// --protected-mode no
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1", num_args = 1.., value_delimiter = ' ')]
+    bind: Vec<IpAddr>,
 
     /// Password of the user `default`, and between nodes unless there is a --peer-password-file; empty means
     /// no password. Must be the same on all nodes
@@ -224,6 +224,12 @@ enum Replication {
 }
 
 const AFTER_HELP: &str = "\
+Settings that CONFIG SET can also change:
+  --protected-mode yes|no     Deny other hosts while no login is required [default: yes]
+  --tcp-keepalive SECONDS     Probe silent clients to detect dead hosts; 0 is off [default: 300]
+  --timeout SECONDS           Disconnect idle clients; 0 is off [default: 0]
+  --pubsub-buffer-limit SIZE  Limit the unsent messages of each subscriber [default: 32mb]
+
 Exit codes:
   0    stopped
   3    this node's copies of the data can no longer be trusted: restart it to fetch new ones;
@@ -250,6 +256,8 @@ Examples:
 pub(crate) struct Plan {
     /// The main listen address for clients. If there is both a plain and a TLS port, this is the TLS port.
     pub(crate) clients: SocketAddr,
+    /// All addresses of `--bind`. The ports of `clients` and `plain` are opened on each of them.
+    pub(crate) hosts: Vec<IpAddr>,
     /// The listen address for clients without TLS.
     pub(crate) plain: Option<SocketAddr>,
     /// The listen address for Sentinel clients.
@@ -274,13 +282,34 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Whether clients on other hosts can connect without a certificate.
-    pub(crate) fn is_exposed(&self) -> bool {
+    /// Returns the client ports that require no certificate.
+    fn anonymous_ports(&self) -> impl Iterator<Item = SocketAddr> {
         let mut open = vec![self.plain];
         if self.tls.as_ref().is_none_or(Tls::admits_anonymous) {
             open.extend([Some(self.clients), self.sentinel]);
         }
-        open.iter().flatten().any(|address| !address.ip().is_loopback())
+        open.into_iter().flatten()
+    }
+
+    /// Whether clients on other hosts can connect without a certificate.
+    pub(crate) fn is_exposed(&self) -> bool {
+        self.anonymous_ports().any(is_remote)
+    }
+
+    /// Checks that other hosts can't use the peer port without credentials, if the client ports deny them.
+    pub(crate) fn check_anonymous_peers(&self, is_protected: bool) -> Result<(), BadFlags> {
+        let Some(cluster) = &self.cluster else { return Ok(()) };
+        // Don't mind that a client's certificate opens the peer port. That only matters if there are users.
+        let mut security = cluster.security.clone();
+        security.clients = None;
+        let address = cluster.place.listen;
+        match security.check_peer_port(address) {
+            Err(_) if self.anonymous_ports().next().is_none() => {
+                Err(BadFlags::PeersWithoutCertificate(address))
+            }
+            Err(_) if is_protected => Err(BadFlags::ProtectedPeerPort(address)),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -345,6 +374,17 @@ pub(crate) enum BadFlags {
          give all nodes the same --peer-password-file"
     )]
     OpenPeerPort(SocketAddr),
+    #[error(
+        "protected mode is on, but other hosts could read and change all data through the peer port {0}\n  hint: \
+         give all nodes the same --requirepass or --peer-password-file, use TLS between nodes, or pass \
+         --protected-mode no if you trust the whole network"
+    )]
+    ProtectedPeerPort(SocketAddr),
+    #[error(
+        "clients need a certificate, but other hosts could read and change all data through the peer port {0}\n  \
+         hint: use --tls-cluster yes, or give all nodes the same --peer-password-file"
+    )]
+    PeersWithoutCertificate(SocketAddr),
     #[error("--bug: {0}")]
     Bug(String),
 }
@@ -354,7 +394,10 @@ impl Flags {
     /// sockets.
     pub(crate) fn plan(&self) -> Result<Plan, BadFlags> {
         let ports = self.tls.load(&self.cluster)?;
-        let at = |port| SocketAddr::new(self.bind, port);
+        // Advertise the first address that other hosts can reach, if there is one.
+        let host = self.bind.iter().min_by_key(|host| host.to_canonical().is_loopback());
+        let host = *host.expect("the flag has a default value");
+        let at = |port| SocketAddr::new(host, port);
         let (clients, plain, tls) = if let Some((port, tls)) = ports.clients {
             (at(port), self.port.filter(|port| *port != 0).map(at), Some(tls))
         } else {
@@ -366,6 +409,7 @@ impl Flags {
         let mut place = self.cluster.cluster_of_any_scheme()?;
         let plan = Plan {
             clients,
+            hosts: self.bind.clone(),
             plain,
             sentinel: self.sentinel,
             sentinel_name: self.sentinel_name.clone(),
@@ -565,6 +609,19 @@ mod tests {
             cluster(&[exposed, "--requirepass=other", "--peer-password-file", file.path().to_str().unwrap()]);
         assert!(from_flag.check_peer_port().is_ok() && from_file.check_peer_port().is_ok());
         assert_eq!(from_flag.security.password.digest(), from_file.security.password.digest());
+    }
+
+    #[test]
+    fn peer_port_is_as_closed_as_the_client_ports() {
+        let check = |flags: &[&str], is_protected| {
+            let flags = [&["--name", "n1", "--initial-cluster", THREE], flags].concat();
+            plan(&flags).unwrap().check_anonymous_peers(is_protected)
+        };
+        let exposed = "--listen-peer-urls=http://0.0.0.0:1";
+        assert!(matches!(check(&[exposed], true), Err(BadFlags::ProtectedPeerPort(_))));
+        assert!(check(&[exposed], false).is_ok());
+        assert!(check(&[exposed, "--requirepass=sesame"], true).is_ok());
+        assert!(check(&["--bind=0.0.0.0"], true).is_ok());
     }
 
     #[test]

@@ -39,6 +39,12 @@ pub(crate) struct Connection {
     pub(crate) origin: Option<Box<Origin>>,
     /// True if the client has connected to the Sentinel port.
     pub(crate) is_sentinel: bool,
+    /// True if the client is on another host, and needed no certificate. Protected mode denies such clients.
+    pub(crate) is_untrusted: bool,
+    /// True if data was sent or received since the last check for idle clients.
+    pub(crate) was_active: bool,
+    /// The time at which that check first found the client idle.
+    pub(crate) idle_since: Option<Instant>,
     /// The connection's `CLIENT ID`, which is unique in this process.
     pub(crate) number: u64,
     /// The name that the client gave the connection.
@@ -150,6 +156,9 @@ impl Connection {
             route: Route::Undecided,
             origin: None,
             is_sentinel: false,
+            is_untrusted: false,
+            was_active: true,
+            idle_since: None,
             number,
             name: Bytes::new(),
             speaks_resp3: false,
@@ -241,6 +250,7 @@ impl Connection {
                 // A short read has drained the socket, so wait for the next readiness event, unless an EOF is
                 // still to be read.
                 self.readable = length == piece.len() || self.hung_up || self.stream.has_ended();
+                self.was_active = true;
                 Ok(Some(length))
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
@@ -408,6 +418,7 @@ impl Connection {
                 Ok(length) => {
                     self.taken += length;
                     self.stalled_since = None;
+                    self.was_active = true;
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

@@ -24,6 +24,7 @@ mod engine;
 mod expiry;
 mod features;
 mod housekeeping;
+mod idle;
 mod incoming;
 mod invalidation;
 mod keyspace;
@@ -35,6 +36,7 @@ mod metrics;
 mod monitor;
 mod outgoing;
 mod preview;
+mod protected_mode;
 mod pubsub;
 mod readiness;
 mod relay;
@@ -60,10 +62,9 @@ use nix::sys::signal::{SigSet, Signal};
 use node::Clock;
 use node::tls::{Tls, warn_of_open_port};
 
-use crate::acl::{Acl, LoadError, Users};
+use crate::acl::{Acl, Users};
 use crate::args::{Action, ClusterPlan, Flags, Plan};
 use crate::cluster::{Cluster, Stop};
-use crate::configuration::ConfigError;
 use crate::control::Control;
 use crate::server::{End, Server};
 
@@ -125,11 +126,7 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
         return report_error(&format!("signals: {error}"), EXIT_FAILURE);
     }
     node::logs::start("info", node::logs::Format::Text);
-    let protection = relay::Protection {
-        is_enabled: configuration.protected_mode.is_some(),
-        is_exposed: plan.is_exposed(),
-    };
-    let acl = match load_users(&plan, configuration.users, configuration.protected_mode) {
+    let acl = match load_users(&plan, configuration.users, configuration.settings.is_protected) {
         Ok(acl) => acl,
         Err(why) => return report_error(&why.to_string(), EXIT_USAGE),
     };
@@ -143,7 +140,6 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     server.limit(plan.limit);
     server.settings = configuration.settings;
     server.acl = acl;
-    server.protection = protection;
     if plan.acl_file.is_some() {
         server.load_users_on_hangup();
     }
@@ -162,47 +158,41 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     }
 }
 
-/// Loads the ACL users, and checks that no port lets clients bypass authentication. `protected_mode` is the
-/// error to report if other hosts could connect without a password.
-fn load_users(plan: &Plan, users: Users, protected_mode: Option<ConfigError>) -> Result<Acl, Box<dyn Error>> {
-    let has_users = users.iter().len() > 1 || plan.acl_file.is_some();
+/// Loads the ACL users, and checks that no port lets clients bypass authentication.
+fn load_users(plan: &Plan, users: Users, is_protected: bool) -> Result<Acl, Box<dyn Error>> {
     let options = acl::Options {
         file: plan.acl_file.clone(),
         requirepass: plan.password.as_ref().map(acl::Password::new),
         peer_password: plan.cluster.as_ref().and_then(|cluster| cluster.peer_password),
-        forbids_anonymous: protected_mode.is_some() && plan.is_exposed(),
     };
-    let acl = match (Acl::new(users, options), protected_mode) {
-        // If no users are configured, prefer the configuration's error, which suggests the simpler fix of
-        // setting `requirepass`.
-        (Err(LoadError::ProtectedMode), Some(error)) if !has_users => return Err(error.into()),
-        (loaded, _) => loaded?,
-    };
+    let acl = Acl::new(users, options)?;
     if let Some(cluster) = &plan.cluster
         && acl.is_enabled()
     {
         cluster.check_peer_port()?;
     }
+    plan.check_anonymous_peers(is_protected)?;
     Ok(acl)
 }
 
 /// Opens the ports for clients.
 fn listen(plan: &Plan) -> Result<Server, String> {
-    let explain = |flag, address: SocketAddr, error| {
-        format!("--bind {} --{flag} {}: {error}", address.ip(), address.port())
-    };
     let descriptors =
         plan.cluster.as_ref().map_or_else(node::raise_descriptor_limit, |own| own.security.descriptors());
-    let plain = plan.plain.unwrap_or(plan.clients);
-    let mut server = Server::new(plan.plain, descriptors).map_err(|error| explain("port", plain, error))?;
-    if let Some(tls) = &plan.tls {
-        server
-            .listen_with_tls(plan.clients, tls)
-            .map_err(|error| explain("tls-port", plan.clients, error))?;
+    let mut server = Server::new(descriptors).map_err(|error| error.to_string())?;
+    let plain = plan.plain.map(|address| ("port", address.port(), None));
+    let secure = plan.tls.as_ref().map(|tls| ("tls-port", plan.clients.port(), Some(tls)));
+    for (flag, port, tls) in plain.into_iter().chain(secure) {
+        let addresses: Vec<SocketAddr> = plan.hosts.iter().map(|host| SocketAddr::new(*host, port)).collect();
+        let sockets = listener::bind_all(&addresses)
+            .map_err(|(address, error)| format!("--bind {} --{flag} {port}: {error}", address.ip()))?;
+        for socket in sockets {
+            server.open_port(socket, tls, false).map_err(|error| format!("--{flag} {port}: {error}"))?;
+        }
     }
     if let Some(address) = plan.sentinel {
-        server
-            .listen_for_sentinel(address, plan.tls.as_ref())
+        node::listen(address)
+            .and_then(|socket| server.open_port(socket, plan.tls.as_ref(), true))
             .map_err(|error| format!("--sentinel {address}: {error}"))?;
         server.sentinel.name.clone_from(&plan.sentinel_name);
     }
@@ -216,7 +206,13 @@ fn listen(plan: &Plan) -> Result<Server, String> {
 
 /// Warns about insecure ports. Without TLS, those are the ports that other hosts can use without a password.
 /// With TLS, they are the ports that don't require a certificate.
-fn warn_of_open_ports(plan: &Plan, acl: &Acl) {
+fn warn_of_open_ports(plan: &Plan, server: &Server) {
+    if server.denies_untrusted() && plan.is_exposed() {
+        tracing::warn!(
+            "protected mode denies clients on other hosts, because the user `default` has no password; use \
+             --requirepass or `user default off`, or pass --protected-mode no if you trust the whole network"
+        );
+    }
     let has_peer_tls = plan.cluster.as_ref().is_some_and(|cluster| cluster.security.peers.is_some());
     if plan.tls.is_none() && !has_peer_tls {
         if let Some(cluster) = &plan.cluster
@@ -224,7 +220,7 @@ fn warn_of_open_ports(plan: &Plan, acl: &Acl) {
         {
             node::warn_if_exposed(cluster.place.listen);
         }
-        if acl.is_open() {
+        if server.acl.is_open() && !server.denies_untrusted() {
             node::warn_if_exposed(plan.clients);
             if let Some(sentinel) = plan.sentinel {
                 node::warn_if_exposed(sentinel);
@@ -244,7 +240,7 @@ fn warn_of_open_ports(plan: &Plan, acl: &Acl) {
 }
 
 fn run(plan: &Plan, server: &mut Server, signals: SigSet) -> End {
-    warn_of_open_ports(plan, &server.acl);
+    warn_of_open_ports(plan, server);
     let listens = || writeln!(std::io::stderr(), "cache-server listens at {}", plan.clients);
     let Some(cluster) = &plan.cluster else {
         shutdown::handle_signals(signals, None);

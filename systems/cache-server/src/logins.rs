@@ -53,6 +53,7 @@ impl Turn<'_> {
             self.server.tracking.remove(self.connection.number);
             self.connection.quit();
         }
+        self.quit_if_denied();
         Ok(())
     }
 }
@@ -86,6 +87,7 @@ impl Server {
             tracing::warn!(requested_by, "failed to load the ACL file, so the users are unchanged: {error}");
             return Err(error);
         }
+        self.enforce_protected_mode();
         for place in 0..self.connections.len() {
             let Some(connection) = self.connection(place) else { continue };
             // Skip relayed and draining connections. A relayed client's login is checked by the primary.

@@ -43,12 +43,14 @@ use crate::connection::{Connection, Next, PIECE};
 use crate::control::DONE;
 use crate::engine::Engine;
 use crate::expiry::Expiry;
+use crate::idle::{self, Sweep};
 use crate::invalidation;
 use crate::listener::Listener;
 use crate::logins::Pause;
 use crate::metrics::Metrics;
+use crate::protected_mode::DENIED;
 use crate::pubsub::{Outbox, Publication, Subscriptions};
-use crate::relay::{self, LINKS, Protection, Route, View};
+use crate::relay::{self, LINKS, Route, View};
 use crate::sentinel::{self, Sentinel};
 use crate::tls;
 use crate::turn;
@@ -86,7 +88,7 @@ pub struct Server {
     pub(crate) view: Option<View>,
     /// When the connections were last checked against `view`.
     pub(crate) routes_checked: Instant,
-    pub(crate) protection: Protection,
+    pub(crate) sweep: Sweep,
     /// How many connections were accepted so far.
     count: u64,
     /// The connections to serve in the next pass, even without a readiness event.
@@ -156,14 +158,15 @@ impl Server {
     /// # Errors
     /// The address is not available.
     pub fn listen(address: SocketAddr) -> io::Result<Server> {
-        Server::new(Some(address), node::raise_descriptor_limit())
+        let mut server = Server::new(node::raise_descriptor_limit())?;
+        server.open_port(node::listen(address)?, None, false)?;
+        Ok(server)
     }
 
-    /// Creates a server that may use this many file descriptors. If `plain` is set, it listens there for
-    /// clients without TLS.
-    pub(crate) fn new(plain: Option<SocketAddr>, descriptors: usize) -> io::Result<Server> {
+    /// Creates a server without ports, which may use this many file descriptors.
+    pub(crate) fn new(descriptors: usize) -> io::Result<Server> {
         let poll = Poll::new()?;
-        let mut server = Server {
+        Ok(Server {
             listeners: Vec::new(),
             waker: Arc::new(Waker::new(poll.registry(), WAKER)?),
             poll,
@@ -173,7 +176,7 @@ impl Server {
             descriptors: node::clients_of(descriptors),
             view: None,
             routes_checked: Instant::now(),
-            protection: Protection::default(),
+            sweep: Sweep::default(),
             count: 0,
             busy: Vec::new(),
             deferred: Vec::new(),
@@ -210,31 +213,23 @@ impl Server {
             spare: Vec::new(),
             piece: None,
             words: Vec::new(),
-        };
-        if let Some(address) = plain {
-            server.open_port(address, None, false)?;
-        }
-        Ok(server)
+        })
     }
 
-    /// Also listens at `address`, for clients with TLS.
-    pub(crate) fn listen_with_tls(&mut self, address: SocketAddr, tls: &Tls) -> io::Result<()> {
-        self.open_port(address, Some(tls), false)
-    }
-
-    /// Also listens at `address`, for Sentinel clients.
-    pub(crate) fn listen_for_sentinel(&mut self, address: SocketAddr, tls: Option<&Tls>) -> io::Result<()> {
-        self.open_port(address, tls, true)
-    }
-
-    fn open_port(&mut self, address: SocketAddr, tls: Option<&Tls>, is_sentinel: bool) -> io::Result<()> {
-        let socket = node::listen(address)?;
+    /// Accepts clients from a listening socket. `is_sentinel` is true for the Sentinel port.
+    pub(crate) fn open_port(
+        &mut self,
+        socket: std::net::TcpListener,
+        tls: Option<&Tls>,
+        is_sentinel: bool,
+    ) -> io::Result<()> {
         let listener = if let Some(tls) = tls {
             // Reserve file descriptors for pending TLS handshakes, so that they can't crowd out established
             // clients.
             let handshakes = MAX_HANDSHAKES.min(self.descriptors / 4);
             self.descriptors -= handshakes;
-            Listener::Tls(tls::admit(socket, tls, handshakes, self.waker())?)
+            let admitted = tls::admit(socket, tls, handshakes, self.waker())?;
+            Listener::Tls { admitted, requires_certificate: !tls.admits_anonymous() }
         } else {
             socket.set_nonblocking(true)?;
             let mut socket = TcpListener::from_std(socket);
@@ -340,6 +335,7 @@ impl Server {
             is_left = self.process_cluster_events(&mut turns)?;
             self.time_out_waiters();
             self.end_pauses(&mut turns);
+            self.close_idle_clients(started);
             turns.sort_unstable();
             turns.dedup();
             // Count these connections as uses of the wall clock, since commands check key expiry. Tests use
@@ -413,7 +409,8 @@ impl Server {
         } else if event.token() == WAKER {
             // The wakeup may come from a finished TLS handshake or from SIGHUP. The Raft thread's events need
             // no action here, because every pass handles them.
-            self.waiting |= self.listeners.iter().any(|(listener, _)| matches!(listener, Listener::Tls(_)));
+            self.waiting |=
+                self.listeners.iter().any(|(listener, _)| matches!(listener, Listener::Tls { .. }));
             self.load_users_if_requested();
         } else if place >= STREAMS {
             if let Engine::Cluster(cluster) = &mut self.engine {
@@ -608,17 +605,34 @@ impl Server {
     fn accept(&mut self) {
         self.waiting = false;
         for index in 0..self.listeners.len() {
-            let is_sentinel = self.listeners[index].1;
             let error = loop {
                 match self.listeners[index].0.accept() {
-                    Ok(stream) if is_sentinel && !self.sentinel.is_open() => sentinel::reject(stream),
-                    Ok(stream) => _ = self.add(stream, is_sentinel),
+                    Ok(stream) => self.admit(stream, index),
                     Err(error) => break error,
                 }
             };
             // After any error other than `WouldBlock`, such as running out of descriptors, accept again in
             // the next pass.
             self.waiting |= error.kind() != io::ErrorKind::WouldBlock;
+        }
+    }
+
+    /// Adds a connection from the listener at `index`, unless protected mode denies the client.
+    fn admit(&mut self, mut stream: Stream<TcpStream>, index: usize) {
+        let (listener, is_sentinel) = &self.listeners[index];
+        if *is_sentinel && !self.sentinel.is_open() {
+            return sentinel::reject(stream);
+        }
+        let is_untrusted = !listener.trusts(stream.socket());
+        if is_untrusted && self.denies_untrusted() {
+            // Ignore write errors, because the connection is closed anyway.
+            let _ = stream.write(DENIED);
+            return stream.announce_end();
+        }
+        if let Some(place) = self.add(stream, *is_sentinel)
+            && let Some(connection) = &mut self.connections[place]
+        {
+            connection.is_untrusted = is_untrusted;
         }
     }
 
@@ -637,6 +651,7 @@ impl Server {
         let is_registered = registry
             .register(stream.socket_mut(), Token(place), Interest::READABLE | Interest::WRITABLE)
             .and_then(|()| stream.socket().set_nodelay(true))
+            .and_then(|()| idle::set_keepalive(stream.socket(), self.settings.keepalive()))
             .is_ok();
         if place == self.connections.len() {
             self.connections.push(None);

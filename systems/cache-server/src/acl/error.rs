@@ -79,11 +79,6 @@ pub(crate) enum LoadError {
     #[error("`requirepass` is not a password of the user `default`; remove one of the two settings")]
     TwoPasswords,
     #[error(
-        "protected mode is on, and clients from other hosts could connect without a password; add the line \
-         `user default off`, or give that user a password"
-    )]
-    ProtectedMode,
-    #[error(
         "the ACL file no longer defines the user `default`, which would allow everything without a password; \
          add a line such as `user default off`"
     )]

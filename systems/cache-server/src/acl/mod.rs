@@ -84,8 +84,6 @@ pub(crate) struct Options {
     pub(crate) requirepass: Option<Password>,
     /// The password that cluster nodes use to authenticate to each other.
     pub(crate) peer_password: Option<Password>,
-    /// True if protected mode is on, and other hosts can connect without a certificate.
-    pub(crate) forbids_anonymous: bool,
 }
 
 /// The users of this node. They always include the default user.
@@ -139,6 +137,11 @@ impl Acl {
         self.options.file.as_ref()
     }
 
+    /// True if clients can connect without a password.
+    pub(crate) fn admits_anonymous(&self) -> bool {
+        self.users.admit_anonymous()
+    }
+
     /// True if clients can do everything without a password.
     pub(crate) fn is_open(&self) -> bool {
         self.users.default_user().is_some_and(|user| user.accepts(None) && user.is_unrestricted())
@@ -160,7 +163,7 @@ impl Acl {
 }
 
 /// Adds the `default` user if it is missing, and applies `requirepass` to it. Fails if the users conflict
-/// with `requirepass`, protected mode or the peer password.
+/// with `requirepass` or the peer password.
 fn complete(mut users: Users, options: &Options) -> Result<Users, LoadError> {
     match (users.default_user(), options.requirepass) {
         (None, password) => users.insert(User::implicit_default(password)),
@@ -177,9 +180,6 @@ fn complete(mut users: Users, options: &Options) -> Result<Users, LoadError> {
             return Err(LoadError::TwoPasswords);
         }
         (Some(_), _) => {}
-    }
-    if options.forbids_anonymous && users.admit_anonymous() {
-        return Err(LoadError::ProtectedMode);
     }
 
     // Reject a restricted user that has the peer password. It could join the cluster as a node and get a copy

@@ -139,15 +139,6 @@ fn default_user_follows_requirepass() {
 }
 
 #[test]
-fn protected_mode_requires_a_password_for_the_default_user() {
-    let options = Options { forbids_anonymous: true, ..Options::default() };
-    let load = |file| complete(parse(file).unwrap(), &options);
-    assert!(matches!(load("user a on >sesame"), Err(LoadError::ProtectedMode)));
-    assert!(matches!(load("user default on nopass +ping"), Err(LoadError::ProtectedMode)));
-    assert!(load("user default off").is_ok() && load("user default on >sesame").is_ok());
-}
-
-#[test]
 fn restricted_user_cannot_have_the_peer_password() {
     let options = Options { peer_password: Some(Password::new("sesame")), ..Options::default() };
     let load = |file| complete(parse(file).unwrap(), &options);

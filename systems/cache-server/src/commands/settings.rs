@@ -1,6 +1,8 @@
 //! `CONFIG GET` and `CONFIG SET`. Settings use Redis's names. Changes affect only this process and aren't
 //! persisted.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use cache::command::table::{self, Spec};
 use cache::command::{Refused, integer, shown};
@@ -9,8 +11,10 @@ use cache::store::{Limit, Packing};
 use cache::{pattern, reply};
 
 use super::{Done, Turn, error};
+use crate::configuration::parse_boolean;
 
 pub(crate) const NOTIFICATIONS: &str = "notify-keyspace-events";
+const PROTECTED_MODE: &str = "protected-mode";
 const PUBSUB_BUFFER_LIMIT: &str = "pubsub-buffer-limit";
 
 /// The settings that tune Redis's encodings of collections, with their aliases and defaults. Clients can read
@@ -35,6 +39,10 @@ pub(crate) struct Settings {
     packed_fields: i64,
     packed_length: i64,
     pubsub_buffer_bytes: i64,
+    keepalive_seconds: i64,
+    idle_seconds: i64,
+    /// True if protected mode is on.
+    pub(crate) is_protected: bool,
     pub(crate) notifications: Classes,
     encoding_hints: [i64; ENCODING_HINTS.len()],
 }
@@ -49,6 +57,9 @@ impl Default for Settings {
             packed_fields: 128,
             packed_length: 64,
             pubsub_buffer_bytes: 32 << 20,
+            keepalive_seconds: 300,
+            idle_seconds: 0,
+            is_protected: true,
             notifications: Classes::default(),
             encoding_hints: ENCODING_HINTS.map(|(_, default)| default),
         }
@@ -57,7 +68,7 @@ impl Default for Settings {
 
 impl Settings {
     /// Returns each numeric setting, except for the encoding hints, with its names and its minimum.
-    fn all(&mut self) -> [(&'static [&'static str], i64, &mut i64); 7] {
+    fn all(&mut self) -> [(&'static [&'static str], i64, &mut i64); 9] {
         [
             (&["busy-reply-threshold", "lua-time-limit"], 0, &mut self.busy_reply_threshold),
             (&["script-time-limit"], 0, &mut self.script_time_limit),
@@ -66,12 +77,15 @@ impl Settings {
             (&["hash-max-listpack-entries", "hash-max-ziplist-entries"], 0, &mut self.packed_fields),
             (&["hash-max-listpack-value", "hash-max-ziplist-value"], 0, &mut self.packed_length),
             (&[PUBSUB_BUFFER_LIMIT], 1, &mut self.pubsub_buffer_bytes),
+            (&["tcp-keepalive"], 0, &mut self.keepalive_seconds),
+            (&["timeout"], 0, &mut self.idle_seconds),
         ]
     }
 
     /// Whether there is a setting of this name.
     pub(crate) fn has(name: &str) -> bool {
-        name == NOTIFICATIONS || Settings::default().all().iter().any(|(names, ..)| names.contains(&name))
+        matches!(name, NOTIFICATIONS | PROTECTED_MODE)
+            || Settings::default().all().iter().any(|(names, ..)| names.contains(&name))
     }
 
     /// Changes the setting of this name.
@@ -79,6 +93,9 @@ impl Settings {
         if name == NOTIFICATIONS {
             self.notifications =
                 Classes::parse(value).ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")?;
+        }
+        if name == PROTECTED_MODE {
+            self.is_protected = parse_boolean(value).ok_or("expected `yes` or `no`")?;
         }
         for (_, min, setting) in self.all().into_iter().filter(|(names, ..)| names.contains(&name)) {
             let number = match name {
@@ -96,6 +113,16 @@ impl Settings {
         self.pubsub_buffer_bytes.try_into().unwrap_or(usize::MAX)
     }
 
+    /// Returns how long a connection may be silent before the kernel probes it, unless keepalive is off.
+    pub(crate) fn keepalive(&self) -> Option<Duration> {
+        positive_seconds(self.keepalive_seconds)
+    }
+
+    /// Returns how long a client may be idle before it is disconnected, if there is a limit.
+    pub(crate) fn idle_timeout(&self) -> Option<Duration> {
+        positive_seconds(self.idle_seconds)
+    }
+
     pub(super) fn packing(&self) -> Packing {
         Packing {
             fields: self.packed_fields.try_into().unwrap_or(0),
@@ -108,6 +135,10 @@ impl Settings {
     pub(super) fn may_be_slow(&self, spec: &Spec) -> bool {
         self.slower_than >= 0 && (self.slower_than < 1000 || !spec.has(table::FAST))
     }
+}
+
+fn positive_seconds(seconds: i64) -> Option<Duration> {
+    (seconds > 0).then(|| Duration::from_secs(seconds.unsigned_abs()))
 }
 
 impl Turn<'_> {
@@ -126,6 +157,7 @@ impl Turn<'_> {
         let mut all = self.fixed().to_vec();
         all.extend([("maxmemory", bytes.to_string()), ("maxmemory-policy", policy.to_string())]);
         all.push((NOTIFICATIONS, self.server.settings.notifications.to_string()));
+        all.push((PROTECTED_MODE, if self.server.settings.is_protected { "yes" } else { "no" }.to_owned()));
         for (names, _, value) in self.server.settings.all() {
             all.extend(names.iter().map(|name| (*name, value.to_string())));
         }
@@ -181,7 +213,12 @@ impl Turn<'_> {
                 }
             }
         }
+        let was_protected = self.server.settings.is_protected;
         self.server.settings = settings;
+        if !was_protected {
+            self.server.enforce_protected_mode();
+            self.quit_if_denied();
+        }
         self.server.limit(limit);
         // Let `dispatch` apply a new `notify-keyspace-events` value, after it has handled the events from
         // earlier commands of the same transaction.

@@ -7,15 +7,8 @@ use clap::Command;
 use node::settings::{flag_named, name_in};
 
 use super::Directive;
+use super::syntax::Syntax;
 use crate::commands::Settings;
-
-/// The Redis directives that are also accepted as flags. Other unknown flags are rejected, because they are
-/// probably typos.
-const FLAGS: &str = "aclfile activedefrag appenddirname appendfilename appendfsync appendonly \
-    client-output-buffer-limit cluster-config-file cluster-enabled cluster-node-timeout daemonize databases \
-    dbfilename dir hz include io-threads loadmodule logfile loglevel masterauth maxmemory-samples \
-    min-replicas-to-write pidfile protected-mode rename-command replicaof save slaveof \
-    supervised tcp-backlog tcp-keepalive timeout tls-ciphers tls-ciphersuites unixsocket unixsocketperm user";
 
 pub(super) struct CommandLine {
     /// The program name and this server's own flags.
@@ -44,8 +37,10 @@ pub(super) fn split(command: &Command, arguments: Vec<OsString>) -> CommandLine 
     while let Some(argument) = rest.next() {
         let name = name_in(&argument).unwrap_or_default().to_owned();
         let attached = argument.to_string_lossy().split_once('=').map(|(_, value)| value.to_owned());
+        // Treat `--bind` and `--aclfile` as directives too, because they accept more values than our flags.
+        let is_only_in_redis = Syntax::from_name(&name).is_some() && flag_named(command, &name).is_none();
         let is_directive =
-            name == "bind" || FLAGS.split(' ').any(|flag| flag == name) || Settings::has(&name);
+            is_only_in_redis || matches!(&name[..], "bind" | "aclfile") || Settings::has(&name);
         if is_directive {
             let words = std::iter::from_fn(|| rest.next_if(|next| name_in(next).is_none()));
             let words: Vec<String> =

@@ -69,14 +69,12 @@ pub(super) enum Problem {
     InvalidValue(String),
     #[error("unknown directive; did you mean `{0}`?")]
     Misspelled(&'static str),
-    #[error("this server never writes data to disk; remove the setting, or add {0}")]
-    Persistence(&'static str),
-    #[error("this server does not replicate as Redis does; use --initial-cluster")]
-    Replication,
+    #[error("unknown directive; remove it")]
+    Unknown,
+    #[error("{0}")]
+    Unsupported(&'static str),
     #[error("this server has no Unix socket, and needs `port` or `tls-port`")]
     NoPort,
-    #[error("this server cannot rename commands; deny them with an ACL rule such as `-flushall` instead")]
-    RenamedCommand,
     #[error(transparent)]
     User(UserError),
     #[error(
@@ -85,18 +83,6 @@ pub(super) enum Problem {
     TwoUserSources,
     #[error("--requirepass or CACHE_REQUIREPASS also sets the password; remove that setting or this line")]
     TwoPasswords,
-    #[error(
-        "this server would accept clients from other hosts without a password; set `requirepass`, bind to a \
-         loopback address, or change this setting to `no`"
-    )]
-    Protected,
-    #[error(
-        "{}: protected mode is on by default, and this server would accept clients from other hosts without a \
-         password; add the line `requirepass PASSWORD`, bind to a loopback address, or add the line \
-         `protected-mode no`",
-        .0.display()
-    )]
-    ProtectedByDefault(PathBuf),
 }
 
 impl From<Problem> for ConfigError {

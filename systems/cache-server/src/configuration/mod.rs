@@ -1,25 +1,25 @@
 //! Reads a configuration that was written for Redis: `redis.conf`, and directives on the command line, which
 //! take precedence.
 //!
-//! A directive is applied if this server has a flag or a setting with the same name. Any other directive
-//! causes a warning, unless ignoring it would make the server less durable or less secure than Redis. That is
-//! an error.
+//! A directive is applied if this server has a flag or a setting with the same name. Any other directive is
+//! an error, unless it is harmless to ignore (see [`unsupported`]).
 //!
 //! Files are checked as strictly as Redis 7.0 checks them wherever security is at stake. For example, Redis
 //! rejects `requirepass sesame # shop`, and so do we, because guessing the password's extent could lock out
 //! clients.
 
+mod bind;
 mod command_line;
 mod error;
 mod file;
 mod syntax;
 #[cfg(test)]
 mod tests;
+mod unsupported;
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
 use std::ffi::OsString;
-use std::net::IpAddr;
 
 use clap::Command;
 use clap::error::{ContextKind, ErrorKind};
@@ -29,6 +29,8 @@ use self::command_line::CommandLine;
 pub(crate) use self::error::ConfigError;
 use self::error::{Location, Problem};
 use self::syntax::Syntax;
+pub(crate) use self::syntax::parse_boolean;
+use self::unsupported::{Mode, Outcome};
 use crate::acl::{DEFAULT_USER, Password, Users};
 use crate::args::PASSWORD;
 use crate::commands::Settings;
@@ -41,9 +43,6 @@ pub(crate) struct Configuration {
     pub(crate) settings: Settings,
     /// The ACL users that the `user` directives define.
     pub(crate) users: Users,
-    /// The error to report if other hosts could connect without authentication. `None` if protected mode is
-    /// off.
-    pub(crate) protected_mode: Option<ConfigError>,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -90,14 +89,24 @@ pub(crate) fn resolve(command: &Command, arguments: Vec<OsString>) -> Result<Con
     let mut directives = Directives::new();
     let mut default_user = None;
     for mut directive in reader.directives.into_iter().chain(from_flags) {
-        if directive.location.is_some() && !configuration.check(command, &mut directive)? {
-            continue;
+        if directive.location.is_some() {
+            check(command, &mut directive)?;
         }
         if directive.name == "user" {
             let defined = configuration.users.define(&directive.arguments);
             defined.map_err(|error| directive.error(Problem::User(error)))?;
             if directive.arguments[0] == DEFAULT_USER {
                 default_user = Some(directive);
+            }
+            continue;
+        }
+        // Handle each of these lines, because there is one for every class of clients.
+        if directive.name == "client-output-buffer-limit" {
+            let limit = unsupported::subscriber_limit(&directive.value());
+            if let Some(bytes) = limit.map_err(|problem| directive.error(problem))? {
+                let name = "pubsub-buffer-limit".to_owned();
+                let arguments = vec![bytes.to_string()];
+                directives.insert(name.clone(), Directive { name, arguments, ..directive });
             }
             continue;
         }
@@ -110,26 +119,22 @@ pub(crate) fn resolve(command: &Command, arguments: Vec<OsString>) -> Result<Con
     configuration.resolve_password(command, default_user, &mut directives)?;
     configuration.check_port(command, &directives)?;
 
-    // With a configuration file, protected mode is on by default, as in Redis. With only flags it is off, so
-    // that `cache-server --bind 0.0.0.0` works.
-    if let Some(main_file) = files.first() {
-        configuration.protected_mode = Some(Problem::ProtectedByDefault(main_file.clone()).into());
-        if !directives.contains_key("save") {
-            let warning = "Redis would save snapshots, but this server never writes data to disk";
-            configuration.warnings.push(warning.to_owned());
-        }
+    if !files.is_empty() && !directives.contains_key("save") {
+        let warning = "Redis would save snapshots, but this server never writes data to disk";
+        configuration.warnings.push(warning.to_owned());
     }
 
-    let is_unsharded = ["unsharded", "sentinel"].into_iter().any(|name| {
-        let is_on = |directive: &Directive| syntax::parse_boolean(&directive.value()) != Some(false);
-        configuration.has_flag(command, name) || directives.get(name).is_some_and(is_on)
-    });
+    // A node advertises only one port, which is its TLS port if it has one.
+    let [plain, tls] = ["cluster-announce-port", "cluster-announce-tls-port"];
+    if is_nonzero(&directives, plain) && is_nonzero(&directives, tls) {
+        directives.remove(if configuration.has_tls_port(command, &directives) { plain } else { tls });
+    }
+
+    let mode = configuration.mode(command, &directives);
     let mut ignored = Vec::new();
     for (name, directive) in &directives {
-        if !configuration
-            .apply(command, directive, is_unsharded)
-            .map_err(|problem| directive.error(problem))?
-        {
+        let outcome = configuration.apply(command, directive, mode);
+        if outcome.map_err(|problem| directive.error(problem))? == Outcome::Ignored {
             ignored.push(&name[..]);
         }
     }
@@ -146,63 +151,6 @@ impl Configuration {
     /// True if the command line has this flag.
     fn has_flag(&self, command: &Command, name: &str) -> bool {
         flag_named(command, name).is_some_and(|flag| is_given(flag, &self.arguments))
-    }
-
-    /// Checks a directive from a file, and lowercases its value if that is a keyword. Returns false for an
-    /// unknown directive that is safe to skip.
-    fn check(&mut self, command: &Command, directive: &mut Directive) -> Result<bool, ConfigError> {
-        let name = &directive.name[..];
-        let flag = match name {
-            // `--config-file` isn't valid as a directive. A file uses `include` instead.
-            "config-file" => None,
-            // Don't mistake a Redis Sentinel line such as `sentinel monitor …` for our `--sentinel IP:PORT`
-            // flag.
-            "sentinel" if directive.arguments.first().is_none_or(|word| !word.contains(':')) => None,
-            _ => flag_named(command, name),
-        };
-        if Syntax::from_name(name).is_none() {
-            if flag.is_none() && !Settings::has(name) {
-                self.skip_unknown(directive)?;
-                return Ok(false);
-            }
-            Syntax::SingleValue.check(&directive.arguments).map_err(|problem| directive.error(problem))?;
-        }
-
-        let is_keyword = matches!(name, "maxmemory-policy" | "replication" | "initial-cluster-state");
-        if is_keyword {
-            directive.arguments[0].make_ascii_lowercase();
-        }
-        let value = directive.value();
-        let checked = match name {
-            "supervised" => check_supervised(&value),
-            // Validate `bind` only when it is applied. Redis also accepts host names, which we can tolerate
-            // if a later setting overrides them.
-            "bind" => Ok(()),
-            // Skip validation, because our flags reject values that mean "not set" in Redis, such as port 0.
-            // A standalone server ignores these directives anyway.
-            _ if name.starts_with("cluster-") => Ok(()),
-            "aclfile" => Ok(()),
-            _ if Settings::has(name) => Settings::default().set(name, &value).map_err(Problem::InvalidValue),
-            _ if flag.is_some() => check_flag_value(command, name, &value),
-            _ => Ok(()),
-        };
-        checked.map_err(|problem| directive.error(problem))?;
-        Ok(true)
-    }
-
-    /// Warns about a directive that Redis 7.0 doesn't know either. It may be a typo, or come from a later
-    /// version.
-    fn skip_unknown(&mut self, directive: &Directive) -> Result<(), ConfigError> {
-        let hint = match syntax::suggest(&directive.name) {
-            Some(intended) if syntax::is_critical(intended) => {
-                return Err(directive.error(Problem::Misspelled(intended)));
-            }
-            Some(intended) => format!("; did you mean `{intended}`?"),
-            None => String::new(),
-        };
-        let message = format!("unknown directive, which Redis 7.0 would reject; it is ignored{hint}");
-        self.warnings.push(directive.describe(&message));
-        Ok(())
     }
 
     /// Chooses the default user's password from its possible sources: `--requirepass`, the environment, a
@@ -242,90 +190,101 @@ impl Configuration {
     /// Rejects `port 0` without a TLS port. To Redis it means "no TCP port", but the flag would pick a free
     /// port.
     fn check_port(&self, command: &Command, directives: &Directives) -> Result<(), ConfigError> {
-        let is_zero = |directive: &Directive| directive.value().parse::<u16>() == Ok(0);
-        let has_tls_port = directives.get("tls-port").is_some_and(|port| !is_zero(port))
-            || self.has_flag(command, "tls-port");
+        let has_port = self.has_tls_port(command, directives) || self.has_flag(command, "port");
         match directives.get("port") {
-            Some(port) if is_zero(port) && !has_tls_port && !self.has_flag(command, "port") => {
-                Err(port.error(Problem::NoPort))
-            }
+            Some(port) if !is_nonzero(directives, "port") && !has_port => Err(port.error(Problem::NoPort)),
             _ => Ok(()),
         }
     }
 
-    /// Applies a directive. Returns false if it has no effect on this server.
-    fn apply(
-        &mut self,
-        command: &Command,
-        directive: &Directive,
-        is_unsharded: bool,
-    ) -> Result<bool, Problem> {
+    fn has_tls_port(&self, command: &Command, directives: &Directives) -> bool {
+        is_nonzero(directives, "tls-port") || self.has_flag(command, "tls-port")
+    }
+
+    /// Returns the kind of server that the flags and directives ask for.
+    fn mode(&self, command: &Command, directives: &Directives) -> Mode {
+        let is_set = |name| {
+            let is_on = |directive: &Directive| parse_boolean(&directive.value()) != Some(false);
+            self.has_flag(command, name) || directives.get(name).is_some_and(is_on)
+        };
+        if is_set("unsharded") || is_set("sentinel") {
+            Mode::Unsharded
+        } else if is_set("initial-cluster") {
+            Mode::Sharded
+        } else {
+            Mode::Standalone
+        }
+    }
+
+    /// Applies a directive, or checks that it is safe not to.
+    fn apply(&mut self, command: &Command, directive: &Directive, mode: Mode) -> Result<Outcome, Problem> {
         let name = &directive.name[..];
         let value = directive.value();
-        let is_alone = !self.has_flag(command, "initial-cluster");
-        let looks_standalone = is_alone || is_unsharded;
-        match (name, &value.to_ascii_lowercase()[..]) {
-            ("save", "" | "\"\"")
-            | ("aclfile", "")
-            | ("appendonly" | "daemonize", "no")
-            | ("min-replicas-to-write" | "min-slaves-to-write", "0")
-            | ("replicaof" | "slaveof", "no one")
-            | ("supervised", "no" | "systemd" | "auto")
+        match (name, &value[..]) {
+            // These values mean "not set" in Redis, and the included files have been read already.
+            ("aclfile" | "cluster-announce-ip", "")
+            | ("cluster-announce-port" | "cluster-announce-tls-port", "0")
             | ("include", _) => {}
-            ("save", _) => return Err(Problem::Persistence("--save ''")),
-            ("appendonly", _) => return Err(Problem::Persistence("--appendonly no")),
-            ("replicaof" | "slaveof" | "min-replicas-to-write" | "min-slaves-to-write", _) => {
-                return Err(Problem::Replication);
-            }
             ("aclfile", _) if self.users.iter().len() > 0 => return Err(Problem::TwoUserSources),
-            ("rename-command", _) => return Err(Problem::RenamedCommand),
-            ("protected-mode", _) => self.set_protected_mode(directive),
-            ("databases", count) => return Ok(count == if looks_standalone { "16" } else { "1" }),
-            ("cluster-enabled", is_on) => return Ok(looks_standalone == (is_on == "no")),
-            ("bind", _) => self.bind(&value)?,
-            _ if name.starts_with("cluster-") && is_alone => return Ok(false),
+            ("bind", _) => {
+                let addresses = bind::addresses(&value)?;
+                self.arguments.extend(addresses.iter().map(|address| format!("--bind={address}").into()));
+            }
+            _ if name.starts_with("cluster-announce-") && mode == Mode::Standalone => {
+                return Ok(Outcome::Ignored);
+            }
             _ if Settings::has(name) => self.settings.set(name, &value).map_err(Problem::InvalidValue)?,
             _ if self.has_flag(command, name) => {}
             _ if flag_named(command, name).is_some() => {
                 self.arguments.push(format!("--{name}={value}").into());
             }
-            _ => return Ok(false),
+            _ => return unsupported::check(name, &value.to_ascii_lowercase(), mode),
         }
-        Ok(true)
+        Ok(Outcome::Satisfied)
+    }
+}
+
+/// True if there is a directive with this name, and its port isn't 0.
+fn is_nonzero(directives: &Directives, name: &str) -> bool {
+    directives.get(name).is_some_and(|directive| directive.value().parse::<u16>() != Ok(0))
+}
+
+/// Checks a directive from a file, and lowercases its value if that is a keyword.
+fn check(command: &Command, directive: &mut Directive) -> Result<(), ConfigError> {
+    let name = &directive.name[..];
+    let flag = match name {
+        // `--config-file` isn't valid as a directive. A file uses `include` instead.
+        "config-file" => None,
+        // Don't mistake a Redis Sentinel line such as `sentinel monitor …` for our `--sentinel IP:PORT`
+        // flag.
+        "sentinel" if directive.arguments.first().is_none_or(|word| !word.contains(':')) => None,
+        _ => flag_named(command, name),
+    };
+    if Syntax::from_name(name).is_none() {
+        if flag.is_none() && !Settings::has(name) {
+            return Err(directive.error(syntax::suggest(name).map_or(Problem::Unknown, Problem::Misspelled)));
+        }
+        Syntax::SingleValue.check(&directive.arguments).map_err(|problem| directive.error(problem))?;
     }
 
-    fn set_protected_mode(&mut self, directive: &Directive) {
-        let is_on = syntax::parse_boolean(&directive.value());
-        // Values in files were already validated. On the command line, an invalid value means `no`, for
-        // backward compatibility.
-        if is_on.is_none() {
-            self.warnings
-                .push(directive.describe("the value is not `yes` or `no`, so protected mode is off"));
-        }
-        self.protected_mode = (is_on == Some(true)).then(|| directive.error(Problem::Protected));
+    let is_keyword = matches!(name, "maxmemory-policy" | "replication" | "initial-cluster-state");
+    if is_keyword {
+        directive.arguments[0].make_ascii_lowercase();
     }
-
-    /// Applies a `bind` directive. This server listens on only one address, so it picks the first that isn't
-    /// a loopback address, if there is one.
-    fn bind(&mut self, list: &str) -> Result<(), Problem> {
-        // Strip any leading `-`, which marks an address as optional in Redis.
-        let addresses = list.split_whitespace().map(|address| match address.trim_start_matches('-') {
-            "*" => "0.0.0.0".parse(),
-            "::*" => "::".parse(),
-            "localhost" => "127.0.0.1".parse(),
-            address => address.parse::<IpAddr>(),
-        });
-        let chosen = addresses.clone().min_by_key(|address| address.as_ref().is_ok_and(IpAddr::is_loopback));
-        let Some(Ok(chosen)) = chosen else {
-            return Err(Problem::InvalidValue("expected an IP address, `*` or `localhost`".to_owned()));
-        };
-        if addresses.count() > 1 {
-            let list = list.escape_debug();
-            self.warnings.push(format!("`bind` takes one address, so only {chosen} from {list} is used"));
-        }
-        self.arguments.push(format!("--bind={chosen}").into());
-        Ok(())
-    }
+    let value = directive.value();
+    let checked = match name {
+        "supervised" => check_supervised(&value),
+        // Validate `bind` only when it is applied. Redis also accepts host names, which we can tolerate
+        // if a later setting overrides them.
+        "bind" => Ok(()),
+        // Skip validation, because our flags reject values that mean "not set" in Redis, such as port 0.
+        _ if name.starts_with("cluster-") => Ok(()),
+        "aclfile" => Ok(()),
+        _ if Settings::has(name) => Settings::default().set(name, &value).map_err(Problem::InvalidValue),
+        _ if flag.is_some() => check_flag_value(command, name, &value),
+        _ => Ok(()),
+    };
+    checked.map_err(|problem| directive.error(problem))
 }
 
 fn check_supervised(value: &str) -> Result<(), Problem> {

@@ -36,10 +36,10 @@ fn password(configuration: &Configuration) -> Option<String> {
 
 #[test]
 fn flags_override_the_file() {
-    let file = "# cache\r\nPORT 7\r\nbind 127.0.0.1 -::1\r\nrequirepass \"a b\"\r\nsave 60 1\r\nhz 10\r\nslowlog-max-len 3";
+    let file = "# cache\r\nPORT 7\r\nbind 127.0.0.1\r\nrequirepass \"a b\"\r\nsave 60 1\r\nhz 10\r\nslowlog-max-len 3";
     let found = resolved(file, &["--save", "", "--port", "8"]).unwrap();
     assert_eq!(found.arguments[1..], ["--port", "8", "--bind=127.0.0.1", "--requirepass=a b"]);
-    assert!(found.warnings[1].ends_with("no effect: hz"), "{found:?}");
+    assert!(found.warnings[0].ends_with("no effect: hz"), "{found:?}");
     assert!(format!("{:?}", found.settings).contains("slowlog_length: 3"));
 }
 
@@ -54,10 +54,60 @@ fn file_can_select_the_unsharded_mode() {
 }
 
 #[test]
-fn directive_for_redis_sentinel_is_ignored_with_a_warning() {
-    let found = resolved("sentinel monitor mymaster ::1 6379 2", &[]).unwrap();
-    assert_eq!(found.arguments, ["cache-server"]);
-    assert!(found.warnings[0].contains("it is ignored"), "{found:?}");
+fn file_can_describe_a_cluster() {
+    let file = "initial-cluster n1=http://127.0.0.1:1\ncluster-enabled yes\ncluster-announce-ip cache.example\n\
+                cluster-announce-port 7\ncluster-announce-tls-port 8";
+    for (flags, port) in
+        [(&[][..], "--cluster-announce-port=7"), (&["--tls-port=9"], "--cluster-announce-tls-port=8")]
+    {
+        let arguments = resolved(file, flags).unwrap().arguments;
+        assert_eq!(arguments[1 + flags.len()..][..2], ["--cluster-announce-ip=cache.example", port]);
+    }
+}
+
+#[test]
+fn directive_for_data_or_access_must_match_the_behavior() {
+    let cluster = &["--initial-cluster=n1=http://127.0.0.1:1"][..];
+    for (flags, name, accepted, rejected) in [
+        (&[][..], "unixsocket", "''", "/run/redis.sock"),
+        (&[], "tls-ciphers", "''", "HIGH"),
+        (&[], "tls-ciphersuites", "''", "TLS_AES_256_GCM_SHA384"),
+        (&[], "tls-auth-clients-user", "off", "CN"),
+        (&[], "acl-pubsub-default", "RESETCHANNELS", "allchannels"),
+        (&[], "enable-debug-command", "no", "local"),
+        (&[], "min-replicas-to-write", "0", "1"),
+        (&[], "databases", "16", "1"),
+        (&[], "proto-max-bulk-len", "536870912", "1mb"),
+        (&[], "maxmemory-clients", "0", "5%"),
+        (&[], "client-output-buffer-limit", "normal 0 0 0", "replica 0 0 0 normal 1mb 0 0"),
+        (&[], "shutdown-on-sigterm", "nosave now", "save now"),
+        (&[], "cluster-enabled", "no", "yes"),
+        (cluster, "cluster-enabled", "yes", "no"),
+        (cluster, "databases", "16", "2"),
+        (cluster, "masterauth", "''", "sesame"),
+        (cluster, "replica-priority", "100", "0"),
+        (cluster, "replica-read-only", "yes", "no"),
+        (cluster, "cluster-port", "0", "16379"),
+    ] {
+        resolved(&format!("{name} {accepted}"), flags).unwrap();
+        let flag = format!("--{name}={rejected}");
+        let as_flag = resolved("", &[flags, &[&flag]].concat());
+        for error in [resolved(&format!("{name} {rejected}"), flags).unwrap_err(), as_flag.unwrap_err()] {
+            assert!(error.contains(&format!("`{name}`: ")) && !error.contains("sesame"), "{error}");
+        }
+    }
+    // Like Redis, a standalone server has no use for the settings of a replica.
+    resolved("masterauth sesame\nreplica-priority 0", &[]).unwrap();
+}
+
+#[test]
+fn output_buffer_limit_applies_to_subscribers() {
+    let limit = |classes: &[&str]| {
+        let file = classes.iter().map(|class| ["client-output-buffer-limit ", class, "\n"].concat());
+        resolved(&file.collect::<String>(), &[]).unwrap().settings.pubsub_buffer_limit()
+    };
+    assert_eq!(limit(&["pubsub 1mb 0 0", "replica 256mb 64mb 60"]), 1 << 20);
+    assert!(limit(&["pubsub 0 0 0"]) >= usize::MAX / 2);
 }
 
 #[test]
@@ -71,6 +121,10 @@ fn invalid_or_unsupported_line_is_rejected_with_its_location() {
         ("aclfile users.acl\nuser shop on", "`aclfile`: users can come from an ACL file or from"),
         ("replicaof a 1", "`replicaof`: this server does not replicate"),
         ("port 0\ntls-port 0", "`port`: this server has no Unix socket"),
+        ("loadmodule json.so", "`loadmodule`: this server cannot load"),
+        ("maxmemroy 1gb", "`maxmemroy`: unknown directive; did you mean `maxmemory`?"),
+        ("sentinel monitor mymaster ::1 6379 2", "`sentinel`: unknown directive; remove it"),
+        ("timeout -1", "`timeout`: invalid value"),
         ("port \"7", "unbalanced quotes"),
         ("port seven\nport 7", "`port`: invalid value"),
         ("requirepass sesame # shop", "`requirepass`: a comment can't follow"),
@@ -99,15 +153,14 @@ fn invalid_or_unsupported_line_is_rejected_with_its_location() {
 }
 
 #[test]
-fn protected_mode_is_on_by_default_only_with_a_file() {
-    let error = |file, flags| resolved(file, flags).unwrap().protected_mode.map(|error| error.to_string());
-    assert!(error("", &[]).unwrap().contains("add the line `protected-mode no`"));
-    assert!(error("protected-mode no\nProtected-Mode YES", &[]).unwrap().contains("redis.conf:2"));
-    assert_eq!(error("protected-mode 'no'", &[]), None);
-    assert_eq!(error("protected-mode yes", &["--protected-mode", "no"]), None);
-
-    let flags_only = ["cache-server", "--bind", "0.0.0.0"].map(OsString::from);
-    assert!(resolve(&Flags::command(), flags_only.into()).unwrap().protected_mode.is_none());
+fn only_an_explicit_no_turns_protected_mode_off() {
+    let is_on = |file, flags| resolved(file, flags).map(|found| found.settings.is_protected);
+    assert_eq!(is_on("", &[]), Ok(true));
+    assert_eq!(is_on("protected-mode no\nProtected-Mode YES", &[]), Ok(true));
+    assert_eq!(is_on("protected-mode 'no'", &[]), Ok(false));
+    assert_eq!(is_on("protected-mode yes", &["--protected-mode", "no"]), Ok(false));
+    assert!(is_on("", &["--protected-mode", "true"]).is_err());
+    assert!(is_on("", &["--protected-mode"]).is_err());
 }
 
 #[test]
@@ -171,14 +224,6 @@ fn keywords_ignore_case() {
         resolved("save ''\nmaxmemory-policy ALLKEYS-LRU\nsupervised SYSTEMD\nsupervised auto", &[]).unwrap();
     assert_eq!(found.arguments[1..], ["--maxmemory-policy=allkeys-lru"]);
     assert_eq!(found.warnings, [""; 0]);
-}
-
-#[test]
-fn unknown_directive_gets_its_own_warning() {
-    let warnings = resolved("save ''\nhz 10\nmaxmemroy 1gb", &[]).unwrap().warnings;
-    assert!(warnings[0].contains("redis.conf:3: `maxmemroy`: unknown directive"), "{warnings:?}");
-    assert!(warnings[0].ends_with("did you mean `maxmemory`?"), "{warnings:?}");
-    assert!(warnings[1].ends_with("no effect: hz"), "{warnings:?}");
 }
 
 #[test]

@@ -10,10 +10,10 @@ use node::tls::Stream;
 
 use super::Route;
 use super::wire::{Header, NodeCommand, Session};
-use crate::acl::Login;
 use crate::commands::Turn;
 use crate::connection::Connection;
 use crate::invalidation::{CHANNEL, invalidate_all};
+use crate::protected_mode::is_remote;
 use crate::pubsub::Kind;
 use crate::server::Server;
 
@@ -31,23 +31,10 @@ pub(crate) struct Origin {
     invalidation: Vec<u8>,
 }
 
-/// The settings for enforcing protected mode on relayed clients. The check at startup only covers this node's
-/// own ports, not those of a relaying node.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Protection {
-    /// True if protected mode is on.
-    pub(crate) is_enabled: bool,
-    /// True if other hosts can connect to this node without a certificate.
-    pub(crate) is_exposed: bool,
-}
-
-impl Protection {
-    /// True if a primary without a password must reject a relayed client from another host. It must if the
-    /// relay requires a login, or if protected mode is on and the relay is open to other hosts.
-    fn rejects(self, header: &Header, client: SocketAddr) -> bool {
-        let is_remote = !client.ip().to_canonical().is_loopback();
-        is_remote && (header.requires_login || self.is_enabled && header.is_exposed)
-    }
+/// True if a primary without a password must reject a relayed client from another host. It must if the relay
+/// requires a login, or if protected mode is on and the client needed no certificate.
+fn is_denied(header: &Header, client: SocketAddr, is_protected: bool) -> bool {
+    is_remote(client) && (header.requires_login || is_protected && header.is_exposed)
 }
 
 impl Server {
@@ -66,10 +53,11 @@ impl Server {
         }
         let Some(place) = self.add(stream, false) else { return };
         let connection = self.connections[place].as_mut().expect("the connection was just added");
-        if !Login::anonymous(self.acl.users()).is_missing() && self.protection.rejects(&header, address) {
+        if self.acl.admits_anonymous() && is_denied(&header, address, self.settings.is_protected) {
             reply::error(&mut connection.replies, DENIED);
             return connection.drain();
         }
+        connection.is_untrusted = header.is_exposed && is_remote(address);
         connection.route = Route::Direct(term);
         connection.origin =
             Some(Box::new(Origin { relay, address, nonce: header.nonce, invalidation: Vec::new() }));
@@ -122,9 +110,9 @@ mod tests {
 
     #[test]
     fn relay_does_not_expose_a_primary_without_a_password() {
-        let rejects = |is_enabled, requires_login, client: &str| {
+        let rejects = |is_protected, requires_login, client: &str| {
             let header = Header { is_exposed: true, requires_login, ..Header::default() };
-            Protection { is_enabled, is_exposed: false }.rejects(&header, client.parse().unwrap())
+            is_denied(&header, client.parse().unwrap(), is_protected)
         };
         assert!(rejects(true, false, "192.0.2.1:1"));
         assert!(rejects(false, true, "192.0.2.1:1"));

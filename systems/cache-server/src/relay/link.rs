@@ -213,7 +213,7 @@ impl Turn<'_> {
             relay: cluster.node.incarnation().0,
             address: self.connection.peer_addr().ok()?.to_string(),
             nonce: rand::random(),
-            is_exposed: self.server.protection.is_exposed,
+            is_exposed: self.connection.is_untrusted,
             requires_login: Login::anonymous(self.server.acl.users()).is_missing(),
             session: Session::from_connection(self.connection),
         };

@@ -29,7 +29,7 @@ pub(crate) struct Header {
     /// A random number that the client doesn't know, so that no response can imitate a [`NodeCommand`].
     #[prost(fixed64, tag = "3")]
     pub(super) nonce: u64,
-    /// True if other hosts can connect to the relay without a certificate.
+    /// True if the client is on another host, and needed no certificate to connect to the relay.
     #[prost(bool, tag = "4")]
     pub(super) is_exposed: bool,
     /// True if the relaying node's ACL requires clients to log in.

@@ -11,11 +11,13 @@ mod cluster;
 mod cluster_collections;
 #[path = "../../../node/tests/fixtures/mod.rs"]
 mod fixtures;
+mod idle;
 mod large_data;
 mod local_cluster;
 mod map_versions;
 mod operators;
 mod peer_password;
+mod protected_mode;
 mod pubsub;
 mod random_commands;
 mod relay;

@@ -15,7 +15,7 @@ use crate::script_limits::spin;
 
 /// Runs a scenario with the primary and a replica. On a busy machine, a stall can cause a failover, which
 /// closes all connections. A failed scenario is repeated only if the cluster map has changed meanwhile.
-fn with_stable_primary(cluster: &Cluster, scenario: impl Fn(&Running, &Running)) {
+pub(crate) fn with_stable_primary(cluster: &Cluster, scenario: impl Fn(&Running, &Running)) {
     until("the scenario runs without a failover", || {
         let version = cluster.status(0, "version");
         cluster.until_whole();
@@ -29,7 +29,7 @@ fn with_stable_primary(cluster: &Cluster, scenario: impl Fn(&Running, &Running))
 }
 
 /// Returns a client of `node` that is blocked in `BLPOP` on the list `jobs`.
-fn blocked_client(node: &Running) -> Client {
+pub(crate) fn blocked_client(node: &Running) -> Client {
     until("the client is blocked", || {
         let mut client = Client::of(node.address);
         let id = client.ask("CLIENT ID");

@@ -164,7 +164,6 @@ fn unsafe_setup_is_a_startup_error() {
     let write = |name, content: &str| fs::write(directory.path().join(name), content).unwrap();
     write("users.acl", &format!("{BASE_USERS}{SHOP}"));
     write("invalid.acl", "\u{feff}user default off\r\nuser shop on >shop-sesame +select|0\r\n");
-    write("open.acl", SHOP);
     write("shop.password", "shop-sesame\n");
     write("empty.password", "");
 
@@ -176,7 +175,7 @@ fn unsafe_setup_is_a_startup_error() {
         ("--aclfile invalid.acl".to_owned(), "invalid.acl:2: rule 3: `select` has no subcommands"),
         ("--aclfile missing.acl".to_owned(), "missing.acl: No such file"),
         ("--aclfile .".to_owned(), ".: an ACL file must be a regular file"),
-        ("--aclfile open.acl --bind 0.0.0.0 --protected-mode yes".to_owned(), "protected mode is on"),
+        (format!("{cluster} --listen-peer-urls=http://0.0.0.0:1"), "protected mode is on"),
         (
             format!("--aclfile users.acl {cluster} --listen-peer-urls=http://0.0.0.0:1"),
             "users are configured, but",

@@ -99,6 +99,10 @@ impl System for Cache {
             ("bind".into(), endpoints.client.ip().to_string().into()),
             ("port".into(), endpoints.client.port().to_string().into()),
         ];
+        // In a private network, clients and peers connect from other addresses, and have no password.
+        if !endpoints.client.ip().is_loopback() {
+            flags.push(("protected-mode".into(), "no".into()));
+        }
         if map.nodes.len() > 1 {
             flags.extend(bundled::of_cluster(node, map, plan));
             if plan.workload == workload::Name::AsyncSet
