@@ -160,6 +160,9 @@ pub(crate) struct Flags {
 
     #[command(flatten)]
     tls: TlsFlags,
+
+    #[command(flatten)]
+    transition: node::TransitionFlags,
 }
 
 /// The subcommands. Without one, the program runs a server.
@@ -235,8 +238,8 @@ Exit codes:
   3    this node's copies of the data can no longer be trusted: restart it to fetch new ones;
        or, if the error says `must be upgraded`: keep the data and start a newer version
   4    the disk is full: free up space and restart the node
-  254  wrong arguments or a port in use
-  1    anything else
+  254  wrong arguments, a port in use, or the cluster rejects this node
+  1    anything else, such as stopping with the last copy of a shard while other nodes run
 
 Examples:
   cache-server cluster                three nodes on this machine
@@ -299,12 +302,10 @@ impl Plan {
     /// Checks that other hosts can't use the peer port without credentials, if the client ports deny them.
     pub(crate) fn check_anonymous_peers(&self, is_protected: bool) -> Result<(), BadFlags> {
         let Some(cluster) = &self.cluster else { return Ok(()) };
-        // Don't mind that a client's certificate opens the peer port. That only matters if there are users.
-        let mut security = cluster.security.clone();
-        security.clients = None;
         let address = cluster.place.listen;
-        match security.check_peer_port(address) {
-            Err(_) if self.anonymous_ports().next().is_none() => {
+        let requires_certificates = self.tls.as_ref().is_some_and(|tls| !tls.admits_anonymous());
+        match cluster.security.check_peer_port_without_users(address) {
+            Err(_) if requires_certificates && !self.is_exposed() => {
                 Err(BadFlags::PeersWithoutCertificate(address))
             }
             Err(_) if is_protected => Err(BadFlags::ProtectedPeerPort(address)),
@@ -358,6 +359,8 @@ pub(crate) enum BadFlags {
     Cluster(#[from] node::cluster::BadFlags),
     #[error(transparent)]
     Tls(#[from] BadTls),
+    #[error(transparent)]
+    Transition(#[from] node::TransitionFlagsError),
     #[error("--initial-cluster-state existing: --initial-cluster lists no other node to contact")]
     NoOther,
     #[error(
@@ -452,6 +455,7 @@ impl Flags {
             None => plan.password.clone(),
         };
         security.password = peer_password.as_deref().map_or(Password::NONE, Password::new);
+        self.transition.apply(&mut security)?;
         let cluster = ClusterPlan {
             place,
             data_dir,

@@ -102,6 +102,9 @@ pub(crate) enum Stop {
     /// The node was asked to stop, and its shutdown is complete.
     #[error("stopped")]
     Left,
+    /// The node was asked to stop, and had to give up data that the running nodes may lack.
+    #[error("{}", shutdown::DATA_LOST)]
+    LostData,
     /// The node's copies of the data can no longer be trusted.
     #[error("{0}")]
     Fault(#[from] Fault),
@@ -389,7 +392,7 @@ impl Cluster {
                     self.shutdown_log = Some(ProgressLog::start(self.now()));
                     self.policy.leave(self.now());
                 }
-                Event::ForceExit => shutdown::force_exit(&self.shutdown_status()),
+                Event::ForceExit => shutdown::force_exit(&self.shutdown_status(), &self.addresses),
                 Event::Ended(why, code) => return Err(Stop::Raft(why, code)),
                 Event::Started(..) => {}
             }
@@ -527,7 +530,7 @@ impl Cluster {
         loop {
             let message = match incoming.held.take() {
                 Some(message) => message,
-                None => match incoming.next(&self.security.password) {
+                None => match incoming.next(&self.security) {
                     Ok(Some(Decoded::Message(message))) => message,
                     Ok(Some(Decoded::Link(header))) => return Ok(Processed::Link(header)),
                     Ok(Some(Decoded::Hello(hello))) => {
@@ -605,8 +608,10 @@ impl Cluster {
             let _ = self.control.requests.try_send(Request::Propose(proposal));
         }
         if sent.may_end {
-            shutdown::log_exit(&self.shutdown_status());
-            return Err(Stop::Left);
+            let status = self.shutdown_status();
+            shutdown::log_exit(&status);
+            let is_loss = shutdown::loses_data_of_running_cluster(&status, &self.addresses);
+            return Err(if is_loss { Stop::LostData } else { Stop::Left });
         }
         if sent.beats {
             self.policy.set_has_leader(self.members.0.replica_status().leader.is_some());
@@ -639,7 +644,7 @@ impl Cluster {
                     map: self.node.map().version,
                     taken: self.node.taken_from(peer, stream.incarnation),
                 };
-                stream.dial(registry, &self.security, &hello.frame(), now);
+                stream.dial(registry, &self.members.0.credentials_for(peer), &hello.frame(), now);
             }
             stream.write();
         }

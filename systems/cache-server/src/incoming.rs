@@ -7,8 +7,8 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use cache::replication::{Frame, Hello};
 use cache::request::LONGEST_IN_CLUSTER;
 use mio::net::TcpStream;
-use node::Password;
 use node::tls::Stream;
+use node::{Generation, Password, Security};
 use prost::Message as _;
 
 use crate::outgoing::{GREETING, GREETING_WITH_PASSWORD};
@@ -27,6 +27,8 @@ pub(crate) struct Incoming {
     bytes: BytesMut,
     /// The protocol, once the greeting has arrived.
     protocol: Option<Protocol>,
+    /// The credentials in the greeting, once it has arrived.
+    generation: Option<Generation>,
     /// When the connection was accepted.
     pub(crate) since: Duration,
     /// The handshake, which names the sender.
@@ -54,6 +56,7 @@ impl Incoming {
             _permit: permit,
             bytes: BytesMut::new(),
             protocol: None,
+            generation: None,
             since,
             hello: None,
             is_new: false,
@@ -80,10 +83,13 @@ impl Incoming {
     }
 
     /// Decodes the next handshake or message, or returns `None` if it is incomplete. Fails with
-    /// `PermissionDenied` if the peer's password is wrong.
-    pub(crate) fn next(&mut self, password: &Password) -> io::Result<Option<Decoded>> {
+    /// `PermissionDenied` if the peer's credentials are wrong or have expired.
+    pub(crate) fn next(&mut self, security: &Security) -> io::Result<Option<Decoded>> {
         let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why);
-        if self.protocol.is_none() {
+        let denied = |why| io::Error::new(io::ErrorKind::PermissionDenied, why);
+        if let Some(generation) = self.generation {
+            security.check_generation(generation).map_err(denied)?;
+        } else {
             let Some((greeting, rest)) = self.bytes.split_first_chunk() else { return Ok(None) };
             let (protocol, has_password) = match greeting {
                 GREETING => (Protocol::Replication, false),
@@ -96,7 +102,7 @@ impl Incoming {
                 return Ok(None);
             }
             let digest = has_password.then(|| &rest[..Password::DIGEST]);
-            password.check(digest).map_err(|why| io::Error::new(io::ErrorKind::PermissionDenied, why))?;
+            self.generation = Some(security.admit(digest, self.stream.is_tls()).map_err(denied)?);
             let length = GREETING.len() + digest.map_or(0, <[u8]>::len);
             self.bytes.advance(length);
             self.protocol = Some(protocol);

@@ -149,6 +149,7 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     }
     match run(&plan, &mut server, signals) {
         End::Cluster(Stop::Left) => ExitCode::SUCCESS,
+        End::Cluster(stop @ Stop::LostData) => report_error(&stop.to_string(), EXIT_FAILURE),
         End::Cluster(Stop::Raft(why, code)) => report_error(&why, code),
         End::Cluster(Stop::Placement(error)) => report_error(&error.to_string(), EXIT_USAGE),
         End::Cluster(Stop::Fault(fault)) => {
@@ -263,6 +264,7 @@ fn run(plan: &Plan, server: &mut Server, signals: SigSet) -> End {
 }
 
 fn join(plan: &Plan, cluster: &ClusterPlan, server: &mut Server, signals: SigSet) -> Result<(), End> {
+    cluster.security.admission.set_has_users(!server.acl.is_open());
     let control: Control = control::start(plan, cluster, server.acl.is_enabled(), server.waker())?;
     shutdown::handle_signals(signals, Some(control.notify.clone()));
     server.join(Cluster::start(cluster, plan.clients, plan.tls.is_some(), control)?);

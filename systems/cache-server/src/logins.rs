@@ -15,6 +15,7 @@ use nix::sys::signal::{SigSet, Signal};
 use crate::acl::{LoadError, Login};
 use crate::commands::Turn;
 use crate::connection::{Blocked, Connection};
+use crate::engine::Engine;
 use crate::pubsub::Kind;
 use crate::server::Server;
 
@@ -88,6 +89,9 @@ impl Server {
             return Err(error);
         }
         self.enforce_protected_mode();
+        if let Engine::Cluster(cluster) = &self.engine {
+            cluster.security.admission.set_has_users(!self.acl.is_open());
+        }
         for place in 0..self.connections.len() {
             let Some(connection) = self.connection(place) else { continue };
             // Skip relayed and draining connections. A relayed client's login is checked by the primary.

@@ -13,7 +13,7 @@ use cache::map::Incarnation;
 use cache::replication::{Frame, transfer_allowance};
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
-use node::Security;
+use node::PeerCredentials;
 use node::tls::Stream;
 
 /// The first bytes of a replication stream. They distinguish it from the other protocols on the peer port.
@@ -48,11 +48,11 @@ impl Address {
         &self,
         registry: &Registry,
         token: Token,
-        security: &Security,
+        credentials: &PeerCredentials,
     ) -> io::Result<Stream<TcpStream>> {
         let mut socket = TcpStream::connect(self.socket)?;
         registry.register(&mut socket, token, Interest::READABLE | Interest::WRITABLE)?;
-        match &security.peers {
+        match &credentials.tls {
             Some(tls) => tls.connect(socket, &self.host),
             None => Ok(Stream::plain(socket)),
         }
@@ -165,11 +165,17 @@ impl Outgoing {
     }
 
     /// Connects, and begins the stream with the handshake `hello`.
-    pub(crate) fn dial(&mut self, registry: &Registry, security: &Security, hello: &[u8], now: Duration) {
+    pub(crate) fn dial(
+        &mut self,
+        registry: &Registry,
+        credentials: &PeerCredentials,
+        hello: &[u8],
+        now: Duration,
+    ) {
         self.dialled = now.max(Duration::from_nanos(1));
         let Some(address) = &self.address else { return };
-        if let Ok(stream) = address.connect(registry, self.token, security) {
-            let first = match security.password.digest() {
+        if let Ok(stream) = address.connect(registry, self.token, credentials) {
+            let first = match credentials.password.digest() {
                 Some(digest) => [GREETING_WITH_PASSWORD, digest, hello].concat(),
                 None => [GREETING, hello].concat(),
             };

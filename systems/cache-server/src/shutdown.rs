@@ -2,19 +2,31 @@
 //!
 //! [`cache::policy`] decides when a node of a cluster may exit.
 
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::net::TcpStream;
 use std::time::Duration;
 use std::{process, thread};
 
-use cache::policy::{ShutdownPhase, ShutdownStatus};
+use cache::policy::{OtherNode, ShutdownPhase, ShutdownStatus};
 use nix::sys::signal::SigSet;
+use raft::NodeId;
 
+use crate::EXIT_FAILURE;
 use crate::control::{Event, Notify};
 use crate::map_log::{count, shard_numbers};
+use crate::outgoing::Address;
 
 /// The interval between progress messages.
 const LOG_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a forced exit waits for the event loop, which may be running a slow script.
 const FORCE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout of the connection that tests whether a silent peer is down.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The error of a node that exits with the last copy of a shard.
+pub(crate) const DATA_LOST: &str = "this node may have had the last copy of some shards, and other nodes may \
+    still be running; check `losses` in CACHE STATUS before you stop another node";
 
 /// Starts the thread that waits for the signals. A standalone server exits immediately, because it can't save
 /// anything. In a cluster, the first signal starts a handover, and the second signal forces the exit.
@@ -30,21 +42,45 @@ pub(crate) fn handle_signals(signals: SigSet, cluster: Option<Notify>) {
             tracing::error!(
                 "exiting on a second signal while busy; any shard that only this node holds is lost"
             );
+            exit(EXIT_FAILURE);
         }
-        exit();
+        exit(0);
     });
 }
 
 /// Exits immediately after a second signal, and logs which data may be lost.
-pub(crate) fn force_exit(status: &ShutdownStatus) -> ! {
+pub(crate) fn force_exit(status: &ShutdownStatus, addresses: &BTreeMap<NodeId, Address>) -> ! {
     log_outcome("it received a second signal", status);
-    exit()
+    if loses_data_of_running_cluster(status, addresses) {
+        tracing::error!("{DATA_LOST}");
+        exit(EXIT_FAILURE);
+    }
+    exit(0)
+}
+
+/// True if exiting drops the last copy of a shard while another node may keep running. The exit code must then
+/// stop a script that restarts one node after another.
+///
+/// Silence doesn't prove that a peer is down, because it may be paused, cut off or misconfigured. A peer counts
+/// as down only if its host refuses a connection, or if it announced its shutdown and has been unreachable since.
+pub(crate) fn loses_data_of_running_cluster(
+    status: &ShutdownStatus,
+    addresses: &BTreeMap<NodeId, Address>,
+) -> bool {
+    let may_be_running = |peer: &OtherNode| {
+        let Some(address) = addresses.get(&peer.id) else { return !peer.has_announced_stop };
+        match TcpStream::connect_timeout(&address.socket, PROBE_TIMEOUT) {
+            Ok(_) => true,
+            Err(error) => error.kind() != ErrorKind::ConnectionRefused && !peer.has_announced_stop,
+        }
+    };
+    !status.last_copies.is_empty() && status.others.iter().any(may_be_running)
 }
 
 /// Exits without freeing the data, which can take seconds.
-fn exit() -> ! {
+fn exit(code: u8) -> ! {
     node::logs::flush();
-    process::exit(0)
+    process::exit(code.into())
 }
 
 /// Logs the outcome of a graceful shutdown, including any shards that weren't handed over.

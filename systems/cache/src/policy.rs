@@ -53,7 +53,7 @@ use raft::{Index, NodeId};
 
 use self::detector::PeerHealth;
 use self::retries::RETRY_BACKOFF;
-pub use self::shutdown::{ShutdownPhase, ShutdownStatus};
+pub use self::shutdown::{OtherNode, ShutdownPhase, ShutdownStatus};
 pub use self::takeover::REPLY_TIMEOUT;
 use crate::map::{Change, Proposal, TermCount, Traits};
 use crate::placement::Strategy;

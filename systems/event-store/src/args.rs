@@ -87,6 +87,9 @@ pub(crate) struct Flags {
 
     #[command(flatten)]
     auth: AuthFlags,
+
+    #[command(flatten)]
+    transition: node::TransitionFlags,
 }
 
 #[derive(clap::Args, Clone, Debug)]
@@ -175,7 +178,7 @@ const AFTER_HELP: &str = "Exit codes:
   3    the data is damaged, or this node must no longer participate in the cluster;
        or, if the error says `must be upgraded`: keep the data and start a newer version
   4    the disk is full: free up space and restart the node
-  254  wrong arguments, or a port or directory is in use
+  254  wrong arguments, a port or directory is in use, or the cluster rejects this node
   1    anything else
 
 Examples:
@@ -218,6 +221,8 @@ pub(crate) enum BadFlags {
     Cluster(#[from] node::cluster::BadFlags),
     #[error(transparent)]
     Tls(#[from] BadTls),
+    #[error(transparent)]
+    Transition(#[from] node::TransitionFlagsError),
     #[error("--advertise-client-url {url}: {why}")]
     Url { url: String, why: String },
     #[error("--admin-password-file: {0}")]
@@ -236,6 +241,7 @@ impl Flags {
         if let Some(password) = &self.auth.peer_password_file {
             security.password = Password::new(&password.0);
         }
+        self.transition.apply(&mut security)?;
         let scheme = if tls.is_some() { "https" } else { "http" };
         let client_url = self.advertise_client_url.clone().unwrap_or_else(|| format!("{scheme}://{clients}"));
         let bad = |why| BadFlags::Url { url: client_url.clone(), why };

@@ -15,9 +15,8 @@ use crate::config::{Config, Listeners};
 use crate::handle::{Handle, Machine};
 use crate::joining;
 use crate::members::{BadMembers, Members};
-use crate::password::Password;
 use crate::place::{self, Misplaced, Place};
-use crate::security::Security;
+use crate::security::{RejectedError, Security};
 use crate::start::{Hooks, StartError, start_secured};
 use crate::tls::{BadTls, Tls};
 use crate::urls;
@@ -242,6 +241,9 @@ pub enum JoinError {
         /// The error from the last attempt.
         why: String,
     },
+    /// The running cluster doesn't accept this node's credentials.
+    #[error(transparent)]
+    Credentials(RejectedError),
     /// A listen address cannot be bound.
     #[error("cannot listen on {address}: {source}")]
     Listen {
@@ -326,41 +328,11 @@ fn find_or_add<'a>(
 /// Determines the node's identity in its cluster, opens its ports, and starts it on the current runtime.
 /// `tune` can adjust the configuration just before the node starts.
 ///
+/// The node doesn't authenticate connections that it passes to [`Hooks::connected`], so the server must call
+/// [`Security::admit`] on those.
+///
 /// # Errors
 /// The node cannot join the cluster, a port is in use, or the data directory cannot be used.
-pub async fn join<M: Machine>(
-    cluster: &Cluster,
-    data_dir: &Path,
-    client_urls: Vec<String>,
-    machine: M,
-    hooks: Hooks<M>,
-    tune: impl FnOnce(&mut Config),
-) -> Result<(NodeId, Handle<M>), JoinError> {
-    join_with_password(cluster, Password::NONE, data_dir, client_urls, machine, hooks, tune).await
-}
-
-/// Like [`join`], but peers must present `password`. The node doesn't authenticate connections that it passes
-/// to [`Hooks::connected`], so the server must call [`Password::check`] on those.
-///
-/// # Errors
-/// As for [`join`]. The first start also fails if the running nodes use a different password.
-pub async fn join_with_password<M: Machine>(
-    cluster: &Cluster,
-    password: Password,
-    data_dir: &Path,
-    client_urls: Vec<String>,
-    machine: M,
-    hooks: Hooks<M>,
-    tune: impl FnOnce(&mut Config),
-) -> Result<(NodeId, Handle<M>), JoinError> {
-    let security = Security { password, ..Security::default() };
-    join_secured(cluster, &security, data_dir, client_urls, machine, hooks, tune).await
-}
-
-/// Like [`join_with_password`], but takes full security settings, which can include TLS.
-///
-/// # Errors
-/// As for [`join_with_password`].
 pub async fn join_secured<M: Machine>(
     cluster: &Cluster,
     security: &Security,
@@ -393,6 +365,9 @@ pub async fn join_secured<M: Machine>(
     config.about = About { name: cluster.name.clone(), peer_urls, client_urls, ..About::default() };
     tune(&mut config);
     let started = start_secured(config, security, listeners, machine, hooks).await;
-    let handle = started.map_err(|source| JoinError::Start { folder: data_dir.to_owned(), source })?;
+    let handle = started.map_err(|source| match source {
+        StartError::Rejected(error) => JoinError::Credentials(error),
+        source => JoinError::Start { folder: data_dir.to_owned(), source },
+    })?;
     Ok((own, handle))
 }

@@ -295,6 +295,11 @@ impl<M: StateMachine> Handle<M> {
         self.shared.has_default_quota.load(Ordering::Relaxed)
     }
 
+    /// Returns the credentials with which the server should open its own connections to a member's peer port.
+    pub fn credentials_for(&self, node: NodeId) -> crate::PeerCredentials {
+        self.shared.links.credentials_for(node)
+    }
+
     /// Returns a member's first peer URL, according to the applied membership.
     pub fn peer_url(&self, node: NodeId) -> Option<String> {
         let about = About::decode(&self.known_members().context(node)?[..]).ok()?;

@@ -10,10 +10,12 @@ use std::time::Duration;
 use futures_util::Stream;
 use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
+use tonic::body::Body;
 use tonic::service::Routes;
 use tonic::transport::Server;
+use tower::util::MapRequestLayer;
 
-use crate::accept::Accepted;
+use crate::accept::{Accepted, ConnectionInfo};
 use crate::unserved::Names;
 
 /// A client that sends nothing for this long is pinged, and must answer within the same time.
@@ -47,8 +49,18 @@ impl Http {
             .initial_connection_window_size(self.window)
             .http2_keepalive_interval(Some(KEEPALIVE))
             .http2_keepalive_timeout(Some(KEEPALIVE))
+            .layer(MapRequestLayer::new(add_addresses))
             .layer(Names(self.name))
             .add_routes(routes);
         Box::pin(server.serve_with_incoming_shutdown(connections, stop.cancelled_owned()))
     }
+}
+
+/// Attaches the connection's addresses in the form that `tonic::Request::remote_addr` looks for.
+fn add_addresses(mut request: http::Request<Body>) -> http::Request<Body> {
+    if let Some(connection) = request.extensions().get::<ConnectionInfo>() {
+        let addresses = connection.tcp.clone();
+        request.extensions_mut().insert(addresses);
+    }
+    request
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
 use tonic::transport::Uri;
 use wire::etcdserverpb::MemberAddRequest;
 use wire::etcdserverpb::cluster_client::ClusterClient;
@@ -57,9 +58,13 @@ async fn ask(
     security: &Security,
 ) -> Result<(), String> {
     let route = Route::to(peer, detours).ok_or("invalid URL")?;
-    let channel = route.connect(security.peers.as_ref(), |endpoint| endpoint).await?;
-    let request = MemberAddRequest { peer_urls: vec![url.to_owned()], is_learner: true };
-    match ClusterClient::new(channel).member_add(security.password.request(request)).await {
+    let add = |credentials| {
+        let connecting = route.connect(&credentials, |endpoint| endpoint);
+        let request = MemberAddRequest { peer_urls: vec![url.to_owned()], is_learner: true };
+        let request = security.request(&credentials, request);
+        async { ClusterClient::new(connecting.await.map_err(Status::unavailable)?).member_add(request).await }
+    };
+    match security.dial(&route, add).await {
         Ok(_) => Ok(()),
         // The URL is already a member's. Treat that as success, because an earlier attempt may have added it
         // and lost the response. etcd's protocol identifies an error by its message, so this string is fixed.

@@ -39,7 +39,8 @@
 //!
 //! # Security
 //! Each port can use [`tls`] with client certificates, and the peer port can require a [`Password`]. Each
-//! server has its own users and permissions, and uses [`credentials`] to check their passwords.
+//! server has its own users and permissions, and uses [`credentials`] to check their passwords. A
+//! [`Transition`] changes the peer credentials while the cluster keeps serving.
 #![forbid(unsafe_code)]
 
 mod accept;
@@ -67,7 +68,6 @@ pub mod members;
 mod memory;
 mod metrics;
 pub mod operators;
-mod password;
 mod peers;
 pub mod place;
 mod publish;
@@ -90,7 +90,8 @@ mod unserved;
 pub mod urls;
 
 pub use accept::{
-    Accept, Accepted, Other, Permit, Share, clients_of, keep_files_private, listen, raise_descriptor_limit,
+    Accept, Accepted, ConnectionInfo, Other, Permit, Share, clients_of, keep_files_private, listen,
+    raise_descriptor_limit,
 };
 pub use admin::{Figure, More, serve_figures};
 pub use clock::Clock;
@@ -101,10 +102,12 @@ pub use handle::{Handle, Machine, ReclaimError};
 pub use http::{Connections, Http};
 pub use memory::memory;
 pub use metrics::MetricsPage;
-pub use password::{Password, WrongPassword};
 pub use peers::{URL, URLS};
 pub use roster::{Answers, Roster, Silence, roster, rosters};
-pub use security::{OpenPeerPortError, Security, warn_if_exposed};
+pub use security::{
+    Admission, CallerError, Generation, OpenPeerPortError, Password, PeerCredentials, RejectedError,
+    Security, Transition, TransitionFlags, TransitionFlagsError, warn_if_exposed,
+};
 pub use service_manager::notify_ready;
 pub use shared::Status;
 pub use shutdown::{End, NO_ROOM, asked_to_stop};

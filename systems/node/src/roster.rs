@@ -22,9 +22,8 @@ use tonic::{Code, Status};
 use wire::peer::peer_client::PeerClient;
 use wire::peer::{About, RosterRequest, RosterResponse};
 
-use crate::password::REFUSED;
 use crate::peers::with_causes;
-use crate::security::Security;
+use crate::security::{PeerCredentials, REJECTED, Security};
 use crate::tls::Route;
 
 /// The timeout of one request.
@@ -64,7 +63,7 @@ pub struct Silence {
 
 /// Fails if no node returned a list and at least one rejected this node's password or TLS setup.
 pub(crate) fn check_admitted((rosters, errors): &Answers) -> Result<(), Silence> {
-    match errors.iter().find(|(code, _)| *code == REFUSED) {
+    match errors.iter().find(|(code, _)| *code == REJECTED) {
         Some((_, why)) if rosters.is_empty() => Err(Silence { why: why.clone(), strangers: false }),
         _ => Ok(()),
     }
@@ -154,33 +153,24 @@ async fn ask(
     let Some(route) = Route::to(url, detours) else {
         return Err((Code::InvalidArgument, format!("{url}: invalid URL")));
     };
-    match tokio::time::timeout(REQUEST_TIMEOUT, call_or_explain(cluster, &route, security)).await {
+    let calling = security.dial(&route, |credentials| call(cluster, &route, security, credentials));
+    match tokio::time::timeout(REQUEST_TIMEOUT, calling).await {
         Ok(answer) => answer.map_err(|status| (status.code(), format!("{url}: {}", status.message()))),
         Err(_) => Err((Code::DeadlineExceeded, format!("{url}: no response"))),
     }
 }
 
-/// Like [`call`], but reports a TLS rejection as `REFUSED` rather than as an unavailable peer.
-async fn call_or_explain(
+async fn call(
     cluster: &str,
     route: &Route,
     security: &Security,
+    credentials: PeerCredentials,
 ) -> Result<RosterResponse, Status> {
-    match call(cluster, route, security).await {
-        Err(error) if ![REFUSED, Code::PermissionDenied].contains(&error.code()) => {
-            let refusal = route.refusal(security.peers.as_ref()).await;
-            Err(refusal.map_or(error, |why| Status::new(REFUSED, why)))
-        }
-        answer => answer,
-    }
-}
-
-async fn call(cluster: &str, route: &Route, security: &Security) -> Result<RosterResponse, Status> {
-    let connected = route.connect(security.peers.as_ref(), |endpoint| endpoint).await;
+    let connected = route.connect(&credentials, |endpoint| endpoint).await;
     let channel = connected.map_err(Status::unavailable)?;
     let request = RosterRequest { cluster: cluster.to_owned() };
     Ok(PeerClient::new(channel)
-        .roster(security.password.request(request))
+        .roster(security.request(&credentials, request))
         .await
         .map_err(with_causes)?
         .into_inner())

@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -23,11 +23,10 @@ use crate::levels::Levels;
 use crate::operators::{Ids, Operators};
 use crate::peers::{self, Incoming, Links};
 use crate::publish::publish;
-use crate::security::{Security, handshakes};
+use crate::security::{RejectedError, Security, admission, handshakes, transition};
 use crate::shared::{DiskMetrics, Shared};
 use crate::shutdown::End;
 use crate::timers::Timers;
-use crate::tls::Protocols;
 
 /// An error that prevents a node from starting.
 #[derive(Debug, thiserror::Error)]
@@ -44,6 +43,9 @@ pub enum StartError {
     /// The fault injection directory cannot be used.
     #[error("--fault-dir: {0}")]
     FaultDir(std::io::Error),
+    /// The running cluster doesn't accept this node's credentials.
+    #[error(transparent)]
+    Rejected(RejectedError),
 }
 
 /// Callbacks of the server that runs a node.
@@ -130,6 +132,7 @@ pub async fn start_secured<M: Machine>(
     let replica = Replica::open(config.replica.clone(), machine, disk, clock.now(), &mut effects)?;
     let status = replica.status();
     tracing::info!(identity = %config.replica.identity, last = %status.last, term = %status.term, "opened");
+    transition::resume(security.transition.as_deref(), &config.folder);
 
     let stop = CancellationToken::new();
     let tasks = Tasks::new(stop.clone());
@@ -167,11 +170,10 @@ pub async fn start_secured<M: Machine>(
     }
     let share = Share::of_peers(descriptors, handshakes(tls, descriptors));
     tasks.spawn(peers::listen(
-        Accept::with_tls(listeners.peers, share, tls, Protocols::Http)?,
+        Accept::for_peers(listeners.peers, share, security)?,
         hooks.connected,
         tasks.clone(),
         (incoming, operators),
-        security.password,
         stop.clone(),
     ));
     if let Some(admin) = listeners.admin {
@@ -179,8 +181,36 @@ pub async fn start_secured<M: Machine>(
         tasks.spawn(admin::listen(accept, Arc::clone(&shared), hooks.more, stop.clone()));
     }
     tasks.spawn(publish(handle.clone(), config.id(), config.about.clone(), level));
-    tokio::spawn(supervise(event_loop.run(effects), tasks, ended));
+    tokio::spawn(supervise(event_loop.run(effects), tasks.clone(), ended));
+    join_peers(&handle, &config, security, &tasks).await.map_err(StartError::Rejected)?;
     Ok(handle)
+}
+
+/// Stops the node if its peers reject its credentials. Otherwise, starts the tasks that keep watching them.
+async fn join_peers<M: Machine>(
+    handle: &Handle<M>,
+    config: &Config,
+    security: &Security,
+    tasks: &Tasks,
+) -> Result<(), RejectedError> {
+    // Wait for the event loop's first iteration, which opens the links.
+    handle.inspect(|_| ()).await;
+    if let Err(error) = admission::check_first_responses(&handle.shared, &security.admission).await {
+        tasks.fail(End::Rejected(error.clone()));
+        handle.ended().await;
+        return Err(error);
+    }
+    let watching = admission::watch(Arc::clone(&handle.shared), Arc::clone(&security.admission), config.id());
+    let node = tasks.clone();
+    tasks.spawn(async move {
+        if let Err(error) = watching.await {
+            node.fail(End::Rejected(error));
+        }
+    });
+    if let Some(transition) = security.transition.clone() {
+        tasks.spawn(transition::finish(transition, handle.clone(), config.id(), config.folder.clone()));
+    }
+    Ok(())
 }
 
 /// The node's background tasks. They end with the node, and the node stops if one of them panics.
@@ -188,13 +218,19 @@ pub async fn start_secured<M: Machine>(
 pub(crate) struct Tasks {
     tracker: TaskTracker,
     stop: CancellationToken,
-    /// Set once a task has panicked.
-    broken: CancellationToken,
+    /// The reason why a task has stopped the node, if one has.
+    failure: Arc<OnceLock<End>>,
 }
 
 impl Tasks {
     fn new(stop: CancellationToken) -> Tasks {
-        Tasks { tracker: TaskTracker::new(), stop, broken: CancellationToken::new() }
+        Tasks { tracker: TaskTracker::new(), stop, failure: Arc::default() }
+    }
+
+    /// Stops the node, and makes it report `end` unless another task has failed first.
+    fn fail(&self, end: End) {
+        self.failure.get_or_init(|| end);
+        self.stop.cancel();
     }
 
     /// Runs a task until it finishes or the node stops. A panic stops the node, which would otherwise look
@@ -205,16 +241,14 @@ impl Tasks {
     }
 
     fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
-        let stop = self.stop.clone();
-        let broken = self.broken.clone();
+        let tasks = self.clone();
         self.tracker.spawn(async move {
             let running = AssertUnwindSafe(task).catch_unwind();
             tokio::select! {
                 end = running => if end.is_err() {
-                    broken.cancel();
-                    stop.cancel();
+                    tasks.fail(End::Broken);
                 },
-                () = stop.cancelled() => {}
+                () = tasks.stop.cancelled() => {}
             }
         });
     }
@@ -229,7 +263,7 @@ where
     tasks.stop.cancel();
     tasks.tracker.close();
     tasks.tracker.wait().await;
-    let end = if tasks.broken.is_cancelled() { End::Broken } else { end };
+    let end = tasks.failure.get().cloned().unwrap_or(end);
     tracing::info!(%end, "ended");
     ended.send_replace(Some(end));
 }

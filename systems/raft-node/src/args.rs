@@ -205,7 +205,7 @@ Exit codes:
   3    data is damaged or lost: remove this member and add a new one;
        or, if the error says `must be upgraded`: keep the data and start a newer version
   4    the disk is full, but the data is intact: free up space and restart the node
-  254  wrong arguments, a port in use, another node's data, or not a member of the cluster
+  254  wrong arguments, a port in use, another node's data, or the cluster rejects this node
   1    anything else
 
 Examples:

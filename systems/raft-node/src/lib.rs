@@ -108,6 +108,8 @@ struct MoreFlags {
     tls: TlsFlags,
     #[command(flatten)]
     auth: AuthFlags,
+    #[command(flatten)]
+    transition: node::TransitionFlags,
 }
 
 fn command() -> clap::Command {
@@ -162,7 +164,7 @@ fn recover_from(flags: &recover::Recover) -> u8 {
     }
 }
 
-fn run(args: &Args, MoreFlags { storage, tls, auth }: &MoreFlags, warnings: &[String]) -> u8 {
+fn run(args: &Args, MoreFlags { storage, tls, auth, transition }: &MoreFlags, warnings: &[String]) -> u8 {
     let plan = match args.plan_of_any_scheme() {
         Ok(plan) => plan,
         Err(why) => return end_with(&why, USAGE),
@@ -174,7 +176,7 @@ fn run(args: &Args, MoreFlags { storage, tls, auth }: &MoreFlags, warnings: &[St
              and copy the keys with `etcdctl make-mirror`";
         return end_with(&format!("{}: {why}", plan.data_dir.display()), USAGE);
     }
-    let ports = match tls.load(&plan) {
+    let mut ports = match tls.load(&plan) {
         Ok(ports) => ports,
         Err(why) => return end_with(&why, USAGE),
     };
@@ -182,6 +184,13 @@ fn run(args: &Args, MoreFlags { storage, tls, auth }: &MoreFlags, warnings: &[St
         Ok(auth) => auth,
         Err(why) => return end_with(&why, USAGE),
     };
+    ports.node.password = auth.peer_password;
+    if let Err(why) = transition.apply(&mut ports.node) {
+        return end_with(&why, USAGE);
+    }
+    if let Err(why) = ports.check_peer_port(&plan) {
+        return end_with(&why, USAGE);
+    }
     let format = match args.log_format {
         LogFormat::Text => node::logs::Format::Text,
         LogFormat::Json => node::logs::Format::Json,
@@ -248,7 +257,10 @@ fn exit_code(why: &ServeError) -> u8 {
             DATA_LOST
         }
         ServeError::Place(Misplaced::Folder { .. }) => OTHER,
-        ServeError::Place(_) | ServeError::Listen { .. } | ServeError::Folder(FolderError::InUse(_)) => USAGE,
+        ServeError::Place(_)
+        | ServeError::Rejected(_)
+        | ServeError::Listen { .. }
+        | ServeError::Folder(FolderError::InUse(_)) => USAGE,
         ServeError::Start { source, .. } => match source {
             StartError::Replica(OpenError::Log(wal::OpenError::WrongIdentity { .. })) => USAGE,
             StartError::Replica(

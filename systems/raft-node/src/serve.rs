@@ -70,6 +70,9 @@ pub enum ServeError {
     /// The data directory can't be opened.
     #[error(transparent)]
     Folder(wal::FolderError),
+    /// The running cluster doesn't accept this node's credentials.
+    #[error(transparent)]
+    Rejected(node::RejectedError),
     /// The node cannot start.
     #[error("{folder}: {source}")]
     Start {
@@ -94,11 +97,10 @@ pub async fn serve(plan: Plan) -> Result<End, ServeError> {
 
 pub(crate) async fn serve_secured(
     plan: Plan,
-    mut ports: Ports,
+    ports: Ports,
     auth_settings: AuthSettings,
     log: wal::Options,
 ) -> Result<End, ServeError> {
-    ports.node.password = auth_settings.peer_password;
     let clients: Vec<TcpListener> = plan.client_listen.iter().map(bind).collect::<Result<_, _>>()?;
     let admin = plan.metrics_listen.as_ref().map(bind).transpose()?;
     let folder = plan.data_dir.display().to_string();
@@ -120,6 +122,7 @@ pub(crate) async fn serve_secured(
     let started = node::start_secured(config(&plan, place, log), &ports.node, listeners, store, hooks).await;
     let handle = started.map_err(|why| match why {
         StartError::Folder(why) => ServeError::Folder(why),
+        StartError::Rejected(why) => ServeError::Rejected(why),
         source => ServeError::Start { folder, source },
     })?;
 

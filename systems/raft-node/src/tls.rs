@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use clap::ArgMatches;
 use clap::builder::BoolishValueParser;
 use clap::parser::ValueSource;
-use node::Security;
 use node::tls::{BadTls, Callers, File, Identity, Settings, Tls, Version, warn_of_open_port};
 use node::urls::is_https;
+use node::{OpenPeerPortError, Security};
 
 use crate::args::{Args, BadArgs, Listen, Plan};
 
@@ -241,6 +241,21 @@ impl Ports {
         if is_https(&listen.url) { self.clients.as_ref() } else { None }
     }
 
+    /// Checks that other hosts can't use the peer port to bypass the client certificates, if clients on other
+    /// hosts need one.
+    pub(crate) fn check_peer_port(&self, plan: &Plan) -> Result<(), OpenPeerPortError> {
+        let needs_certificate =
+            |listen: &Listen| self.of_clients(listen).is_some_and(|tls| !tls.admits_anonymous());
+        let is_local = |listen: &Listen| listen.address.ip().to_canonical().is_loopback();
+        let ports = &plan.client_listen;
+        if ports.iter().any(needs_certificate)
+            && ports.iter().all(|port| needs_certificate(port) || is_local(port))
+        {
+            self.node.check_peer_port_without_users(plan.peer_listen.address)?;
+        }
+        Ok(())
+    }
+
     /// Warns about each port on which anyone can read and change data. If the node has no certificates at
     /// all, loopback ports cause no warning.
     pub(crate) fn warn_of_open(&self, plan: &Plan, is_auth_enabled: bool) {
@@ -270,7 +285,7 @@ impl Ports {
                 warn_of_open_port(&format!("--listen-client-urls {}", listen.url), hint);
             }
         }
-        if self.node.peers.is_none() {
+        if self.node.peers.is_none() && !has_peer_password {
             let hint = format!("use https://, with {FOR_PEERS}");
             warn_of_open_port(&format!("--listen-peer-urls {}", plan.peer_listen.url), &hint);
         }

@@ -217,13 +217,15 @@ impl Turn<'_> {
             requires_login: Login::anonymous(self.server.acl.users()).is_missing(),
             session: Session::from_connection(self.connection),
         };
-        let address = cluster.addresses.get(&cluster.node.map().shards[0].primary?)?;
+        let node = cluster.node.map().shards[0].primary?;
+        let address = cluster.addresses.get(&node)?;
+        let credentials = cluster.members.0.credentials_for(node);
         let token = Token(LINKS + self.place);
         Some(Box::new(Link {
             primary,
-            stream: address.connect(self.server.poll.registry(), token, &cluster.security).ok()?,
+            stream: address.connect(self.server.poll.registry(), token, &credentials).ok()?,
             nonce: header.nonce,
-            requests: header.with_greeting(&cluster.security.password).into(),
+            requests: header.with_greeting(&credentials.password).into(),
             responses: Vec::new(),
             scanner: Scanner::default(),
             invalidation: Vec::new(),

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use nemesis_net::Port;
 use tempfile::TempDir;
 
-use crate::fixtures::server::initial_cluster;
+use crate::fixtures::server::{initial_cluster, launch, spawn};
 use crate::fixtures::wait::until;
 use crate::running::Running;
 
@@ -107,21 +107,51 @@ fn cluster_without_password_rejects_a_node_with_one() {
 }
 
 #[test]
-fn restart_with_wrong_password_is_logged_once() {
+fn restart_with_wrong_password_exits_and_is_logged_once() {
     let cluster = Cluster::new();
     let (first, mut second) = (cluster.start(1, PASSWORD), cluster.start(2, PASSWORD));
     until_copies(&first, 2);
     second.process.kill().unwrap();
-    let second = cluster.start(2, WRONG);
-    second.until_logged("stream rejected");
-    // Each node logs one line for the incoming Raft connection and one for the outgoing connection. The
-    // second node also logs a rejected replication stream.
-    let lines = || [&first, &second].map(|node| node.log().matches(DIFFER).count());
-    until("both sides log it", || (lines() == [2, 3]).then_some(()));
-    std::thread::sleep(Duration::from_secs(2));
-    let logs = first.log() + &second.log();
-    assert_eq!(lines(), [2, 3], "{logs}");
-    assert!(!logs.contains(PASSWORD) && !second.log().contains("link is up"), "{logs}");
+    for _ in 0..2 {
+        let log = exit_log(&cluster.flags(2, WRONG));
+        assert!(log.contains("the cluster rejects this node") && log.contains(DIFFER), "{log}");
+        assert!(!log.contains(PASSWORD), "{log}");
+    }
+    assert_eq!(first.log().matches("connection rejected").count(), 1, "{}", first.log());
+}
+
+#[test]
+fn node_without_users_cannot_join_nodes_with_users() {
+    let cluster = Cluster::new();
+    let password_file = cluster.data.path().join("peer.password");
+    fs::write(&password_file, PASSWORD).unwrap();
+    let without_users = |node| {
+        let mut flags = cluster.flags(node, "");
+        flags.push(format!("--peer-password-file={}", password_file.display()));
+        flags
+    };
+    let (first, mut second) = (cluster.start(1, PASSWORD), cluster.start(2, PASSWORD));
+    until_copies(&first, 2);
+    second.process.kill().unwrap();
+
+    // Neither a member that restarts nor a new node is admitted.
+    for node in [2, 3] {
+        let log = exit_log(&without_users(node));
+        assert!(log.contains("the starting node has no users"), "{log}");
+    }
+}
+
+/// Starts a node that must exit with code 254, and returns its log.
+fn exit_log(flags: &[String]) -> String {
+    let port = Port::reserve().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let port_flag = format!("--port={}", port.address().port());
+    let arguments: Vec<&str> = flags.iter().chain([&port_flag]).map(String::as_str).collect();
+    let mut process = spawn(launch(env!("CARGO_BIN_EXE_cache-server"), &arguments, directory.path()));
+    let status = until("the node exits", || process.ended().unwrap());
+    let log = fs::read_to_string(directory.path().join("stderr")).unwrap();
+    assert_eq!(status.code(), Some(254), "{log}");
+    log
 }
 
 #[test]

@@ -7,6 +7,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::cluster::Cluster;
+use crate::fixtures::server::{free_port, url};
 use crate::fixtures::wait::until;
 use crate::running::{NOTIFY_SOCKET, Running};
 
@@ -15,8 +16,12 @@ fn terminate(node: &Running) {
 }
 
 fn wait_for_exit(node: &mut Running) {
+    wait_for_code(node, 0);
+}
+
+fn wait_for_code(node: &mut Running, code: i32) {
     let status = until("the node exits", || node.process.ended().unwrap());
-    assert_eq!(status.code(), Some(0), "{}", node.log());
+    assert_eq!(status.code(), Some(code), "{}", node.log());
 }
 
 fn has_error(node: &Running, text: &str) -> bool {
@@ -53,13 +58,32 @@ fn second_signal_forces_the_exit_and_logs_what_is_lost() {
 }
 
 #[test]
-fn restarted_node_is_not_ready_while_its_cluster_rejects_it() {
+fn dropping_the_last_copy_is_an_error_while_peers_are_paused() {
+    for has_second_signal in [false, true] {
+        let mut cluster = Cluster::start_with(&[]);
+        let last = cluster.write_to_all("SET key 1\r\n");
+        for other in [(last + 1) % 3, (last + 2) % 3] {
+            cluster.nodes[other].process.pause().unwrap();
+        }
+        let node = &mut cluster.nodes[last];
+        terminate(node);
+        if has_second_signal {
+            node.until_logged("waiting to exit: no other node responds");
+            terminate(node);
+        }
+        wait_for_code(node, 1);
+    }
+}
+
+#[test]
+fn restarted_node_is_not_ready_while_its_peers_cannot_reach_it() {
     let mut cluster = Cluster::start_with(&[]);
     let socket = UnixDatagram::bind(cluster.nodes[0].folder.path().join(NOTIFY_SOCKET)).unwrap();
     socket.set_nonblocking(true).unwrap();
     let notification = || socket.recv(&mut [0; 16]).ok();
 
-    cluster.flags[0].push("--requirepass=typo".to_owned());
+    let wrong_port = free_port();
+    cluster.flags[0].push(format!("--listen-peer-urls={}", url(&wrong_port)));
     cluster.nodes[0].process.kill().unwrap();
     cluster.restart(0);
     cluster.nodes[0].until_logged("hasn't rejoined its cluster");

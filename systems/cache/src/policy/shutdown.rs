@@ -71,6 +71,17 @@ pub struct ShutdownStatus {
     pub last_keys: usize,
     /// The bytes that the node has sent for the copies that are in progress.
     pub copied_bytes: usize,
+    /// The peers that aren't known to be shutting down together with this node.
+    pub others: Vec<OtherNode>,
+}
+
+/// A peer that may outlive a node's shutdown.
+#[derive(Clone, Copy, Debug)]
+pub struct OtherNode {
+    /// The peer's ID.
+    pub id: NodeId,
+    /// True if the peer's last known process has announced its own shutdown. It may have restarted since.
+    pub has_announced_stop: bool,
 }
 
 /// The timers of a shutdown.
@@ -152,7 +163,16 @@ impl Policy {
             ShutdownPhase::HandingOver
         };
         let last_keys = last_copies.iter().map(|shard| node.keys_in(*shard)).sum();
-        Some(ShutdownStatus { phase, shards, last_copies, last_keys, copied_bytes: node.copied_bytes() })
+        let others = peers(node).filter(|peer| !node.stops_together_with(*peer));
+        let others = others.map(|id| OtherNode { id, has_announced_stop: node.is_stopping(id) }).collect();
+        Some(ShutdownStatus {
+            phase,
+            shards,
+            last_copies,
+            last_keys,
+            copied_bytes: node.copied_bytes(),
+            others,
+        })
     }
 
     /// Announces the shutdown, if there is one, and advances its timers.

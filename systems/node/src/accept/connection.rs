@@ -1,6 +1,7 @@
 //! An accepted connection, which is closed if the client doesn't start sending in time.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
@@ -134,11 +135,25 @@ impl Accepted {
     }
 }
 
-impl Connected for Accepted {
-    type ConnectInfo = TcpConnectInfo;
+/// The properties of a connection, which the HTTP server attaches to each of its requests.
+#[derive(Clone, Debug)]
+pub struct ConnectionInfo {
+    pub(crate) tcp: TcpConnectInfo,
+    pub(crate) is_tls: bool,
+}
 
-    fn connect_info(&self) -> TcpConnectInfo {
-        self.stream.socket.connect_info()
+impl ConnectionInfo {
+    /// Returns the client's address.
+    pub fn remote_addr(&self) -> Option<SocketAddr> {
+        self.tcp.remote_addr()
+    }
+}
+
+impl Connected for Accepted {
+    type ConnectInfo = ConnectionInfo;
+
+    fn connect_info(&self) -> ConnectionInfo {
+        ConnectionInfo { tcp: self.stream.socket.connect_info(), is_tls: self.stream.is_tls() }
     }
 }
 

@@ -28,9 +28,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use crate::http::Connections;
+use crate::security::{Security, Transition};
 use crate::tls::{Protocols, Tls, handshakes};
 pub(crate) use connection::Sorted;
-pub use connection::{Accepted, Other, Permit};
+pub use connection::{Accepted, ConnectionInfo, Other, Permit};
 
 /// The listen backlog. The OS may cap it at a lower value.
 const BACKLOG: i32 = 4096;
@@ -223,11 +224,30 @@ impl Accept {
         tls: Option<&Tls>,
         protocols: Protocols,
     ) -> io::Result<Accept> {
+        Accept::open(bound, share, tls, protocols, None)
+    }
+
+    /// Opens the peer port. During a transition to TLS, it also hands out plaintext connections.
+    pub(crate) fn for_peers(
+        bound: std::net::TcpListener,
+        share: Share,
+        security: &Security,
+    ) -> io::Result<Accept> {
+        Accept::open(bound, share, security.peers.as_ref(), Protocols::Http, security.transition.clone())
+    }
+
+    fn open(
+        bound: std::net::TcpListener,
+        share: Share,
+        tls: Option<&Tls>,
+        protocols: Protocols,
+        transition: Option<Arc<Transition>>,
+    ) -> io::Result<Accept> {
         bound.set_nonblocking(true)?;
         let address = bound.local_addr()?;
         let listener = Listener { socket: TcpListener::from_std(bound)?, address, share };
         let source = match tls {
-            Some(tls) => Source::Secured(handshakes::start(listener, tls.clone(), protocols)),
+            Some(tls) => Source::Secured(handshakes::start(listener, tls.clone(), protocols, transition)),
             None => Source::Plain(listener),
         };
         Ok(Accept { address, source })

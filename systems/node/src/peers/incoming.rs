@@ -29,7 +29,7 @@ use crate::config::Config;
 use crate::handle::{self, Machine, Queue};
 use crate::http::{Connections, Http};
 use crate::operators::Operators;
-use crate::password::Password;
+use crate::security::Generation;
 use crate::shared::Shared;
 use crate::start::Tasks;
 
@@ -169,6 +169,7 @@ impl<M: Machine> Peer for Incoming<M> {
 
     async fn link(&self, request: Request<Streaming<Frames>>) -> Result<Response<Self::LinkStream>, Status> {
         let address = request.remote_addr();
+        let generation = *request.extensions().get::<Generation>().expect("the interceptor has added it");
         let header = request.metadata().get(Claim::HEADER);
         let claim = header.and_then(|text| Claim::parse(text.to_str().ok()?));
         let claims = self.shared.links.claims();
@@ -185,13 +186,13 @@ impl<M: Machine> Peer for Incoming<M> {
         let peer = admitted.inspect_err(|why| self.refuse(address, why.message()))?;
         tracing::info!(node = %self.gate.identity.node, %peer, boot = first.boot, "peer connected");
         claims.note_peer(peer, claim);
-        self.shared.links.introduce(peer, &first.peer_urls);
+        self.shared.links.introduce(peer, generation, &first.peer_urls);
         let (answer, answers) = mpsc::channel(1);
         let gate = self.gate.clone();
         let queue = self.queue.clone();
         let shared = Arc::clone(&self.shared);
         self.tasks.spawn(async move {
-            let end = receive::<M>(&gate, (peer, claim), first, &mut frames, &queue, &shared).await;
+            let end = receive::<M>(&gate, Sender { peer, claim, generation }, first, &mut frames, &queue, &shared).await;
             if let Err(status) = end {
                 tracing::info!(node = %gate.identity.node, %peer, reason = status.message(), "peer disconnected");
                 // Send the error to the peer. Ignore a failure, because the connection may already be closed.
@@ -233,10 +234,17 @@ fn roster(cluster: &str, members: &Membership, stale: bool) -> RosterResponse {
     RosterResponse { cluster, members: members.nodes().into_iter().map(member).collect(), stale, last }
 }
 
+/// The identity that the sender of a link has presented.
+struct Sender {
+    peer: NodeId,
+    claim: Option<Claim>,
+    generation: Generation,
+}
+
 /// Reads frames until the link ends, or a frame is invalid.
 async fn receive<M: StateMachine>(
     gate: &Gate,
-    (peer, claim): (NodeId, Option<Claim>),
+    Sender { peer, claim, generation }: Sender,
     first: Frames,
     frames: &mut Streaming<Frames>,
     queue: &Queue<M>,
@@ -251,6 +259,7 @@ async fn receive<M: StateMachine>(
                 "a link of {peer} carries frames of another node"
             )));
         }
+        shared.links.security().check_generation(generation)?;
         shared.counters.received.add(frame.envelope.len());
         let trust = gate.trust(shared.links.claims().own(), peer, claim)?;
         for bytes in frame.envelope {
@@ -311,12 +320,18 @@ fn http2_only(mut accept: Accept, connected: Connected, tasks: Tasks) -> Connect
     Box::pin(ReceiverStream::new(receiver))
 }
 
-/// Returns an interceptor that rejects calls with the wrong password before reading their messages.
+/// Returns an interceptor that rejects calls with the wrong credentials before reading their messages.
 /// Rejections are logged once per host.
-fn require(password: Password, shared: Arc<Shared>) -> impl Interceptor + Clone {
+fn require_credentials(shared: Arc<Shared>) -> impl Interceptor + Clone {
     let hosts = Arc::new(Mutex::new(RecentReasons::default()));
-    move |request: Request<()>| {
-        let Err(refusal) = password.admit(&request) else { return Ok(request) };
+    move |mut request: Request<()>| {
+        let refusal = match shared.links.security().admit_request(&request) {
+            Ok(generation) => {
+                request.extensions_mut().insert(generation);
+                return Ok(request);
+            }
+            Err(error) => Status::from(error),
+        };
         shared.counters.refused_links.add(1);
         let host = request.remote_addr().map_or_default(|address| address.ip().to_string());
         if hosts.lock().unwrap_or_else(PoisonError::into_inner).is_new(&host) {
@@ -337,14 +352,13 @@ pub(crate) async fn listen<M: Machine>(
     connected: Option<Connected>,
     tasks: Tasks,
     (incoming, operators): (Incoming<M>, Option<Operators<M>>),
-    password: Password,
     stop: CancellationToken,
 ) {
     let connections = match connected {
         Some(connected) => http2_only(accept, connected, tasks),
         None => accept.into_stream(),
     };
-    let check = require(password, Arc::clone(&incoming.shared));
+    let check = require_credentials(Arc::clone(&incoming.shared));
     let questions = InterceptedService::new(Questions(Arc::clone(&incoming.shared)), check.clone());
     let service = PeerServer::new(incoming).max_decoding_message_size(MAX_FRAME);
     let mut routes = Routes::new(InterceptedService::new(service, check.clone())).add_service(questions);

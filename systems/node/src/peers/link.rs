@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -22,9 +22,8 @@ use super::questions;
 use super::queue::Queue;
 use crate::cluster_id::{Claim, Claims};
 use crate::config::{Config, Retry};
-use crate::password::Password;
-use crate::security::Security;
-use crate::tls::{Route, Tls};
+use crate::security::{PeerCredentials, REJECTED, Security};
+use crate::tls::Route;
 
 /// How long a peer may take to accept a connection, or to answer a ping.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -50,9 +49,7 @@ pub(crate) struct Introduction {
     boot: u64,
     /// This node's addresses, in case the peer's log does not contain them yet.
     peer_urls: Vec<String>,
-    /// The cluster password, whose digest is sent in a request header.
-    password: Password,
-    pub(crate) tls: Option<Tls>,
+    pub(crate) security: Security,
     /// Tracks this node's cluster ID, which is sent in a request header so that the peer can detect a
     /// different cluster.
     pub(crate) claims: Arc<Claims>,
@@ -62,15 +59,12 @@ impl Introduction {
     pub(crate) fn new(config: &Config, security: &Security) -> Introduction {
         let SessionId(boot) = config.replica.boot;
         let cluster = config.replica.identity.cluster.clone();
-        let password = security.password;
-        let tls = security.peers.clone();
         Introduction {
             cluster,
             from: config.id(),
             boot,
             peer_urls: config.about.peer_urls.clone(),
-            password,
-            tls,
+            security: security.clone(),
             claims: Arc::new(Claims::open(&config.folder)),
         }
     }
@@ -83,16 +77,37 @@ pub(crate) struct Link {
     peer: NodeId,
     /// The peer's addresses. If one does not answer, the next is dialled.
     routes: Vec<Route>,
-    up: AtomicBool,
+    state: Mutex<LinkState>,
     dials: AtomicU64,
     failed_dials: AtomicU64,
     sent: AtomicU64,
     sent_bytes: AtomicU64,
     pub(crate) round_trips: Histogram,
     waiting: Mutex<Waiting>,
-    /// The gRPC channel to the peer, or `None` while disconnected.
-    channel: Mutex<Option<Channel>>,
 }
+
+/// The result of a link's latest connection attempt.
+#[derive(Clone, Debug)]
+pub(crate) enum LinkState {
+    /// The first attempt is in progress.
+    New,
+    /// The peer has accepted the link, and the connection is still open.
+    Up(Connection),
+    /// The peer is running, and has rejected this node's credentials for this reason.
+    Rejected(String),
+    /// The connection has closed, or failed for another reason.
+    Down,
+}
+
+/// A gRPC channel to a peer, and the credentials that the peer has accepted on it.
+#[derive(Clone, Debug)]
+pub(crate) struct Connection {
+    channel: Channel,
+    credentials: PeerCredentials,
+}
+
+/// A running `Link` RPC: the cluster ID claim that was sent, and the response stream.
+type Call = (Claim, Streaming<Nothing>);
 
 #[derive(Debug, Default)]
 struct Waiting {
@@ -109,14 +124,13 @@ impl Link {
             introduction,
             peer,
             routes,
-            up: AtomicBool::new(false),
+            state: Mutex::new(LinkState::New),
             dials: AtomicU64::new(0),
             failed_dials: AtomicU64::new(0),
             sent: AtomicU64::new(0),
             sent_bytes: AtomicU64::new(0),
             round_trips: Histogram::default(),
             waiting: Mutex::new(Waiting::default()),
-            channel: Mutex::new(None),
         }
     }
 
@@ -133,19 +147,27 @@ impl Link {
 
     /// Sends a request on `topic` over the link's connection, and waits for the response.
     pub(crate) async fn ask(&self, topic: &str, question: Bytes) -> Result<Bytes, Status> {
-        let channel = self.channel().clone();
-        let channel =
-            channel.ok_or_else(|| Status::unavailable(format!("no connection to {}", self.peer)))?;
-        questions::ask(channel, topic, self.introduction.password.request(question)).await
+        let LinkState::Up(Connection { channel, credentials }) = self.state().clone() else {
+            return Err(Status::unavailable(format!("no connection to {}", self.peer)));
+        };
+        questions::ask(channel, topic, self.introduction.security.request(&credentials, question)).await
     }
 
-    fn channel(&self) -> MutexGuard<'_, Option<Channel>> {
-        self.channel.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn state(&self) -> MutexGuard<'_, LinkState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether the peer has accepted the link, and the connection is still open.
     pub(crate) fn is_up(&self) -> bool {
-        self.up.load(Ordering::Relaxed)
+        matches!(*self.state(), LinkState::Up(_))
+    }
+
+    /// Returns the credentials that the peer has accepted, or `None` while the link is down.
+    pub(super) fn credentials(&self) -> Option<PeerCredentials> {
+        match &*self.state() {
+            LinkState::Up(connection) => Some(connection.credentials.clone()),
+            _ => None,
+        }
     }
 
     /// How many messages were dropped because the queue was full.
@@ -197,6 +219,26 @@ impl Link {
     /// connection was never accepted.
     async fn connect(self: &Arc<Link>, route: &Route) -> Result<(), Status> {
         self.dials.fetch_add(1, Ordering::Relaxed);
+        let opening = self.introduction.security.dial(route, |credentials| self.open(route, credentials));
+        let (connection, call) = opening.await?;
+        *self.state() = LinkState::Up(connection.clone());
+        self.introduction.claims.record_rejection(self.peer, false);
+        tracing::info!(from = %self.introduction.from, peer = %self.peer, uri = %route.uri, "link is up");
+        let end = tokio::select! {
+            end = self.hold(&connection, call) => end,
+            never = self.measure_round_trips() => match never {},
+        };
+        let reason = end.as_ref().err().map_or("the peer closed it", Status::message);
+        tracing::info!(from = %self.introduction.from, peer = %self.peer, reason, "link is down");
+        Ok(())
+    }
+
+    /// Opens a connection with these credentials, and waits until the peer has accepted the link.
+    async fn open(
+        self: &Arc<Link>,
+        route: &Route,
+        credentials: PeerCredentials,
+    ) -> Result<(Connection, Call), Status> {
         let tune = |endpoint: Endpoint| {
             endpoint
                 .tcp_nodelay(true)
@@ -207,30 +249,18 @@ impl Link {
                 .initial_stream_window_size(WINDOW)
                 .initial_connection_window_size(WINDOW)
         };
-        let channel =
-            route.connect(self.introduction.tls.as_ref(), tune).await.map_err(Status::unavailable)?;
-        *self.channel() = Some(channel.clone());
-        let call = self.call(&channel).await?;
-        self.up.store(true, Ordering::Relaxed);
-        self.introduction.claims.record_rejection(self.peer, false);
-        tracing::info!(from = %self.introduction.from, peer = %self.peer, uri = %route.uri, "link is up");
-        let end = tokio::select! {
-            end = self.hold(&channel, call) => end,
-            never = self.measure_round_trips() => match never {},
-        };
-        self.up.store(false, Ordering::Relaxed);
-        let reason = end.as_ref().err().map_or("the peer closed it", Status::message);
-        tracing::info!(from = %self.introduction.from, peer = %self.peer, reason, "link is down");
-        Ok(())
+        let channel = route.connect(&credentials, tune).await.map_err(Status::unavailable)?;
+        let connection = Connection { channel, credentials };
+        let call = self.call(&connection).await?;
+        Ok((connection, call))
     }
 
-    /// Starts the streaming RPC that carries the frames. Returns the cluster ID claim that was sent, and the
-    /// response stream.
-    async fn call(self: &Arc<Link>, channel: &Channel) -> Result<(Claim, Streaming<Nothing>), Status> {
+    /// Starts the streaming RPC that carries the frames.
+    async fn call(self: &Arc<Link>, connection: &Connection) -> Result<Call, Status> {
         let claim = self.introduction.claims.own();
-        let mut request = self.introduction.password.request(self.frames(claim));
+        let mut request = self.introduction.security.request(&connection.credentials, self.frames(claim));
         request.metadata_mut().insert(Claim::HEADER, claim.to_string().parse().expect("a claim is ASCII"));
-        let answers = PeerClient::new(channel.clone()).link(request).await.map_err(with_causes)?;
+        let answers = PeerClient::new(connection.channel.clone()).link(request).await.map_err(with_causes)?;
         Ok((claim, answers.into_inner()))
     }
 
@@ -238,15 +268,15 @@ impl Link {
     /// changes, the RPC ends and this function starts another on the same connection.
     async fn hold(
         self: &Arc<Link>,
-        channel: &Channel,
-        (mut claim, mut answers): (Claim, Streaming<Nothing>),
+        connection: &Connection,
+        (mut claim, mut answers): Call,
     ) -> Result<(), Status> {
         loop {
             while answers.message().await?.is_some() {}
             if claim == self.introduction.claims.own() {
                 return Ok(());
             }
-            (claim, answers) = self.call(channel).await?;
+            (claim, answers) = self.call(connection).await?;
         }
     }
 
@@ -272,7 +302,10 @@ pub(crate) async fn keep(link: Arc<Link>, retry: Retry, removed: CancellationTok
     for route in link.routes.iter().cycle() {
         let begun = Instant::now();
         let ended = link.connect(route).await;
-        *link.channel() = None;
+        *link.state() = match &ended {
+            Err(status) if status.code() == REJECTED => LinkState::Rejected(status.message().to_owned()),
+            _ => LinkState::Down,
+        };
         if let Err(status) = &ended {
             link.failed_dials.fetch_add(1, Ordering::Relaxed);
             // Any other error clears an earlier rejection. The peer may have been stopped to replace its

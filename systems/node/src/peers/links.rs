@@ -18,10 +18,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::Uri;
 use wire::peer::About;
 
-use super::link::{Introduction, Link, keep};
+use super::link::{Introduction, Link, LinkState, keep};
 use crate::cluster_id::Claims;
 use crate::config::{Config, Retry};
-use crate::security::Security;
+use crate::security::{Generation, PeerCredentials, Security};
 use crate::start::Tasks;
 use crate::tls::Route;
 
@@ -53,6 +53,8 @@ struct Inner {
     written: BTreeMap<NodeId, Vec<String>>,
     /// Addresses from this node's configuration, or announced by the peers themselves.
     announced: BTreeMap<NodeId, Vec<String>>,
+    /// The credentials with which each peer last connected to this node.
+    presented: BTreeMap<NodeId, Generation>,
 }
 
 struct Open {
@@ -91,9 +93,13 @@ impl Links {
         &self.introduction.claims
     }
 
+    pub(crate) fn security(&self) -> &Security {
+        &self.introduction.security
+    }
+
     /// Whether the links have TLS.
     pub(crate) fn have_tls(&self) -> bool {
-        self.introduction.tls.is_some()
+        self.security().peers.is_some()
     }
 
     /// Waits until a peer says that this node was removed.
@@ -117,10 +123,11 @@ impl Links {
         }
     }
 
-    /// Records the addresses that a peer announced when it connected. They are used only if the log has none
-    /// for that peer.
-    pub(crate) fn introduce(&self, peer: NodeId, peer_urls: &[String]) {
+    /// Records the credentials and addresses with which a peer connected. The addresses are used only if the
+    /// log has none for that peer.
+    pub(crate) fn introduce(&self, peer: NodeId, generation: Generation, peer_urls: &[String]) {
         let mut inner = self.inner();
+        inner.presented.insert(peer, generation);
         let room = inner.announced.contains_key(&peer) || inner.announced.len() < ANNOUNCED;
         let short = peer_urls.len() <= URLS && peer_urls.iter().all(|url| url.len() <= URL);
         if room && short && !peer_urls.is_empty() {
@@ -209,6 +216,25 @@ impl Links {
         let inner = self.inner();
         let up = inner.open.iter().filter(|(node, open)| inner.members.contains(node) && open.link.is_up());
         up.map(|(node, _)| *node).collect()
+    }
+
+    /// Returns the state of the link to each other member.
+    pub(crate) fn member_states(&self) -> Vec<(NodeId, LinkState)> {
+        let inner = self.inner();
+        let state = |node| inner.open.get(node).map_or(LinkState::Down, |open| open.link.state().clone());
+        inner.members.iter().map(|node| (*node, state(node))).collect()
+    }
+
+    /// Returns the credentials that `peer` has accepted on its link, or this node's own while the link is down.
+    pub(crate) fn credentials_for(&self, peer: NodeId) -> PeerCredentials {
+        self.to(peer).and_then(|link| link.credentials()).unwrap_or_else(|| self.security().current())
+    }
+
+    /// True if the links to and from `peer` both use this node's current credentials.
+    pub(crate) fn has_current_credentials(&self, peer: NodeId) -> bool {
+        let outgoing = self.to(peer).and_then(|link| link.credentials()).map(|accepted| accepted.generation);
+        let incoming = self.inner().presented.get(&peer).copied();
+        [outgoing, incoming] == [Some(Generation::Current); 2]
     }
 
     /// The link to a peer, if one is open.

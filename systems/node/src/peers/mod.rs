@@ -21,6 +21,6 @@ mod questions;
 mod queue;
 
 pub(crate) use incoming::{Incoming, listen};
-pub(crate) use link::{Link, chain, with_causes};
+pub(crate) use link::{Link, LinkState, chain, with_causes};
 pub(crate) use links::Links;
 pub use links::{URL, URLS};

@@ -5,6 +5,7 @@ use std::future::poll_fn;
 use std::io;
 
 use futures_util::future::BoxFuture;
+use http::uri::Scheme;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -13,6 +14,7 @@ use super::stream::{Polled, pending};
 use super::{Protocols, Stream, Tls};
 use crate::config::detour;
 use crate::peers::chain;
+use crate::security::PeerCredentials;
 
 /// The address and TLS host name for connecting to another node.
 #[derive(Clone, Debug)]
@@ -37,10 +39,14 @@ impl Route {
     /// the HTTP/2 client again in each server.
     pub(crate) fn connect(
         &self,
-        tls: Option<&Tls>,
+        credentials: &PeerCredentials,
         tune: fn(Endpoint) -> Endpoint,
     ) -> BoxFuture<'static, Result<Channel, String>> {
-        let connecting = connect(tune(Endpoint::from(self.uri.clone())), self.host.clone(), tls.cloned());
+        // Ignore the URL's scheme, which may be older or newer than the peer's credentials.
+        let mut parts = self.uri.clone().into_parts();
+        parts.scheme = Some(Scheme::HTTP);
+        let uri = Uri::from_parts(parts).unwrap_or_else(|_| self.uri.clone());
+        let connecting = connect(tune(Endpoint::from(uri)), self.host.clone(), credentials.tls.clone());
         Box::pin(async { connecting.await.map_err(|error| chain(&*error)) })
     }
 }

@@ -23,6 +23,7 @@ use tokio::time::{Instant, timeout};
 use super::stream::Polled;
 use super::{Session, Stream, Tls};
 use crate::accept::{Accepted, Listener};
+use crate::security::Transition;
 
 /// A rejection is not logged again for the same host and reason within this period.
 const QUIET: Duration = Duration::from_mins(1);
@@ -30,6 +31,9 @@ const QUIET: Duration = Duration::from_mins(1);
 const MAX_LINES: usize = 20;
 /// How long a rejected client has to read the TLS alert.
 const LINGER: Duration = Duration::from_secs(1);
+
+/// The first byte of a TLS handshake. No other protocol on the peer port starts with it.
+const HANDSHAKE_RECORD: u8 = 22;
 
 /// The protocols that a port offers in the handshake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,6 +52,8 @@ struct Port {
     address: SocketAddr,
     tls: Tls,
     protocols: Protocols,
+    /// The transition of the peer port, whose previous credentials may allow plaintext.
+    transition: Option<Arc<Transition>>,
     /// Requests for permission to run a handshake step. Each handshake has at most one pending.
     turns: mpsc::UnboundedSender<oneshot::Sender<()>>,
     refusals: Mutex<RejectionLog>,
@@ -59,12 +65,13 @@ pub(crate) fn start(
     listener: Listener,
     tls: Tls,
     protocols: Protocols,
+    transition: Option<Arc<Transition>>,
 ) -> mpsc::Receiver<(Accepted, SocketAddr)> {
     let (sender, receiver) = mpsc::channel(1);
     let address = listener.address;
     let (turns, requests) = mpsc::unbounded_channel();
     tokio::spawn(grant_turns(requests));
-    let port = Arc::new(Port { address, tls, protocols, turns, refusals: Mutex::default() });
+    let port = Arc::new(Port { address, tls, protocols, transition, turns, refusals: Mutex::default() });
     tokio::spawn(async move {
         let mut handshakes = JoinSet::new();
         loop {
@@ -109,8 +116,18 @@ async fn grant_turns(mut requests: mpsc::UnboundedReceiver<oneshot::Sender<()>>)
 }
 
 impl Port {
-    /// Performs the server side of the TLS handshake on `stream`. Returns true if it succeeded.
+    /// Performs the server side of the TLS handshake on `stream`. Returns true if it succeeded, or if the
+    /// caller speaks plaintext and may do so.
     async fn admit(&self, stream: &mut Stream<TcpStream>, caller: SocketAddr) -> bool {
+        let previous = self.transition.as_ref().and_then(|transition| transition.previous());
+        if previous.is_some_and(|previous| previous.tls.is_none()) {
+            let mut first = [0];
+            if stream.socket.peek(&mut first).await.is_ok_and(|length| length > 0)
+                && first != [HANDSHAKE_RECORD]
+            {
+                return true;
+            }
+        }
         let why = match self.handshake(&mut stream.socket).await {
             Ok(session) => {
                 stream.session = Some(session);

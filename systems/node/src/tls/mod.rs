@@ -79,6 +79,14 @@ impl Tls {
         accepts_any_name && has_certified_callers && self.context().shares_ca_with(&other.context())
     }
 
+    /// True if `other` has a revocation list or a list of allowed hosts, and this port has none.
+    pub(crate) fn lacks_restrictions_of(&self, other: &Tls) -> bool {
+        let own = &self.0.settings;
+        let other = &other.0.settings;
+        (other.revoked.is_some() && own.revoked.is_none())
+            || (!other.host_names.is_empty() && own.host_names.is_empty())
+    }
+
     /// Starts TLS as the client on a connection to `host`. The first reads or writes perform the handshake.
     ///
     /// # Errors

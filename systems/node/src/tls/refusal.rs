@@ -1,8 +1,8 @@
 //! Distinguishes a peer that rejects this node's TLS setup from a peer that is down.
 //!
-//! This matters to a node with an empty data directory, because a running peer may know that this member has
-//! voted before. The gRPC error does not show the difference: in TLS 1.3, a server rejects a certificate
-//! after the client has finished its handshake, and the library then reports only a closed connection.
+//! A starting node must exit if it is rejected, and a node in a transition must try its previous credentials.
+//! The gRPC error does not show the difference: in TLS 1.3, a server rejects a certificate after the client
+//! has finished its handshake, and the library then reports only a closed connection.
 
 use std::io::{self, ErrorKind};
 
@@ -15,6 +15,8 @@ use super::{Route, Tls};
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The first byte of a TLS alert.
 const ALERT: u8 = 21;
+/// The type of the HTTP/2 frame that a server sends first, which is the frame's fourth byte.
+const SETTINGS: u8 = 4;
 
 impl Route {
     /// Probes the peer with a new connection. Returns an explanation if the peer is running but its TLS setup
@@ -22,20 +24,22 @@ impl Route {
     pub(crate) async fn refusal(&self, tls: Option<&Tls>) -> Option<String> {
         match tls {
             Some(tls) => self.refusal_of(tls).await,
-            None => self
-                .answers_with_alert()
-                .await
-                .ok()?
-                .then(|| "it requires TLS, which this node doesn't use".to_owned()),
+            None => {
+                let [first, ..] = self.greet_in_plaintext().await.ok()?;
+                (first == ALERT).then(|| "it requires TLS, which this node doesn't use".to_owned())
+            }
         }
     }
 
     async fn refusal_of(&self, tls: &Tls) -> Option<String> {
         let mut stream = match handshake(&self.uri, &self.host, tls).await {
             Ok(stream) => stream,
-            // Only `InvalidData` means a TLS rejection. Other errors may just come from a proxy in front of a
-            // node that is down.
-            Err(error) => return (error.kind() == ErrorKind::InvalidData).then(|| error.to_string()),
+            Err(error) if error.kind() == ErrorKind::InvalidData => return Some(error.to_string()),
+            // A cache node without TLS just hangs up, but so does a proxy in front of a node that is down.
+            Err(_) => {
+                let response = self.greet_in_plaintext().await.ok()?;
+                return matches!(response, [0, 0, _, SETTINGS]).then(|| "it doesn't use TLS".to_owned());
+            }
         };
         // Read one byte to see whether the peer accepted our certificate. If it did, it sends its HTTP/2
         // settings unprompted.
@@ -46,9 +50,10 @@ impl Route {
         }
     }
 
-    async fn answers_with_alert(&self) -> io::Result<bool> {
+    /// Starts HTTP/2 without TLS, and returns the first bytes of the response.
+    async fn greet_in_plaintext(&self) -> io::Result<[u8; 4]> {
         let mut socket = dial(&self.uri).await?;
         socket.write_all(PREFACE).await?;
-        Ok(socket.read_u8().await? == ALERT)
+        Ok(socket.read_u32().await?.to_be_bytes())
     }
 }

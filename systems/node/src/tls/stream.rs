@@ -42,6 +42,11 @@ impl<S> Stream<S> {
         Stream::new(convert(self.socket), self.session)
     }
 
+    /// Returns true if the connection is encrypted.
+    pub fn is_tls(&self) -> bool {
+        self.session.is_some()
+    }
+
     /// Returns true if no written data is still buffered.
     pub fn is_flushed(&self) -> bool {
         self.session.as_ref().is_none_or(|session| session.is_flushed())

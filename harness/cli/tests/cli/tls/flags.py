@@ -116,6 +116,21 @@ class Flags(WithCertificates):
         for node, request in [(etcd, get("/version")), (redis, PING), (kurrent, get("/"))]:
             self.assertNotEqual(ask(node.client, context(None), request), b"")
 
+    def test_peer_port_cannot_bypass_client_certificates(self) -> None:
+        revoke("revoked")
+        node = self.node()
+        plain, secured = (f"--listen-peer-urls {scheme}://0.0.0.0:{node.peer}" for scheme in ["http", "https"])
+        etcd = f"raft-node --name {node.name} --cert-file node.crt --key-file node.key --trusted-ca-file ca.crt"
+        etcd += f" {plain} {members([node], 'http')} --listen-client-urls https://{HOST}:{node.client}"
+        redis = f"{servers.cache_server(node)} {members([node], 'http')} {plain} --tls-cluster no --protected-mode no"
+        for command, said in [
+            (etcd, "without credentials"),
+            (f"{etcd},http://{HOST}:{node.metrics}", "without credentials"),
+            (f"{servers.raft_node(node)} {secured} --client-crl-file revoked.crl", "certificates of clients"),
+            (redis, "without credentials"),
+        ]:
+            self.assert_refused(command, said)
+
     def test_names_versions_and_revocations_are_checked(self) -> None:
         revoke("revoked")
         # The list says nothing about a new authority with the same name.
@@ -182,6 +197,7 @@ class Flags(WithCertificates):
         settled(f"etcdctl --endpoints http://{HOST}:{nodes[0].client} put key old")
         for node in nodes:
             node.kill()
+        for node in nodes:
             node.start(f"{servers.raft_node(node)} {members(nodes)}")
         read = f"etcdctl --cacert ca.crt --cert client.crt --key client.key --endpoints https://{HOST}:{nodes[1].client}"
         self.assertEqual(settled(f"{read} get key"), "key\nold\n")

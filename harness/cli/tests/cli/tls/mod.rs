@@ -46,3 +46,23 @@ fn event_store_admits_only_certified_callers() {
 fn flags_and_files_work_or_are_rejected() {
     unittest("flags");
 }
+
+#[test]
+fn raft_node_changes_credentials_one_node_at_a_time() {
+    unittest("transitions.RaftNode");
+}
+
+#[test]
+fn cache_server_changes_credentials_one_node_at_a_time() {
+    unittest("transitions.CacheServer");
+}
+
+#[test]
+fn unsharded_cache_server_changes_credentials_one_node_at_a_time() {
+    unittest("transitions.UnshardedCacheServer");
+}
+
+#[test]
+fn event_store_changes_credentials_one_node_at_a_time() {
+    unittest("transitions.EventStore");
+}

@@ -1,9 +1,24 @@
 //! Password and TLS settings for a node's ports.
+//!
+//! `calls` presents and checks the credentials of peers. `transition` changes those credentials in a running
+//! cluster, and `admission` stops a starting node whose credentials are wrong.
+
+pub(crate) mod admission;
+mod calls;
+mod flags;
+mod password;
+pub(crate) mod transition;
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
+pub use self::admission::{Admission, RejectedError};
+pub(crate) use self::calls::REJECTED;
+pub use self::calls::{CallerError, Generation, PeerCredentials};
+pub use self::flags::{TransitionFlags, TransitionFlagsError};
+pub use self::password::Password;
+pub use self::transition::Transition;
 use crate::accept::raise_descriptor_limit;
-use crate::password::Password;
 use crate::tls::Tls;
 
 /// The maximum number of extra file descriptors that a port reserves for TLS handshakes in progress.
@@ -11,7 +26,6 @@ const MAX_HANDSHAKES: usize = 2048;
 
 /// The credentials that a node requires from callers and presents to its peers. By default there are none.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Security {
     /// The password that the nodes share.
     pub password: Password,
@@ -22,11 +36,22 @@ pub struct Security {
     /// The TLS settings of the server's client port. The node only uses them to check that a client's
     /// certificate wouldn't also be accepted on the peer port.
     pub clients: Option<Tls>,
+    /// The change of peer credentials that [`TransitionFlags`] ask for, if any.
+    pub transition: Option<Arc<Transition>>,
+    /// The state of this node's admission to its cluster. Clones share it.
+    pub admission: Arc<Admission>,
 }
 
 impl Default for Security {
     fn default() -> Security {
-        Security { password: Password::NONE, peers: None, metrics: None, clients: None }
+        Security {
+            password: Password::NONE,
+            peers: None,
+            metrics: None,
+            clients: None,
+            transition: None,
+            admission: Arc::default(),
+        }
     }
 }
 
@@ -75,6 +100,19 @@ impl Security {
             return Err(OpenPeerPortError(Exposure::ClientCertificates(listener)));
         }
         Ok(())
+    }
+
+    /// Checks the peer port of a node without users, whose clients on other hosts need a certificate.
+    ///
+    /// Such a certificate grants full access anyway, so the peer port may accept it too, unless that would
+    /// admit a certificate that the client port rejects.
+    pub fn check_peer_port_without_users(&self, listener: SocketAddr) -> Result<(), OpenPeerPortError> {
+        let is_laxer = self.peers.as_ref().zip(self.clients.as_ref());
+        let is_laxer = is_laxer.is_some_and(|(peers, clients)| peers.lacks_restrictions_of(clients));
+        match self.check_peer_port(listener) {
+            Err(OpenPeerPortError(Exposure::ClientCertificates(_))) if !is_laxer => Ok(()),
+            checked => checked,
+        }
     }
 
     /// Returns the process's descriptor limit, minus the descriptors reserved for handshakes on the node's
