@@ -28,13 +28,13 @@ fn is_stream(uri: &http::Uri) -> bool {
     STREAMS.iter().any(|end| uri.path().ends_with(end))
 }
 
-/// Waits until this node has caught up with a leader, for as long as two elections can take. Then fails with
+/// Waits until this node has caught up with a leader, for up to the maximum election timeout. Then fails with
 /// `Unavailable`, so that the client tries another node.
 pub(crate) async fn wait_until_caught_up(services: &Services, uri: &http::Uri) -> Result<(), Status> {
     if services.api.handle().has_caught_up() {
         return Ok(());
     }
-    let caught_up = tokio::time::timeout(2 * services.election, services.api.handle().caught_up());
+    let caught_up = tokio::time::timeout(services.election, services.api.handle().caught_up());
     match services.closing.run_until_cancelled(caught_up).await {
         Some(Ok(())) => Ok(()),
         // Report a timeout on a stream, because "no leader" would make the client abandon its watches and
