@@ -100,8 +100,8 @@ struct AuthFlags {
     #[arg(long, value_name = "FILE", value_parser = Secret::from_file)]
     admin_password_file: Option<Secret>,
 
-    /// Replace a lost password of `admin` with the password in --admin-password-file; each password is applied
-    /// only once, so another reset needs a new password
+    /// Replace a lost password of `admin` with the password in --admin-password-file; each password is
+    /// applied only once, so another reset needs a new password
     #[arg(long, requires = "admin_password_file")]
     reset_admin_password: bool,
 

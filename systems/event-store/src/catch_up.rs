@@ -1,8 +1,8 @@
 //! Holds back requests until a node that has just started has caught up with a leader.
 //!
 //! The state on a node's disk can be arbitrarily old, and a new member has none. For example, the cluster may
-//! have enabled authentication or revoked a password while the node was down. Until the node has caught up, it
-//! must neither show that state nor check logins against it.
+//! have enabled authentication or revoked a password while the node was down. Until the node has caught up,
+//! it must neither show that state nor check logins against it.
 
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
 //! Rejects the environment variables that configure `KurrentDB`.
 //!
-//! This server is configured by flags only. If it ignored `KURRENTDB_CERTIFICATE_FILE`, it would run without TLS,
-//! and if it ignored `KURRENTDB_CLUSTER_SIZE`, each node would become a separate database. A node therefore
-//! doesn't start with such a variable, unless the variable is known to be harmless or agrees with the flags.
+//! This server is configured by flags only. If it ignored `KURRENTDB_CERTIFICATE_FILE`, it would run without
+//! TLS, and if it ignored `KURRENTDB_CLUSTER_SIZE`, each node would become a separate database. A node
+//! therefore doesn't start with such a variable, unless the variable is known to be harmless or agrees with
+//! the flags.
 
 use std::ffi::OsString;
 
@@ -108,8 +109,8 @@ fn is_harmless(setting: &str, value: &str, plan: &Plan) -> bool {
     }
 }
 
-/// True for the variables that Kubernetes sets for a service with a name such as `kurrentdb` or `eventstore-2`.
-/// Examples are `KURRENTDB_SERVICE_HOST` and `EVENTSTORE_2_PORT_2113_TCP_ADDR`.
+/// True for the variables that Kubernetes sets for a service with a name such as `kurrentdb` or
+/// `eventstore-2`. Examples are `KURRENTDB_SERVICE_HOST` and `EVENTSTORE_2_PORT_2113_TCP_ADDR`.
 fn is_service_link(setting: &str, value: &str) -> bool {
     let names_a_port = |(_, rest): (&str, &str)| rest.starts_with(|first: char| first.is_ascii_digit());
     setting.ends_with("SERVICEHOST")
@@ -142,9 +143,9 @@ mod tests {
 
     #[test]
     fn variables_that_affect_data_or_access_are_rejected() {
-        let variables = "KURRENTDB_INSECURE=false KURRENTDB_CLUSTER_SIZE=3 EventStore_Db=/data KURRENTDB_MEM_DB=true \
-                         KURRENTDB_NODE_PORT=2114 EVENTSTORE_CERTIFICATE_FILE=f KURRENTDB_CONFIG=f \
-                         KURRENTDB__Authorization__DefaultPolicyType=streampolicy";
+        let variables = "KURRENTDB_INSECURE=false KURRENTDB_CLUSTER_SIZE=3 EventStore_Db=/data \
+                         KURRENTDB_MEM_DB=true KURRENTDB_NODE_PORT=2114 EVENTSTORE_CERTIFICATE_FILE=f \
+                         KURRENTDB_CONFIG=f KURRENTDB__Authorization__DefaultPolicyType=streampolicy";
         for variable in variables.split_whitespace() {
             let error = check_all(variable).unwrap_err();
             assert!(error.contains(variable.split('=').next().unwrap()), "{error}");

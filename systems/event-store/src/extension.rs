@@ -11,7 +11,7 @@ use node::{Handle, MetricsPage, More};
 use tonic::Status;
 
 use crate::auth::Auth;
-use crate::catch_up::{CatchUp, NOT_CAUGHT_UP};
+use crate::catch_up::NOT_CAUGHT_UP;
 use crate::groups::{Groups, MetricsDetail};
 use crate::projections;
 
@@ -21,7 +21,6 @@ pub(crate) struct Extension {
     pub(crate) groups: Arc<Groups>,
     pub(crate) projections: Arc<projections::Service>,
     pub(crate) auth: Arc<Auth>,
-    pub(crate) catch_up: CatchUp,
     /// True if clients need a certificate, but callers of the metrics port don't.
     pub(crate) metrics_port_skips_certificates: bool,
 }
@@ -60,7 +59,7 @@ impl Extension {
 impl node::Extension for Extension {
     fn answer<'a>(&'a self, topic: &'a str, question: Bytes) -> BoxFuture<'a, Result<Bytes, Status>> {
         Box::pin(async move {
-            self.catch_up.wait().await?;
+            self.auth.catch_up.wait().await?;
             if let Some(response) = self.groups.answer_peer(topic, &question).await {
                 return response;
             }

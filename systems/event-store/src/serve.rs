@@ -37,7 +37,6 @@ use crate::ahead::Ahead;
 use crate::args::Plan;
 use crate::auth::{Auth, LocalAccess};
 use crate::backup;
-use crate::catch_up::CatchUp;
 use crate::deadlines;
 use crate::extension::Extension;
 use crate::features::Features;
@@ -299,7 +298,6 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         groups: Arc::clone(&groups),
         projections: Arc::new(read_models.clone()),
         auth: Arc::clone(&auth),
-        catch_up: CatchUp::new(handle.clone()),
         metrics_port_skips_certificates: plan.metrics_port_skips_certificates(),
     }
     .install();

@@ -1,8 +1,8 @@
 //! Finds the emitted events that may keep a copy of data that a [scavenge](events::Scavenge) erases.
 //!
-//! An emitted event names its cause in its metadata, and an erased event keeps its ID. Matching the two needs no
-//! definition and no replay. It therefore also covers projections that were replaced or deleted, and causes
-//! that an earlier scavenge erased.
+//! An emitted event names its cause in its metadata, and an erased event keeps its ID. Matching the two needs
+//! no definition and no replay. It therefore also covers projections that were replaced or deleted, and
+//! causes that an earlier scavenge erased.
 //!
 //! Event IDs are only unique within a stream, so a match can be a false alarm. A match is never missed.
 

@@ -194,10 +194,11 @@ impl Fold {
         self.is_too_large
     }
 
-    /// True if this state may differ from a replay of its events, because an older release computed part of it.
+    /// True if this state may differ from a replay of its events, because an older release computed part of
+    /// it.
     ///
-    /// Up to release 0.1.5, an append to a field that wasn't a list overwrote the field. Only Rust code can make
-    /// such an append, because rules can change a field in just one way.
+    /// Up to release 0.1.5, an append to a field that wasn't a list overwrote the field. Only Rust code can
+    /// make such an append, because rules can change a field in just one way.
     pub(crate) fn is_outdated(&self) -> bool {
         self.is_outdated
     }

@@ -29,8 +29,8 @@ pub(crate) struct OutputCheckpoint {
     pub(crate) position: u64,
     /// The number of events that had been emitted up to `position`.
     pub(crate) emitted: u64,
-    /// The revision after the last emitted event that depends on erased input. A later scavenge can't recompute
-    /// it either.
+    /// The revision after the last emitted event that depends on erased input. A later scavenge can't
+    /// recompute it either.
     #[serde(default)]
     pub(crate) derived_end: u64,
 }

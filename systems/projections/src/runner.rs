@@ -264,8 +264,8 @@ impl<S: Storage> Runner<S> {
         self.start_rebuilds(view);
     }
 
-    /// Starts the rebuilds that were requested, and rebuilds outdated states. A new request replaces a rebuild
-    /// that is in progress.
+    /// Starts the rebuilds that were requested, and rebuilds outdated states. A new request replaces a
+    /// rebuild that is in progress.
     fn start_rebuilds(&mut self, view: &View) {
         for (id, running) in &mut self.running {
             let needs_upgrade = running.needs_upgrade(view);
@@ -357,8 +357,8 @@ impl Running {
         self.fold.failure().is_none() && !is_held && !self.has_reached_end()
     }
 
-    /// True if the state is outdated, and can be rebuilt without a request. If the projection has emitted events,
-    /// a different state could contradict them, so the operator has to decide.
+    /// True if the state is outdated, and can be rebuilt without a request. If the projection has emitted
+    /// events, a different state could contradict them, so the operator has to decide.
     fn needs_upgrade(&self, view: &View) -> bool {
         let has_output = view.revision(self.fold.version().output().as_bytes()).is_some();
         self.fold.is_outdated() && !has_output && !self.fold.definition().lacks_code()

@@ -96,16 +96,16 @@ impl ScavengeImpact {
         if self.paused_at.is_none_or(|last| event.position <= last) {
             self.checkpoint.position = self.old.position();
             self.checkpoint.emitted = self.old.emitted();
-            // If the output is from before an earlier scavenge, a replay can't compute its revision. The count
-            // then covers everything that was emitted before that scavenge.
+            // If the output is from before an earlier scavenge, a replay can't compute its revision. The
+            // count then covers everything that was emitted before that scavenge.
             if is_derived {
                 self.checkpoint.derived_end = self.old.emitted();
             }
         }
     }
 
-    /// True if Rust code emits something for the next event that it wouldn't emit after the scavenge. Unlike a
-    /// rule, code can copy erased data from its records into the output for an event that isn't erased.
+    /// True if Rust code emits something for the next event that it wouldn't emit after the scavenge. Unlike
+    /// a rule, code can copy erased data from its records into the output for an event that isn't erased.
     fn has_different_output(&self, event: &Event, copy: Option<&Event>) -> bool {
         let Some(new) = &self.new else { return false };
         let definition = self.old.definition();

@@ -14,11 +14,11 @@
 //!          CRC-32C u32 of the header, the marks and the footer so far, magic "evt-last"
 //! ```
 //!
-//! The *digest* is the SHA-256 of the position, the number of emitted events (from version 2 on), and all records.
-//! Nodes with equal states have equal digests.
+//! The *digest* is the SHA-256 of the position, the number of emitted events (from version 2 on), and all
+//! records. Nodes with equal states have equal digests.
 //!
-//! A file has version 1 if the projection can't emit events, version 2 if its rules can, and version 3 if it is
-//! written in Rust. Older releases wrote version 2 for Rust projections too. Such a state is
+//! A file has version 1 if the projection can't emit events, version 2 if its rules can, and version 3 if it
+//! is written in Rust. Older releases wrote version 2 for Rust projections too. Such a state is
 //! [outdated](Fold::is_outdated), and keeps version 2 until it is rebuilt.
 
 use std::io;

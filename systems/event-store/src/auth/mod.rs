@@ -6,8 +6,8 @@
 //! against the view that it reads, and the store authorizes a write when it applies the entry. See
 //! [`events::access`].
 //!
-//! `users` serves `KurrentDB`'s `Users` service. `switch` turns authentication on and off, and `setup` creates
-//! the first admin. `etcd_login` lets `etcdctl` log in. `typos` finds mistyped access rules.
+//! `users` serves `KurrentDB`'s `Users` service. `switch` turns authentication on and off, and `setup`
+//! creates the first admin. `etcd_login` lets `etcdctl` log in. `typos` finds mistyped access rules.
 
 mod etcd_login;
 mod gate;
@@ -71,7 +71,7 @@ pub(crate) struct Auth {
     handle: Handle<AuthStore>,
     streams: Service,
     local: LocalAccess,
-    catch_up: CatchUp,
+    pub(crate) catch_up: CatchUp,
     /// An error if this node's peer port is unprotected, which would let clients bypass authentication.
     peer_port: Result<(), OpenPeerPortError>,
     hasher: PasswordHasher,

@@ -10,11 +10,11 @@ use events::access::Role;
 pub(super) enum Rule {
     /// Anyone may call the method, and credentials are ignored.
     Public,
-    /// Anyone may call the method. The handler learns who the caller is only if the caller logs in and has this
-    /// role.
+    /// Anyone may call the method. The handler learns who the caller is only if the caller logs in and has
+    /// this role.
     Optional(Role),
-    /// Like `Local(Role::User)`, but also served before this node has caught up. The method must only describe
-    /// the cluster's members.
+    /// Like `Local(Role::User)`, but also served before this node has caught up. The method must only
+    /// describe the cluster's members.
     Status,
     /// The caller needs this role according to this node's own state. A method that writes, or that makes a
     /// linearizable read, must check the caller again at that point.

@@ -3,8 +3,8 @@
 //! Operators leave flags in their unit files, so a restart must not undo what an admin has done since the
 //! flags first took effect:
 //!
-//! - `--admin-password-file` always ensures that authentication is on, but only sets a password if there is no
-//!   admin.
+//! - `--admin-password-file` always ensures that authentication is on, but only sets a password if there is
+//!   no admin.
 //! - `--reset-admin-password` applies each password once. The replicated state lists the hashes of earlier
 //!   resets, so this also holds for other nodes, for new members, and after a restore.
 //!

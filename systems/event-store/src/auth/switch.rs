@@ -109,8 +109,8 @@ impl Auth {
             if is_enabled != was_enabled {
                 was_enabled = is_enabled;
                 tracing::info!("authentication is {}", if is_enabled { "on" } else { "off" });
-                // Take a snapshot now. Until a restarted node has caught up, only its snapshot tells it whether
-                // its peer port and its member list need protection.
+                // Take a snapshot now. Until a restarted node has caught up, only its snapshot tells it
+                // whether its peer port and its member list need protection.
                 if let Err(why) = self.handle.reclaim(Reclaim::Shrunk).await {
                     tracing::warn!(%why, "cannot save the new state of authentication in a snapshot");
                 }

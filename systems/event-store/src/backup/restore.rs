@@ -97,13 +97,13 @@ impl Restore {
 
     /// Applies `--bump-position`. Returns a line that tells the operator which positions new events will get.
     ///
-    /// A scavenged backup gets a gap too. Nothing in a backup shows whether a cluster accepted appends after it
-    /// was taken.
+    /// A scavenged backup gets a gap too. Nothing in a backup shows whether a cluster accepted appends after
+    /// it was taken.
     fn bump(&self, store: &mut Store, stamp: Wall) -> Result<String, Failure> {
         let count = self.bump_position;
         if count == 0 {
-            let warning = "warning: later positions will be reused, so a subscriber with a later checkpoint will \
-                           miss events";
+            let warning = "warning: later positions will be reused, so a subscriber with a later checkpoint \
+                           will miss events";
             return Ok(warning.to_owned());
         }
         let skipped = store.skip_positions(count, stamp);

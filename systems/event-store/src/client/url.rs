@@ -36,7 +36,8 @@ pub(super) enum UrlError {
     #[error("the option `tls` must be `true` or `false`")]
     TlsOption,
     #[error(
-        "credentials need the form kurrentdb://USER:PASSWORD@HOST, with any `?` or `%` percent-encoded; or use --user and --password-file"
+        "credentials need the form kurrentdb://USER:PASSWORD@HOST, with any `?` or `%` percent-encoded; \
+         or use --user and --password-file"
     )]
     Credentials,
     #[error("the options `userCertFile` and `userKeyFile` need TLS and `tlsCaFile`")]

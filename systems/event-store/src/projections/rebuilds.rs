@@ -57,8 +57,8 @@ impl Call for WatchNode {
 /// The progress of a rebuild on one node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum NodeProgress {
-    /// `position` of `last` events have been replayed. Both numbers count events, so they exclude the gaps that
-    /// restores leave in the positions.
+    /// `position` of `last` events have been replayed. Both numbers count events, so they exclude the gaps
+    /// that restores leave in the positions.
     Replaying {
         position: u64,
         last: u64,

@@ -32,7 +32,8 @@ impl Program for EventStore {
 }
 
 impl Running {
-    /// Starts a node that has caught up, and then lost its quorum. Keep the peer ports reserved while it runs.
+    /// Starts a node that has caught up, and then lost its quorum. Keep the peer ports reserved while it
+    /// runs.
     pub(crate) async fn start_without_quorum() -> (Running, Vec<Port>) {
         let peers = free_ports(2);
         let members = initial_cluster(&peers);

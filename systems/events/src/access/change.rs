@@ -80,8 +80,9 @@ pub enum Change {
     },
     /// Adds a password to [`AccessControl::resets`]. Only the server itself may do this.
     ///
-    /// This is separate from [`Change::SetUpAdmin`] because it needs a higher feature level. An operator must be
-    /// able to regain access even if a member can't be upgraded, because only an admin can remove that member.
+    /// This is separate from [`Change::SetUpAdmin`] because it needs a higher feature level. An operator must
+    /// be able to regain access even if a member can't be upgraded, because only an admin can remove that
+    /// member.
     RecordReset {
         /// The hash of the password.
         password_hash: String,

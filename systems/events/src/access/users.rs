@@ -134,8 +134,8 @@ impl AccessControl {
         self.users().find(|user| user.is_admin() && !user.is_disabled)
     }
 
-    /// The hashes of the passwords to which a server has reset the user `admin`, oldest first. Servers use them
-    /// to apply each reset only once.
+    /// The hashes of the passwords to which a server has reset the user `admin`, oldest first. Servers use
+    /// them to apply each reset only once.
     pub fn resets(&self) -> &[String] {
         &self.resets
     }

@@ -86,8 +86,8 @@ pub(crate) fn named() -> Named {
     Named { name: "orders".to_owned(), version: 1 }
 }
 
-/// A Rust projection that counts `placed` events and remembers the data of the last one. For a `shipped` event,
-/// it emits that data.
+/// A Rust projection that counts `placed` events and remembers the data of the last one. For a `shipped`
+/// event, it emits that data.
 struct Orders;
 
 impl Projection for Orders {

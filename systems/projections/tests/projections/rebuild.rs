@@ -44,7 +44,8 @@ impl Node {
     fn downgrade_files(&mut self) {
         for file in self.disk.files.borrow_mut().values_mut() {
             file[8] = 2;
-            // The checksum covers the 90 bytes of the header, and everything from the marks up to the checksum.
+            // The checksum covers the 90 bytes of the header, and everything from the marks up to the
+            // checksum.
             let footer = file.len() - 64;
             let checksum = file.len() - 12;
             let marks = usize::from_le_bytes(file[footer..footer + 8].try_into().unwrap());

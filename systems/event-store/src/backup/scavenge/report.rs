@@ -86,7 +86,8 @@ impl Report {
         }
     }
 
-    /// Describes each side effect that the operator hasn't accepted, and which therefore prevents the scavenge.
+    /// Describes each side effect that the operator hasn't accepted, and which therefore prevents the
+    /// scavenge.
     pub(super) fn obstacles(&self, allowed: Allowed) -> Vec<&'static str> {
         let mut obstacles = Vec::new();
         if !allowed.projection_changes && self.projections.iter().any(ScavengeImpact::is_affected) {
