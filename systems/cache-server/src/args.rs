@@ -303,9 +303,8 @@ impl Plan {
     pub(crate) fn check_anonymous_peers(&self, is_protected: bool) -> Result<(), BadFlags> {
         let Some(cluster) = &self.cluster else { return Ok(()) };
         let address = cluster.place.listen;
-        let requires_certificates = self.tls.as_ref().is_some_and(|tls| !tls.admits_anonymous());
         match cluster.security.check_peer_port_without_users(address) {
-            Err(_) if requires_certificates && !self.is_exposed() => {
+            Err(_) if self.anonymous_ports().next().is_none() => {
                 Err(BadFlags::PeersWithoutCertificate(address))
             }
             Err(_) if is_protected => Err(BadFlags::ProtectedPeerPort(address)),

@@ -246,11 +246,13 @@ impl Ports {
     pub(crate) fn check_peer_port(&self, plan: &Plan) -> Result<(), OpenPeerPortError> {
         let needs_certificate =
             |listen: &Listen| self.of_clients(listen).is_some_and(|tls| !tls.admits_anonymous());
-        let is_local = |listen: &Listen| listen.address.ip().to_canonical().is_loopback();
-        let ports = &plan.client_listen;
-        if ports.iter().any(needs_certificate)
-            && ports.iter().all(|port| needs_certificate(port) || is_local(port))
-        {
+        let is_exposed = |listen: &&Listen| !listen.address.ip().to_canonical().is_loopback();
+        // A plaintext port on loopback doesn't help other hosts, so it only counts if no port is exposed.
+        let mut ports: Vec<&Listen> = plan.client_listen.iter().filter(is_exposed).collect();
+        if ports.is_empty() {
+            ports.extend(&plan.client_listen);
+        }
+        if ports.into_iter().all(needs_certificate) {
             self.node.check_peer_port_without_users(plan.peer_listen.address)?;
         }
         Ok(())

@@ -122,12 +122,13 @@ class Flags(WithCertificates):
         plain, secured = (f"--listen-peer-urls {scheme}://0.0.0.0:{node.peer}" for scheme in ["http", "https"])
         etcd = f"raft-node --name {node.name} --cert-file node.crt --key-file node.key --trusted-ca-file ca.crt"
         etcd += f" {plain} {members([node], 'http')} --listen-client-urls https://{HOST}:{node.client}"
+        exposed = etcd.replace(f"https://{HOST}", "https://0.0.0.0")
         redis = f"{servers.cache_server(node)} {members([node], 'http')} {plain} --tls-cluster no --protected-mode no"
         for command, said in [
             (etcd, "without credentials"),
-            (f"{etcd},http://{HOST}:{node.metrics}", "without credentials"),
+            (f"{exposed},http://{HOST}:{node.metrics}", "without credentials"),
             (f"{servers.raft_node(node)} {secured} --client-crl-file revoked.crl", "certificates of clients"),
-            (redis, "without credentials"),
+            (redis, "clients need a certificate"),
         ]:
             self.assert_refused(command, said)
 
