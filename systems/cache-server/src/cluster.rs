@@ -6,12 +6,13 @@ use std::io::ErrorKind;
 use std::mem;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cache::map::{Incarnation, Map, Proposal, Shard};
 use cache::placement::Strategy;
-use cache::policy::{Policy, ShutdownStatus};
+use cache::policy::{Policy, REPLY_TIMEOUT, ShutdownStatus};
 use cache::replication::{Fault, Frame, Hello, Node, Refusal, Refused};
 use cache::reply::Counts;
 use cache::timers::Timers;
@@ -53,6 +54,8 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node stays in `CLUSTER SLOTS`, with one slot, after it has handed over its last shard. Some
 /// clients abort their pending requests as soon as a node is unlisted.
 const DRAINED_GRACE_PERIOD: Duration = Duration::from_secs(1);
+/// How often a blocked event loop checks for a new map.
+const MAP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a new stream may take to send its handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -335,6 +338,22 @@ impl Cluster {
             .rev()
             .find_map(|event| if let Event::Map(map) = event { Some(map) } else { None });
         newest.is_some_and(|map| self.node.abandon(slot, map))
+    }
+
+    /// Discards the current pass's changes to a slot's shard, because they are only part of a script or
+    /// transaction. There is no rollback, so this blocks the event loop until a replica has taken over. The
+    /// changes remain if no replica does.
+    pub(crate) fn discard_by_failover(&mut self, slot: u16) {
+        tracing::warn!(
+            "a script or transaction has changed over 1 GiB; waiting for a failover to discard it"
+        );
+        let deadline = self.now() + REPLY_TIMEOUT;
+        while !self.abandon_if_replaced(slot) {
+            if self.now() > deadline {
+                return tracing::error!("no replica has taken over, so the first 1 GiB of changes remains");
+            }
+            thread::sleep(MAP_POLL_INTERVAL);
+        }
     }
 
     /// How many shards no node serves, as far as this process can tell.

@@ -83,11 +83,13 @@ struct Unit {
     must_finish: bool,
     /// True if the running script has written, so `SCRIPT KILL` can't stop it.
     has_written: bool,
+    /// True if this unit has changed more data than can be replicated in one message.
+    is_too_large: bool,
 }
 
 impl Unit {
     fn new(slot: Option<u16>, has_room: Option<bool>) -> Unit {
-        Unit { slot, has_room, must_finish: false, has_written: false }
+        Unit { slot, has_room, must_finish: false, has_written: false, is_too_large: false }
     }
 }
 
@@ -256,6 +258,13 @@ impl<'a> Turn<'a> {
                     return Err(error(
                         "ERR in a cluster, a transaction or a script can change only one slot",
                     ));
+                }
+                if let Some(slot) = unit.slot
+                    && spec.writes()
+                    && cluster.node.is_batch_full()
+                    && !std::mem::replace(&mut unit.is_too_large, true)
+                {
+                    cluster.discard_by_failover(slot);
                 }
             }
             self.execute(spec, words)

@@ -128,7 +128,7 @@ impl Turn<'_> {
         self.unit = outer.zip(self.unit).map(|(outer, own)| {
             // Once a transaction has written, its later commands must not hit the memory limit either.
             let has_room = if own.has_written { own.has_room } else { outer.has_room };
-            Unit { slot: own.slot, has_room, ..outer }
+            Unit { slot: own.slot, has_room, is_too_large: own.is_too_large, ..outer }
         });
         Ok(())
     }
@@ -239,7 +239,14 @@ impl Host for Running<'_, '_> {
         turn.server.counts.commands += 1;
         turn.connection.speaks_resp3 = speaks_resp3;
         mem::swap(&mut turn.connection.replies, out);
+        // Time is frozen during a script, so that no key expires. But `TIME` must advance, as in Redis, or a
+        // script that waits for it would never end.
+        let frozen = turn.now;
+        if spec.name == "time" {
+            turn.now = turn.server.now();
+        }
         turn.execute_within(spec, words);
+        turn.now = frozen;
         mem::swap(&mut turn.connection.replies, out);
         if let Some(unit) = &mut turn.unit
             && !out.starts_with(b"-")

@@ -131,7 +131,7 @@ fn isolated_node_rejects_new_clients_but_still_executes_node_commands() {
 
 /// Starts a cluster and kills a replica, so that a silent primary can't be replaced. Returns the indexes of
 /// the primary and the other replica too.
-fn cluster_with_two_copies() -> (Cluster, usize, usize) {
+pub(crate) fn cluster_with_two_copies() -> (Cluster, usize, usize) {
     let mut cluster = Cluster::start_unsharded(&[]);
     let killed = (cluster.unsharded_primary() + 1) % 3;
     cluster.nodes[killed].process.kill().unwrap();

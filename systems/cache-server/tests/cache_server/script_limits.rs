@@ -3,6 +3,7 @@
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::fixtures::wait::{TIMEOUT, poll, until};
+use crate::relay::cluster_with_two_copies;
 use crate::running::Running;
 
 /// Returns Lua code that keeps the server busy for this many seconds.
@@ -67,6 +68,30 @@ fn size_limits_apply_only_until_the_first_write() {
     // The next script gets the whole memory again, and no more.
     assert_eq!(client.ask(&format!("EVAL '{mebibyte} return #m:rep(50)' 0")), ":52428800");
     assert!(client.ask(&format!("EVAL '{mebibyte} return #m:rep(300)' 0")).contains("not enough memory"));
+}
+
+#[test]
+fn time_advances_in_a_script_but_keys_do_not_expire() {
+    let server = Running::start();
+    let script = r#"redis.call("set", "k", "kept", "px", 1) local start = redis.call("time")[1]
+        while redis.call("time")[1] - start < 2 do end return redis.call("get", "k")"#;
+    assert_eq!(Client::of(server.address).ask(&format!("EVAL '{}' 0", script.replace('\n', ""))), "kept");
+}
+
+#[test]
+#[ignore = "night: needs over 1 GiB of memory and 30 s"]
+fn script_that_is_too_large_to_replicate_is_discarded() {
+    // With two copies, the script's duration doesn't cause a failover.
+    let (cluster, primary, replica) = cluster_with_two_copies();
+    cluster.ask(b"MSET from 1 to 0\r\n");
+    let fill = r#"local m = ("x"):rep(2^12):rep(2^12) for i = 1, 70 do redis.call("set", "large", m) end"#;
+    let mut client = Client::of(cluster.nodes[primary].address);
+    client.send(&format!("EVAL '{DEBIT} {fill} {CREDIT}' 0"));
+
+    assert!(client.is_closed());
+    assert!(cluster.nodes[primary].log().contains("over 1 GiB"));
+    let balances = until("the replica serves", || cluster.served_by(replica, b"MGET from to\r\n"));
+    assert_eq!(balances, "*2\r\n$1\r\n1\r\n$1\r\n0\r\n");
 }
 
 #[test]

@@ -125,6 +125,11 @@ impl Node {
         self.refusal(self.shard_of_slot(slot), slot, writes).map_or(Ok(()), Err)
     }
 
+    /// True if this pass has changed so much data that further writes are rejected.
+    pub fn is_batch_full(&self) -> bool {
+        self.changed > MAX_CHANGED
+    }
+
     /// Whether commands for this slot may use more memory.
     pub fn has_room(&self, slot: u16) -> bool {
         self.shards[self.shard_of_slot(slot)].data.as_ref().is_some_and(|data| !data.store.is_over())
@@ -291,7 +296,7 @@ impl Node {
         if writes && known.members.len() < self.map.min_in_sync {
             return error("NOREPLICAS Not enough good replicas to write.");
         }
-        if writes && self.changed > MAX_CHANGED {
+        if writes && self.is_batch_full() {
             return error("OOM a script or a transaction may change 1 GiB at most");
         }
         None
