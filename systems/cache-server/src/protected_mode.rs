@@ -29,7 +29,7 @@ impl Server {
         self.settings.is_protected && self.acl.admits_anonymous()
     }
 
-    /// Disconnects the untrusted clients if they are denied. Call this after the users or the setting changed.
+    /// Disconnects the untrusted clients if they are denied. Call this after the users or settings change.
     pub(crate) fn enforce_protected_mode(&mut self) {
         if !self.denies_untrusted() {
             return;

@@ -620,14 +620,14 @@ impl Server {
     /// Adds a connection from the listener at `index`, unless protected mode denies the client.
     fn admit(&mut self, mut stream: Stream<TcpStream>, index: usize) {
         let (listener, is_sentinel) = &self.listeners[index];
-        if *is_sentinel && !self.sentinel.is_open() {
-            return sentinel::reject(stream);
-        }
         let is_untrusted = !listener.trusts(stream.socket());
         if is_untrusted && self.denies_untrusted() {
             // Ignore write errors, because the connection is closed anyway.
             let _ = stream.write(DENIED);
             return stream.announce_end();
+        }
+        if *is_sentinel && !self.sentinel.is_open() {
+            return sentinel::reject(stream);
         }
         if let Some(place) = self.add(stream, *is_sentinel)
             && let Some(connection) = &mut self.connections[place]
