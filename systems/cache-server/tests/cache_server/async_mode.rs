@@ -1,5 +1,8 @@
 //! Tests of a three-node cluster with asynchronous replication.
 
+use std::io::{Read as _, Write as _};
+use std::time::Duration;
+
 use crate::cluster::Cluster;
 use crate::fixtures::wait::until;
 
@@ -32,11 +35,17 @@ fn wait_returns_when_replicas_have_everything() {
         for other in others {
             cluster.nodes[other].process.await_standstill().unwrap();
         }
-        let said = cluster.served_by(first, b"SET key 1\r\nWAIT 1 100\r\n");
+        // Give up early if the write has missed the window, because its reply then waits for the replicas.
+        let mut stream = cluster.nodes[first].connect();
+        stream.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
+        let mut said = String::new();
+        let outcome = stream
+            .write_all(b"SET key 1\r\nWAIT 1 100\r\nQUIT\r\n")
+            .and_then(|()| stream.read_to_string(&mut said));
         for other in others {
             cluster.nodes[other].process.resume().unwrap();
         }
-        said.filter(|said| said == "+OK\r\n:0\r\n")
+        (outcome.is_ok() && said == "+OK\r\n:0\r\n+OK\r\n").then_some(())
     });
     cluster.until_whole();
     assert_eq!(

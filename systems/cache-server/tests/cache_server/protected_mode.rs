@@ -9,9 +9,9 @@ use std::{env, fs, thread};
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::fixtures::server::free_port;
-use crate::fixtures::wait::TIMEOUT;
+use crate::fixtures::wait::{TIMEOUT, until};
 use crate::relay::with_stable_primary;
-use crate::running::Running;
+use crate::running::{Running, try_ask};
 
 const REMOTE: &str = "192.0.2.1";
 const REMOTE_V6: &str = "2001:db8::1";
@@ -176,6 +176,8 @@ fn relay_and_sentinel_port_are_protected() {
         ];
         let node = Running::start_in(directory, &flags);
         node.until_logged("listens at");
+        // The Sentinel port resets connections until the node knows its primary.
+        until("the Sentinel port is open", || try_ask(sentinel, b"").ok().filter(|reply| !reply.is_empty()));
         assert_denied(sentinel);
     });
 }
