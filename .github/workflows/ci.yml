@@ -25,4 +25,4 @@ jobs:
         run: sudo apt-get purge --yes 'mysql-server*' 'mysql-client*' && sudo rm -rf /var/lib/mysql
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
-      - run: echo "::notice::Public items, flags and stored data were not compared with the releases."
+      - run: echo "::notice::The documented Rust API, flags and stored data were not compared with the releases."

@@ -21,7 +21,7 @@ spec:
       securityContext: {runAsUser: 65534, runAsGroup: 65534, fsGroup: 65534, fsGroupChangePolicy: OnRootMismatch}
       containers:
         - name: harness
-          image: YOUR-REGISTRY/harness:0.1.6   # built with the Dockerfile beside this file
+          image: YOUR-REGISTRY/harness:0.1.7   # built with the Dockerfile beside this file
           args: [sim, --nemesis=all, --seeds=0..1000000, --threads=1, --out=/results]
           env:
             - {name: HARNESS_PARTS, value: "64"}   # the same as completions

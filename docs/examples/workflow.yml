@@ -5,7 +5,7 @@ on:
   schedule:
     - cron: "17 3 * * *"
 env:
-  WHEEL: https://example.com/distributed_harness-0.1.6-py3-none-manylinux2014_x86_64.whl   # the wheel from .ci/package
+  WHEEL: https://example.com/distributed_harness-0.1.7-py3-none-manylinux2014_x86_64.whl   # the wheel from .ci/package
 jobs:
   part:
     strategy:
