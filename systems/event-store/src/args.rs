@@ -34,8 +34,7 @@ pub(crate) struct Flags {
     #[arg(long, default_value_t = DEFAULT_PORT)]
     port: u16,
 
-    /// Address to listen on. Without authentication or client certificates, anyone who can connect can read
-    /// and write
+    /// Address to listen on. Clients on other hosts need authentication or TLS, unless you pass --insecure
     #[arg(long, default_value = "127.0.0.1")]
     bind: IpAddr,
 
@@ -195,6 +194,8 @@ pub(crate) struct Plan {
     pub(crate) security: Security,
     /// An error if the peer port would let clients bypass authentication.
     pub(crate) peer_port: Result<(), OpenPeerPortError>,
+    /// True if clients on other hosts are rejected while authentication is off.
+    pub(crate) is_protected: bool,
     pub(crate) admin_setup: Option<AdminSetup>,
     pub(crate) data_dir: PathBuf,
     pub(crate) max_append_size: usize,
@@ -229,6 +230,11 @@ pub(crate) enum BadFlags {
     AdminPassword(#[from] CredentialsError),
     #[error("--admin-password-file: {0}")]
     PeerPort(#[from] OpenPeerPortError),
+    #[error(
+        "other hosts could read and change all data through the peer port {0}\n  hint: give all nodes the same \
+         --peer-password-file, use TLS, or pass --insecure if you trust the whole network"
+    )]
+    InsecurePeerPort(SocketAddr),
     #[error("--bug: {0}")]
     Bug(String),
 }
@@ -252,12 +258,18 @@ impl Flags {
         let mut cluster = self.cluster.cluster_of_any_scheme()?;
         cluster.is_new = self.initial_cluster_state == ClusterState::New;
         let peer_port = security.check_peer_port(cluster.listen);
+        let admin_setup = self.auth.admin_setup(peer_port.clone())?;
+        let is_protected = tls.is_none() && !self.tls.insecure;
+        if is_protected && peer_port.is_err() {
+            return Err(BadFlags::InsecurePeerPort(cluster.listen));
+        }
         Ok(Plan {
             clients,
             client_url,
             tls,
             security,
-            admin_setup: self.auth.admin_setup(peer_port.clone())?,
+            is_protected,
+            admin_setup,
             peer_port,
             data_dir: self.data_dir.clone().unwrap_or_else(folder),
             max_append_size: usize::try_from(self.max_append_size).unwrap_or(usize::MAX).min(MAX_APPEND_SIZE),

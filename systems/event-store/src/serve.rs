@@ -35,7 +35,7 @@ use wire::read_models::queries_server::QueriesServer;
 
 use crate::ahead::Ahead;
 use crate::args::Plan;
-use crate::auth::{Auth, LocalAccess};
+use crate::auth::{self, Auth, LocalAccess};
 use crate::backup;
 use crate::deadlines;
 use crate::extension::Extension;
@@ -123,6 +123,11 @@ fn warn_of_addresses(plan: &Plan, has_auth: bool) {
             warn_of_open_port(&format!("--port {}", plan.clients.port()), "remove --client-cert-auth=false");
         }
         Some(_) => {}
+        None if plan.is_protected => {
+            if is_exposed {
+                tracing::warn!(address = %plan.clients, "{}", auth::REMOTE_CLIENTS_REJECTED);
+            }
+        }
         None => [plan.clients, plan.cluster.listen].into_iter().for_each(node::warn_if_exposed),
     }
     if plan.clients.ip().is_unspecified() && plan.client_url.ends_with(&format!("//{}", plan.clients)) {
@@ -277,13 +282,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
     let ids = Ids::of(plan.cluster.members.token());
     let redirect = Redirect::new(handle.clone(), ids.clone(), plan.tls.clone());
     let streams = Service { writer: writer.clone(), reader: reader.clone(), redirect };
-    let auth = Auth::start(
-        handle.clone(),
-        streams.clone(),
-        access,
-        plan.peer_port.clone(),
-        plan.admin_setup.clone(),
-    );
+    let auth = Auth::start(handle.clone(), streams.clone(), access, plan);
     let groups = Arc::new(Groups::new(groups::Node {
         handle: handle.clone(),
         streams: streams.clone(),

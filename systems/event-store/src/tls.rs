@@ -41,9 +41,10 @@ pub(crate) struct TlsFlags {
     #[arg(requires = "certificate_file")]
     client_cert_auth: bool,
 
-    /// Run without TLS, which is the default without --certificate-file
+    /// Without TLS, let other hosts connect as peers without a password, and as clients while authentication is
+    /// off
     #[arg(long, conflicts_with = "certificate_file")]
-    insecure: bool,
+    pub(crate) insecure: bool,
 }
 
 impl TlsFlags {

@@ -1,50 +1,17 @@
 //! Tests of clients that aren't on loopback. Each test runs in its own network namespace, where the machine
 //! has additional addresses.
 
+use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::net::{SocketAddr, TcpStream};
-use std::process::Command;
-use std::{env, fs, thread};
 
 use crate::client::Client;
 use crate::cluster::Cluster;
+use crate::fixtures::namespace::{REMOTE, REMOTE_V6, at, in_namespace};
 use crate::fixtures::server::free_port;
 use crate::fixtures::wait::{TIMEOUT, until};
 use crate::relay::with_stable_primary;
 use crate::running::{Running, try_ask};
-
-const REMOTE: &str = "192.0.2.1";
-const REMOTE_V6: &str = "2001:db8::1";
-
-/// Runs the current test again in a new network namespace, and executes `test` only there.
-#[expect(clippy::print_stderr, reason = "a test that is skipped says why")]
-fn in_namespace(test: impl FnOnce()) {
-    const MARKER: &str = "IS_IN_TEST_NAMESPACE";
-    if env::var_os(MARKER).is_some() {
-        return test();
-    }
-    let script = format!(
-        "PATH=$PATH:/usr/sbin; ip link set lo up && ip address add {REMOTE}/32 dev lo && \
-         ip address add {REMOTE_V6}/128 dev lo nodad && exec \"$@\""
-    );
-    let unshare = || {
-        let mut command = Command::new("unshare");
-        command.args(["--user", "--map-root-user", "--net", "sh", "-c", &script, "sh"]).env(MARKER, "1");
-        command
-    };
-    if !unshare().arg("true").status().is_ok_and(|status| status.success()) {
-        return eprintln!("skipped: this user cannot create a network namespace with IPv6");
-    }
-    let name = thread::current().name().unwrap().to_owned();
-    let output = unshare().arg(env::current_exe().unwrap()).args(["--exact", &name]).output().unwrap();
-    let printed = String::from_utf8_lossy(&output.stdout);
-    assert!(printed.contains(" 1 passed;"), "{printed}");
-}
-
-/// Returns the same port at another address. A connection to that address also comes from it.
-fn at(host: &str, address: SocketAddr) -> SocketAddr {
-    SocketAddr::new(host.parse().unwrap(), address.port())
-}
 
 #[track_caller]
 fn assert_denied(address: SocketAddr) {

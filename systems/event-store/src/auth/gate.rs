@@ -32,6 +32,10 @@ use crate::errors::Error;
 /// The minimum time between two log messages about failed logins.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The error for a client on another host, if nothing protects the client port.
+pub(crate) const REMOTE_CLIENTS_REJECTED: &str = "clients on other hosts are rejected, because the server has \
+    neither authentication nor TLS; start it with --admin-password-file, --certificate-file or --insecure";
+
 /// The credentials of a request, and the address that they came from.
 struct Attempt {
     login: Login,
@@ -51,9 +55,12 @@ impl Auth {
         let connection = request.extensions().get::<TcpConnectInfo>();
         let address = connection.and_then(TcpConnectInfo::remote_addr).map(|address| address.ip());
         let is_page = matches!(*request.method(), Method::GET | Method::HEAD);
-        let caller = match self.identify(rule, header.as_ref(), address).await {
+        let identified = match self.identify(rule, header.as_ref(), address).await {
+            Err(_) if matches!(rule, Rule::Optional(_)) => Ok(Caller::Anonymous),
+            identified => identified,
+        };
+        let caller = match identified.and_then(|caller| self.check_address(rule, address).map(|()| caller)) {
             Ok(caller) => caller,
-            Err(_) if matches!(rule, Rule::Optional(_)) => Caller::Anonymous,
             Err(status) if is_page => return Err(http_error(&status, header.is_some())),
             Err(status) => return Err(status.into_http()),
         };
@@ -65,6 +72,18 @@ impl Auth {
             request.extensions_mut().insert(caller);
         }
         Ok(request)
+    }
+
+    /// Rejects a client on another host if it would need neither a login nor a certificate.
+    ///
+    /// `KurrentDB` doesn't start in that case. We check each request instead, because a new member learns only
+    /// from its cluster that authentication is on, and an admin can turn it off later.
+    fn check_address(&self, rule: Rule, address: Option<IpAddr>) -> Result<(), Status> {
+        let is_local = address.is_some_and(|address| address.to_canonical().is_loopback());
+        if self.is_protected && !is_local && rule != Rule::Public && !self.local.is_enabled() {
+            return Err(Status::permission_denied(REMOTE_CLIENTS_REJECTED));
+        }
+        Ok(())
     }
 
     /// Wraps `body` to authorize the caller again when the stream ends. If that check fails, the stream ends

@@ -31,9 +31,11 @@ use wire::etcdserverpb::auth_server::AuthServer;
 use wire::event_store::client::users::users_server::UsersServer;
 
 use self::gate::FailedLogins;
+pub(crate) use self::gate::REMOTE_CLIENTS_REJECTED;
 pub(crate) use self::login::{Login, Secret};
 pub(crate) use self::setup::AdminSetup;
 pub(crate) use self::switch::{DisableAuth, EnableAuth, GetAuthStatus};
+use crate::args::Plan;
 use crate::catch_up::CatchUp;
 use crate::errors::{Error, exception};
 use crate::streams::Service;
@@ -74,6 +76,8 @@ pub(crate) struct Auth {
     pub(crate) catch_up: CatchUp,
     /// An error if this node's peer port is unprotected, which would let clients bypass authentication.
     peer_port: Result<(), OpenPeerPortError>,
+    /// True if clients on other hosts are rejected while authentication is off.
+    is_protected: bool,
     hasher: PasswordHasher,
     failed_logins: FailedLogins,
     /// True until `--admin-password-file` has taken effect. Meanwhile, the node must not serve anonymous
@@ -87,20 +91,21 @@ pub(crate) fn caller<T>(request: &tonic::Request<T>) -> Caller {
 }
 
 impl Auth {
-    /// Creates the services. With a `setup`, this also starts enabling authentication in the background.
+    /// Creates the services. With `--admin-password-file`, this also starts enabling authentication in the background.
     pub(crate) fn start(
         handle: Handle<AuthStore>,
         streams: Service,
         local: LocalAccess,
-        peer_port: Result<(), OpenPeerPortError>,
-        setup: Option<AdminSetup>,
+        plan: &Plan,
     ) -> Arc<Auth> {
+        let setup = plan.admin_setup.clone();
         let auth = Arc::new(Auth {
             catch_up: CatchUp::new(handle.clone()),
             handle,
             streams,
             local,
-            peer_port,
+            peer_port: plan.peer_port.clone(),
+            is_protected: plan.is_protected,
             hasher: PasswordHasher::default(),
             failed_logins: FailedLogins::default(),
             is_setting_up: AtomicBool::new(setup.is_some()),

@@ -194,7 +194,8 @@ fn table(all: ListResponse) -> String {
     let head = ["PROJECTION", "VERSION", "POSITION", "BEHIND", "RECORDS"].map(str::to_owned);
     let mut lines = vec![row(head, "STATE")];
     for one in all.projections {
-        let behind = all.last_position.saturating_sub(one.position);
+        // A node that hasn't been upgraded only reports positions, whose difference includes any gaps.
+        let behind = one.behind.unwrap_or(all.last_position.saturating_sub(one.position));
         let failure = one
             .failure
             .as_ref()

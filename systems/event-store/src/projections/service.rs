@@ -227,6 +227,7 @@ impl projections_server::Projections for Service {
         let needed = if digests { 0 } else { u64::MAX };
         let Published { registry, folds, .. } =
             self.projections.latest(self.figures.position(), needed).await;
+        let view = self.view(false).await?;
         let progress = move |((name, version), shown): (Id, PublishedState)| {
             // Computing a digest needs the records, so use `whole`, even though it may be older than
             // `shown.fold`.
@@ -239,6 +240,7 @@ impl projections_server::Projections for Service {
             Progress {
                 version,
                 position: fold.position(),
+                behind: Some(view.event_count() - view.count_events_up_to(fold.position())),
                 records: records as u64,
                 failure: fold.failure().map(ToString::to_string),
                 definition: definitions.then(|| fold.definition().text().to_owned()),

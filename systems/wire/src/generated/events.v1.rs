@@ -145,6 +145,9 @@ pub struct Progress {
     /// Its definition, as a TOML document.
     #[prost(string, optional, tag = "12")]
     pub definition: ::core::option::Option<::prost::alloc::string::String>,
+    /// The number of events that it has yet to process.
+    #[prost(uint64, optional, tag = "13")]
+    pub behind: ::core::option::Option<u64>,
 }
 /// A moment in the past.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -49,6 +49,11 @@ impl System for EventStore {
             ("port".into(), client.port().to_string().into()),
         ];
         flags.extend(bundled::of_cluster(node, map, plan));
-        bundled::launch("event-store", flags, node, plan)
+        let mut launch = bundled::launch("event-store", flags, node, plan);
+        // In a private network, clients and peers connect from other addresses, and have no credentials.
+        if !client.ip().is_loopback() {
+            launch.arguments.push("--insecure".into());
+        }
+        launch
     }
 }

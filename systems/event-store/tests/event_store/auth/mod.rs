@@ -5,6 +5,7 @@
 
 mod accounts;
 mod methods;
+mod other_hosts;
 mod setup;
 mod streams;
 
