@@ -129,7 +129,7 @@ pub(crate) struct ClusterUpdates {
     /// The shards whose primary term on this node has ended, even if the node has become their primary again.
     pub(crate) moved: Vec<usize>,
     /// The clients that other nodes want to relay to this node.
-    pub(crate) links: Vec<(Stream<TcpStream>, relay::Header)>,
+    pub(crate) links: Vec<(Stream<TcpStream>, relay::Request)>,
 }
 
 impl Cluster {
@@ -432,8 +432,8 @@ impl Cluster {
                 Processed::End => self.incoming[place] = None,
                 // Hand the stream over as a client connection. This drops its permit, so that relayed clients
                 // don't count toward the limit on peer connections.
-                Processed::Link(header) => {
-                    updates.links.extend(self.incoming[place].take().map(|link| (link.stream, header)));
+                Processed::Link(request) => {
+                    updates.links.extend(self.incoming[place].take().map(|link| (link.stream, request)));
                 }
             }
             self.close_stale_streams(place);
@@ -551,7 +551,7 @@ impl Cluster {
                 Some(message) => message,
                 None => match incoming.next(&self.security) {
                     Ok(Some(Decoded::Message(message))) => message,
-                    Ok(Some(Decoded::Link(header))) => return Ok(Processed::Link(header)),
+                    Ok(Some(Decoded::Link(request))) => return Ok(Processed::Link(request)),
                     Ok(Some(Decoded::Hello(hello))) => {
                         let own = (self.node.id(), self.node.incarnation());
                         if hello.cluster != self.name || hello.to != own {
@@ -711,7 +711,7 @@ enum Processed {
     /// The stream has to be closed.
     End,
     /// The stream carries a relayed client, and must become a client connection.
-    Link(relay::Header),
+    Link(relay::Request),
 }
 
 fn new_node(id: NodeId, bugs: Bugs) -> Node {

@@ -119,9 +119,9 @@ impl Incoming {
             return Ok(None);
         }
         let frame: Bytes = self.bytes.split_to(4 + length).freeze().slice(4..);
-        if self.protocol == Some(Protocol::Relay) {
+        if let (Some(Protocol::Relay), Some(generation)) = (self.protocol, self.generation) {
             let header = relay::Header::decode(frame).map_err(|why| invalid(&why.to_string()))?;
-            return Ok(Some(Decoded::Link(header)));
+            return Ok(Some(Decoded::Link(relay::Request { header, generation })));
         }
         let decoded = if self.hello.is_none() {
             Hello::decode(&frame).map(Decoded::Hello)
@@ -138,5 +138,5 @@ pub(crate) enum Decoded {
     Hello(Hello),
     Message(Frame),
     /// The peer wants to relay a client over this stream. It sends nothing more until this node accepts.
-    Link(relay::Header),
+    Link(relay::Request),
 }

@@ -508,8 +508,8 @@ impl Server {
             self.check_routes(turns);
             self.update_sentinel();
         }
-        for (stream, header) in updates.links {
-            self.accept_link(stream, header);
+        for (stream, request) in updates.links {
+            self.accept_link(stream, request);
         }
         if self.tracking.is_on() {
             if is_doubtful {

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 use std::{process, thread};
 
@@ -62,19 +62,31 @@ pub(crate) fn force_exit(status: &ShutdownStatus, addresses: &BTreeMap<NodeId, A
 /// stop a script that restarts one node after another.
 ///
 /// Silence doesn't prove that a peer is down, because it may be paused, cut off or misconfigured. A peer counts
-/// as down only if its host refuses a connection, or if it announced its shutdown and has been unreachable since.
+/// as down only if both its peer port and its client port refuse a connection. While the whole cluster is
+/// stopping, it is enough that the peer has announced its shutdown and doesn't accept a connection.
 pub(crate) fn loses_data_of_running_cluster(
     status: &ShutdownStatus,
     addresses: &BTreeMap<NodeId, Address>,
 ) -> bool {
     let may_be_running = |peer: &OtherNode| {
-        let Some(address) = addresses.get(&peer.id) else { return !peer.has_announced_stop };
-        match TcpStream::connect_timeout(&address.socket, PROBE_TIMEOUT) {
-            Ok(_) => true,
-            Err(error) => error.kind() != ErrorKind::ConnectionRefused && !peer.has_announced_stop,
-        }
+        let is_expected_to_stop = peer.has_announced_stop && status.phase == ShutdownPhase::ClusterStopping;
+        let may_listen = |address: Option<SocketAddr>| match address
+            .map(|address| TcpStream::connect_timeout(&address, PROBE_TIMEOUT))
+        {
+            Some(Ok(_)) => true,
+            Some(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => false,
+            Some(Err(_)) | None => !is_expected_to_stop,
+        };
+        may_listen(addresses.get(&peer.id).map(|address| address.socket))
+            || may_listen(resolve(&peer.client_address))
     };
     !status.last_copies.is_empty() && status.others.iter().any(may_be_running)
+}
+
+/// Resolves an address that a node announces to clients, in which an IPv6 host has no brackets.
+fn resolve(address: &str) -> Option<SocketAddr> {
+    let (host, port) = address.rsplit_once(':')?;
+    (host, port.parse().ok()?).to_socket_addrs().ok()?.next()
 }
 
 /// Exits without freeing the data, which can take seconds.

@@ -108,6 +108,7 @@ pub async fn start_secured<M: Machine>(
         let _ = report.send((ticket, result));
     };
     let folder = config.folder.clone();
+    let is_new = !folder.join(wal::Identity::FILE).exists();
     let hardware = Hardware::new(config.sync_delay, config.fault_dir.as_deref())?;
     let (disk, figures): (Box<dyn Disk + Send>, DiskMetrics) = match config.disk {
         DiskKind::Real => {
@@ -132,7 +133,7 @@ pub async fn start_secured<M: Machine>(
     let replica = Replica::open(config.replica.clone(), machine, disk, clock.now(), &mut effects)?;
     let status = replica.status();
     tracing::info!(identity = %config.replica.identity, last = %status.last, term = %status.term, "opened");
-    transition::resume(security.transition.as_deref(), &config.folder);
+    transition::resume(security.transition.as_deref(), &config.folder, is_new);
 
     let stop = CancellationToken::new();
     let tasks = Tasks::new(stop.clone());

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use cache::map::Incarnation;
 use cache::reply;
 use mio::net::TcpStream;
+use node::Generation;
 use node::tls::Stream;
 
 use super::Route;
@@ -20,6 +21,14 @@ use crate::server::Server;
 const DENIED: &str =
     "DENIED the primary has no password, so it rejects clients on other hosts; give all nodes the same users";
 
+/// Another node's request to relay a client.
+#[derive(Debug)]
+pub(crate) struct Request {
+    pub(crate) header: Header,
+    /// The peer credentials that the relay has presented.
+    pub(crate) generation: Generation,
+}
+
 /// The source of a connection that another node relays to this node.
 #[derive(Debug)]
 pub(crate) struct Origin {
@@ -27,6 +36,8 @@ pub(crate) struct Origin {
     /// The client's address.
     pub(crate) address: SocketAddr,
     nonce: u64,
+    /// The peer credentials that the relay has presented.
+    pub(super) generation: Generation,
     /// The relay's copy of the message that clears the client's cache.
     invalidation: Vec<u8>,
 }
@@ -40,7 +51,11 @@ fn is_denied(header: &Header, client: SocketAddr, is_protected: bool) -> bool {
 impl Server {
     /// Accepts a relayed client connection if this node is the primary and the relaying node is responsive.
     /// Otherwise drops it, and the relay tries again.
-    pub(crate) fn accept_link(&mut self, mut stream: Stream<TcpStream>, header: Header) {
+    pub(crate) fn accept_link(
+        &mut self,
+        mut stream: Stream<TcpStream>,
+        Request { header, generation }: Request,
+    ) {
         let (Some(view), Ok(address)) = (&self.view, header.address.parse::<SocketAddr>()) else { return };
         let relay = Incarnation(header.relay);
         let term = view.term;
@@ -59,8 +74,13 @@ impl Server {
         }
         connection.is_untrusted = header.is_exposed && is_remote(address);
         connection.route = Route::Direct(term);
-        connection.origin =
-            Some(Box::new(Origin { relay, address, nonce: header.nonce, invalidation: Vec::new() }));
+        connection.origin = Some(Box::new(Origin {
+            relay,
+            address,
+            nonce: header.nonce,
+            generation,
+            invalidation: Vec::new(),
+        }));
         header.session.apply(connection, self.acl.users());
         reply::status(&mut connection.replies, "OK");
     }

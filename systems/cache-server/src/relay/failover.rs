@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use cache::map::Incarnation;
+use node::Generation;
 use raft::Index;
 
 use super::Route;
@@ -100,9 +101,9 @@ impl Server {
     /// Updates the view of an unsharded cluster, and ends the connections whose primary or relay is gone.
     /// Connections that must still send their remaining responses are added to `turns`.
     pub(crate) fn check_routes(&mut self, turns: &mut Vec<usize>) {
-        let view = match &self.engine {
+        let (view, has_transition) = match &self.engine {
             Engine::Cluster(cluster) if cluster.requires_unsharded || cluster.node.map().is_unsharded() => {
-                View::from_cluster(cluster)
+                (View::from_cluster(cluster), cluster.security.check_generation(Generation::Previous).is_ok())
             }
             _ => return,
         };
@@ -111,7 +112,9 @@ impl Server {
         }
         for place in 0..self.connections.len() {
             let Some(connection) = &mut self.connections[place] else { continue };
-            if view.is_abandoned(connection) {
+            let has_previous_credentials =
+                connection.origin.as_ref().is_some_and(|origin| origin.generation == Generation::Previous);
+            if view.is_abandoned(connection) || (has_previous_credentials && !has_transition) {
                 self.close(place);
             } else if view.has_lost_primary(connection) || view.could_lose_element(connection) {
                 if let Some(ticket) = connection.ticket() {

@@ -28,7 +28,7 @@ use cache::command::table::{self, Spec};
 use cache::reply;
 use raft::Index;
 
-pub(crate) use self::admission::Origin;
+pub(crate) use self::admission::{Origin, Request};
 pub(crate) use self::failover::View;
 use self::link::Handshake;
 pub(crate) use self::link::{LINKS, Link, serve};

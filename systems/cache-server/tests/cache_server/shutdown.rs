@@ -7,7 +7,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::cluster::Cluster;
-use crate::fixtures::server::{free_port, url};
+use crate::fixtures::server::{free_port, free_ports, url};
 use crate::fixtures::wait::until;
 use crate::running::{NOTIFY_SOCKET, Running};
 
@@ -73,6 +73,20 @@ fn dropping_the_last_copy_is_an_error_while_peers_are_paused() {
         }
         wait_for_code(node, 1);
     }
+}
+
+#[test]
+fn dropping_the_last_copy_is_an_error_while_peers_run_on_the_wrong_port() {
+    let mut cluster = Cluster::start_with(&[]);
+    let last = cluster.write_to_all("SET key 1\r\n");
+    let wrong_ports = free_ports(2);
+    for (other, port) in [(last + 1) % 3, (last + 2) % 3].into_iter().zip(&wrong_ports) {
+        cluster.nodes[other].process.kill().unwrap();
+        cluster.flags[other].push(format!("--listen-peer-urls={}", url(port)));
+        cluster.restart(other);
+    }
+    terminate(&cluster.nodes[last]);
+    wait_for_code(&mut cluster.nodes[last], 1);
 }
 
 #[test]

@@ -76,10 +76,12 @@ pub struct ShutdownStatus {
 }
 
 /// A peer that may outlive a node's shutdown.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct OtherNode {
     /// The peer's ID.
     pub id: NodeId,
+    /// The address that the peer announces to clients.
+    pub client_address: String,
     /// True if the peer's last known process has announced its own shutdown. It may have restarted since.
     pub has_announced_stop: bool,
 }
@@ -164,7 +166,13 @@ impl Policy {
         };
         let last_keys = last_copies.iter().map(|shard| node.keys_in(*shard)).sum();
         let others = peers(node).filter(|peer| !node.stops_together_with(*peer));
-        let others = others.map(|id| OtherNode { id, has_announced_stop: node.is_stopping(id) }).collect();
+        let others = others
+            .map(|id| OtherNode {
+                id,
+                client_address: map.nodes.get(&id).map_or_default(|known| known.address.clone()),
+                has_announced_stop: node.is_stopping(id),
+            })
+            .collect();
         Some(ShutdownStatus {
             phase,
             shards,

@@ -80,7 +80,7 @@ impl Auth {
     /// from its cluster that authentication is on, and an admin can turn it off later.
     fn check_address(&self, rule: Rule, address: Option<IpAddr>) -> Result<(), Status> {
         let is_local = address.is_some_and(|address| address.to_canonical().is_loopback());
-        if self.is_protected && !is_local && rule != Rule::Public && !self.local.is_enabled() {
+        if self.is_protected && !is_local && !matches!(rule, Rule::Public) && !self.local.is_enabled() {
             return Err(Status::permission_denied(REMOTE_CLIENTS_REJECTED));
         }
         Ok(())

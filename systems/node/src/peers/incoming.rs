@@ -330,7 +330,7 @@ fn require_credentials(shared: Arc<Shared>) -> impl Interceptor + Clone {
                 request.extensions_mut().insert(generation);
                 return Ok(request);
             }
-            Err(error) => Status::from(error),
+            Err(error) => shared.links.security().rejection(error),
         };
         shared.counters.refused_links.add(1);
         let host = request.remote_addr().map_or_default(|address| address.ip().to_string());

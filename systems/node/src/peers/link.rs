@@ -22,7 +22,7 @@ use super::questions;
 use super::queue::Queue;
 use crate::cluster_id::{Claim, Claims};
 use crate::config::{Config, Retry};
-use crate::security::{PeerCredentials, REJECTED, Security};
+use crate::security::{ADMITTED_HEADER, Generation, PeerCredentials, REJECTED, Security};
 use crate::tls::Route;
 
 /// How long a peer may take to accept a connection, or to answer a ping.
@@ -38,6 +38,8 @@ pub(super) const REMOVED: Code = Code::FailedPrecondition;
 pub(super) const FOREIGN: Code = Code::AlreadyExists;
 /// How often the round trip to a peer is measured.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a link that uses the previous credentials tries the current ones.
+const UPGRADE_INTERVAL: Duration = Duration::from_secs(5);
 /// The HTTP/2 flow-control window for outgoing peer connections, in bytes.
 const WINDOW: u32 = 4 << 20;
 
@@ -93,8 +95,12 @@ pub(crate) enum LinkState {
     New,
     /// The peer has accepted the link, and the connection is still open.
     Up(Connection),
-    /// The peer is running, and has rejected this node's credentials for this reason.
-    Rejected(String),
+    /// The peer is running, and has rejected this node's credentials.
+    Rejected {
+        reason: String,
+        /// True if the peer is known to have the right credentials, because its cluster has admitted it.
+        is_by_admitted_peer: bool,
+    },
     /// The connection has closed, or failed for another reason.
     Down,
 }
@@ -227,6 +233,9 @@ impl Link {
         let end = tokio::select! {
             end = self.hold(&connection, call) => end,
             never = self.measure_round_trips() => match never {},
+            () = self.until_current_credentials_work(route), if connection.credentials.generation == Generation::Previous => {
+                Err(Status::aborted("the peer now accepts the new credentials"))
+            }
         };
         let reason = end.as_ref().err().map_or("the peer closed it", Status::message);
         tracing::info!(from = %self.introduction.from, peer = %self.peer, reason, "link is down");
@@ -280,6 +289,23 @@ impl Link {
         }
     }
 
+    /// Waits until the peer accepts this node's current credentials. That needs no restart of the peer if an
+    /// operator replaces a wrong certificate, so the link wouldn't be dialled again otherwise.
+    async fn until_current_credentials_work(&self, route: &Route) {
+        let security = &self.introduction.security;
+        let ping = || async {
+            let credentials = security.current();
+            let channel = route.connect(&credentials, |endpoint| endpoint).await.ok()?;
+            questions::ask(channel, questions::PING, security.request(&credentials, Bytes::new())).await.ok()
+        };
+        loop {
+            tokio::time::sleep(UPGRADE_INTERVAL).await;
+            if let Ok(Some(_)) = tokio::time::timeout(UPGRADE_INTERVAL, ping()).await {
+                return;
+            }
+        }
+    }
+
     async fn measure_round_trips(&self) -> Infallible {
         loop {
             tokio::time::sleep(MEASURE_INTERVAL).await;
@@ -303,7 +329,10 @@ pub(crate) async fn keep(link: Arc<Link>, retry: Retry, removed: CancellationTok
         let begun = Instant::now();
         let ended = link.connect(route).await;
         *link.state() = match &ended {
-            Err(status) if status.code() == REJECTED => LinkState::Rejected(status.message().to_owned()),
+            Err(status) if status.code() == REJECTED => LinkState::Rejected {
+                reason: status.message().to_owned(),
+                is_by_admitted_peer: status.metadata().contains_key(ADMITTED_HEADER),
+            },
             _ => LinkState::Down,
         };
         if let Err(status) = &ended {

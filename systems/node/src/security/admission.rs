@@ -4,7 +4,8 @@
 //! way, so an operator can still start a stopped cluster one node at a time.
 //!
 //! * Before it serves clients, the node waits briefly for its peers' first responses. It fails to start if
-//!   more peers reject it than accept it.
+//!   most of its peers reject it, or if more admitted peers reject it than peers accept it. A lone node that is
+//!   starting too doesn't decide, because it may be the one with the wrong credentials.
 //! * If its peers were unreachable then, the node stops later when most of them keep rejecting it.
 //! * A node that has worked with a leader never stops for this reason. Otherwise, misconfigured nodes could
 //!   take down the correct ones.
@@ -78,6 +79,8 @@ struct Responses {
     pending: usize,
     accepted: Vec<NodeId>,
     rejected: Vec<RejectedError>,
+    /// The number of rejections from peers that the cluster has admitted.
+    rejected_by_admitted: usize,
 }
 
 impl Responses {
@@ -88,7 +91,8 @@ impl Responses {
             match state {
                 LinkState::New => responses.pending += 1,
                 LinkState::Up(_) => responses.accepted.push(node),
-                LinkState::Rejected(reason) => {
+                LinkState::Rejected { reason, is_by_admitted_peer } => {
+                    responses.rejected_by_admitted += usize::from(is_by_admitted_peer);
                     let peer = display_name(&shared.latest_members(), node);
                     responses.rejected.push(RejectedError { peer, reason });
                 }
@@ -102,9 +106,13 @@ impl Responses {
     fn has_majority(&self) -> bool {
         2 * self.accepted.len() >= self.peers
     }
+
+    fn is_rejected_by_most(&self) -> bool {
+        2 * self.rejected.len() > self.peers
+    }
 }
 
-/// Waits for the peers' first responses, and fails if more of them reject this node than accept it.
+/// Waits for the peers' first responses, and fails if they show that the cluster rejects this node.
 pub(crate) async fn check_first_responses(
     shared: &Shared,
     admission: &Admission,
@@ -117,7 +125,8 @@ pub(crate) async fn check_first_responses(
             return Ok(());
         }
         if responses.pending == 0 || Instant::now() >= deadline {
-            let is_rejected = responses.rejected.len() > responses.accepted.len();
+            let is_rejected =
+                responses.is_rejected_by_most() || responses.rejected_by_admitted > responses.accepted.len();
             return if is_rejected { Err(responses.rejected.swap_remove(0)) } else { Ok(()) };
         }
         sleep(FIRST_POLL_INTERVAL).await;
@@ -140,7 +149,7 @@ pub(crate) async fn watch(
         has_led |= leader == Some(own);
         if responses.has_majority() || leader.is_some_and(|leader| responses.accepted.contains(&leader)) {
             admission.is_admitted.store(true, Ordering::Relaxed);
-        } else if has_led || 2 * responses.rejected.len() <= responses.peers {
+        } else if has_led || !responses.is_rejected_by_most() {
             last_chance = Instant::now();
         } else if last_chance.elapsed() >= REJECTION_TIMEOUT {
             return Err(responses.rejected.swap_remove(0));

@@ -14,6 +14,8 @@ use crate::tls::{Route, Tls};
 pub(super) const PASSWORD_HEADER: &str = "peer-password-bin";
 /// The gRPC header with which a starting node declares that its clients need no login.
 const NO_USERS_HEADER: &str = "starting-without-users";
+/// The gRPC header with which a rejecting node declares that its cluster has admitted it.
+pub(crate) const ADMITTED_HEADER: &str = "is-admitted";
 /// The status code for a [`CallerError`] or a TLS rejection. The peer port must not use it for other errors.
 pub(crate) const REJECTED: Code = Code::Unauthenticated;
 /// The timeout of the probe that explains a failed connection.
@@ -115,6 +117,15 @@ impl Security {
         Ok(generation)
     }
 
+    /// Returns the response to a request that `admit_request` has rejected.
+    pub(crate) fn rejection(&self, error: CallerError) -> Status {
+        let mut status = Status::from(error);
+        if !self.admission.is_starting() {
+            status.metadata_mut().insert(ADMITTED_HEADER, MetadataValue::from_static("1"));
+        }
+        status
+    }
+
     /// Wraps `message` in a gRPC request to a peer.
     pub(crate) fn request<T>(&self, credentials: &PeerCredentials, message: T) -> Request<T> {
         let mut request = Request::new(message);
@@ -182,5 +193,5 @@ fn describe_both(current: &Status, previous: Status) -> Status {
         return previous;
     }
     let message = format!("{}; with the previous credentials: {}", current.message(), previous.message());
-    Status::new(REJECTED, message)
+    Status::with_metadata(REJECTED, message, previous.metadata().clone())
 }

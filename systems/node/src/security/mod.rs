@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 pub use self::admission::{Admission, RejectedError};
-pub(crate) use self::calls::REJECTED;
+pub(crate) use self::calls::{ADMITTED_HEADER, REJECTED};
 pub use self::calls::{CallerError, Generation, PeerCredentials};
 pub use self::flags::{TransitionFlags, TransitionFlagsError};
 pub use self::password::Password;

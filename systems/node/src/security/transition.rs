@@ -55,8 +55,14 @@ impl Transition {
         (!self.has_ended.load(Ordering::Relaxed)).then_some(&self.previous)
     }
 
-    fn end(&self, directory: &Path) -> io::Result<()> {
+    fn end(&self, directory: &Path) {
         self.has_ended.store(true, Ordering::Relaxed);
+        if let Err(error) = self.record_end(directory) {
+            tracing::warn!(%error, "cannot record the end of the credential transition; remove its flags");
+        }
+    }
+
+    fn record_end(&self, directory: &Path) -> io::Result<()> {
         // Keep the file private, because it allows testing guesses at the password.
         let mut options = OpenOptions::new();
         let mut file =
@@ -68,7 +74,14 @@ impl Transition {
 
 /// Ends `transition` if this node finished it before its restart. Otherwise deletes the record of any earlier
 /// transition, which the operator may want to repeat one day.
-pub(crate) fn resume(transition: Option<&Transition>, directory: &Path) {
+///
+/// A node that `is_new` has no transition either. Members aren't added during a transition, so its flags must
+/// be left over from an earlier one.
+pub(crate) fn resume(transition: Option<&Transition>, directory: &Path, is_new: bool) {
+    if is_new && let Some(transition) = transition {
+        tracing::info!("this node is new, so the flags for a credential transition have no effect");
+        return transition.end(directory);
+    }
     let path = directory.join(FILE);
     let Ok(saved) = fs::read(&path) else { return };
     match transition {
@@ -101,9 +114,7 @@ pub(crate) async fn finish<M: Machine>(
             if let Outcome::Members(members) = handle.members().await
                 && pending(&members).is_empty()
             {
-                if let Err(error) = transition.end(&directory) {
-                    tracing::warn!(%error, "cannot record the end of the credential transition; remove its flags");
-                }
+                transition.end(&directory);
                 tracing::info!(
                     "the credential transition has finished: the previous credentials are now rejected"
                 );

@@ -186,6 +186,40 @@ class RaftNode(Transitions):
         self.start(third, FIRST)
         first.wait_for("does not speak TLS")
 
+    def test_wrong_node_that_starts_first_does_not_stop_the_others(self) -> None:
+        self.start_cluster(FIRST)
+        wrong, second, third = self.nodes
+        for node in self.nodes:
+            node.kill()
+        self.start(wrong, SECOND)
+        wrong.wait_for("ready")
+        self.start(second, FIRST)
+        second.wait_for("ready")
+        self.start(third, FIRST)
+        self.assert_rejected(wrong, "different passwords")
+        settled(f"{self.etcdctl(second)} put key-1 value")
+
+    def test_transition_finishes_once_a_wrong_certificate_is_replaced(self) -> None:
+        self.start_cluster(NONE)
+        servers.authority("other")
+        servers.issue("late", issuer="other")
+        for node in self.nodes:
+            peer = "late" if node is self.nodes[0] else "node"
+            certificate = f"--peer-cert-file {peer}.crt --peer-key-file {peer}.key"
+            self.restart(node, ONLY_TLS, f"--transition-from no-tls {certificate}")
+            self.wait_until_joined(node)
+        self.assertEqual(self.nodes[0].lines(FINISHED), [])
+        servers.issue("late")
+        for node in self.nodes:
+            node.wait_for(FINISHED)
+
+    def test_new_node_ignores_a_leftover_flag(self) -> None:
+        new, open_node, _ = self.nodes
+        self.start(new, FIRST, "--transition-from no-password")
+        new.wait_for("ready")
+        self.start(open_node, NONE)
+        new.wait_for("different passwords")
+
     def test_serving_node_outlasts_peers_that_reject_it(self) -> None:
         self.start_cluster(FIRST)
         serving, *others = self.nodes
