@@ -19,6 +19,7 @@ use node::tls::{BadTls, Tls};
 use node::{Password, Security};
 
 use crate::protected_mode::is_remote;
+use crate::strategy::Demands;
 use crate::tls::TlsFlags;
 use crate::{acl, admin};
 
@@ -27,6 +28,9 @@ pub(crate) const DEFAULT_PORT: u16 = 6379;
 /// The default name under which Sentinel clients look up the primary. Redis's example configuration and many
 /// clients use it.
 pub(crate) const DEFAULT_SENTINEL_NAME: &str = "mymaster";
+
+/// The maximum replication lag in async mode, unless `--async-window` sets it.
+const DEFAULT_WINDOW: Duration = Duration::from_millis(100);
 
 /// An in-memory cache that speaks the Redis protocol.
 ///
@@ -139,15 +143,15 @@ pub(crate) struct Flags {
 
     /// Replication mode: sync acknowledges a write once all copies have it; async acknowledges it immediately
     /// while the replicas lag by less than --async-window, so a failover can lose recent writes. The mode is
-    /// fixed when the cluster first starts, and is async only if all nodes request it; a node with a
-    /// different setting follows the cluster and logs a warning
-    #[arg(long, value_name = "MODE", default_value = "sync", requires = "initial_cluster")]
-    replication: Replication,
+    /// fixed when the cluster first starts, and is async only if all nodes request it [default: the cluster's
+    /// mode; sync for a new cluster]
+    #[arg(long, value_name = "MODE", requires = "initial_cluster")]
+    replication: Option<Replication>,
 
-    /// Maximum replication lag with --replication async, in milliseconds, up to 250. If nodes disagree, the
-    /// smallest value is used
-    #[arg(long, value_name = "MS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=250), requires = "initial_cluster")]
-    async_window: u64,
+    /// Maximum replication lag with --replication async, in milliseconds, up to 250. A new cluster uses the
+    /// smallest value of its nodes [default: 100]
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=250), requires = "initial_cluster")]
+    async_window: Option<u64>,
 
     /// Directory for cluster metadata (which node holds which shard). Cached data is never written to disk
     /// [default: NAME.cache]
@@ -336,6 +340,7 @@ pub(crate) struct ClusterPlan {
     pub(crate) unsharded: bool,
     /// The maximum replication lag (`--async-window`), or `None` for synchronous replication.
     pub(crate) window: Option<Duration>,
+    pub(crate) demands: Demands,
     pub(crate) bugs: Bugs,
     pub(crate) security: Security,
     /// The peer password, hashed like an ACL password so that it can be compared with the users' passwords.
@@ -444,8 +449,14 @@ impl Flags {
             return Err(BadFlags::UnshardedRing);
         }
         let traits = Traits { weight: self.weight, zone: self.zone.clone() };
-        let window = Duration::from_millis(self.async_window);
-        let window = (self.replication == Replication::Async).then_some(window);
+        let given_window = self.async_window.map(Duration::from_millis);
+        let window =
+            (self.replication == Some(Replication::Async)).then(|| given_window.unwrap_or(DEFAULT_WINDOW));
+        let demands = Demands {
+            is_sharded: self.unsharded == Some(false),
+            is_sync: self.replication == Some(Replication::Sync),
+            max_window: given_window,
+        };
         let bugs = bugs(&self.bug)?;
         let announced = (self.cluster_announce_ip.clone(), self.cluster_announce_port);
         let mut security = ports.node;
@@ -463,6 +474,7 @@ impl Flags {
             strategy: self.placement,
             unsharded,
             window,
+            demands,
             bugs,
             security,
             peer_password: peer_password.map(acl::Password::new),

@@ -34,7 +34,7 @@ use crate::pubsub::Publication;
 use crate::relay;
 use crate::shutdown::{self, ProgressLog};
 use crate::status::{self, Observer};
-use crate::strategy::{self, PlacementError};
+use crate::strategy::{self, Demands, PlacementError};
 use crate::topology::first_slot;
 
 /// The first `mio` token for outgoing replication streams. The tokens for incoming streams start at
@@ -85,6 +85,7 @@ pub(crate) struct Cluster {
     timers: Timers,
     /// The `--async-window` that this node requested, or `None` for synchronous replication.
     window: Option<Duration>,
+    demands: Demands,
     /// The shard placement strategy from `--placement`, if given.
     strategy: Option<Strategy>,
     /// True if the flags require an unsharded cluster.
@@ -111,7 +112,7 @@ pub(crate) enum Stop {
     /// The node's copies of the data can no longer be trusted.
     #[error("{0}")]
     Fault(#[from] Fault),
-    /// `--placement` or `--unsharded` contradicts the existing cluster.
+    /// A flag such as `--placement` contradicts the existing cluster.
     #[error("{0}")]
     Placement(#[from] PlacementError),
     /// The Raft thread has stopped. Holds the error message and the process's exit code.
@@ -177,6 +178,7 @@ impl Cluster {
             early,
             timers: Timers::default(),
             window: plan.window,
+            demands: plan.demands,
             strategy: plan.strategy,
             requires_unsharded: plan.unsharded,
             members,
@@ -466,6 +468,7 @@ impl Cluster {
 
     fn learn(&mut self, map: &Arc<Map>) -> Result<(), Stop> {
         strategy::check(self.strategy, self.requires_unsharded, map)?;
+        self.demands.check(map)?;
         // Log map changes only after registering. Before that, the process is replaying old entries from its
         // Raft log.
         if self.node.is_registered() {

@@ -12,7 +12,7 @@ use replica::Outcome;
 /// The delay between attempts to set a new cluster's mode through Raft.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The error for a `--placement` or `--unsharded` flag that conflicts with the existing cluster.
+/// The error for a flag that conflicts with the existing cluster.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PlacementError {
     #[error(
@@ -27,6 +27,39 @@ pub(crate) enum PlacementError {
          --unsharded and --sentinel"
     )]
     Sharded,
+    #[error("--unsharded no: this cluster is unsharded, which can't be changed\n  hint: remove the flag")]
+    Unsharded,
+    #[error(
+        "this cluster replicates asynchronously with a window of {} ms, which can't be changed\n  hint: start this \
+         node without --replication and --async-window, or create a new cluster",
+        .0.as_millis()
+    )]
+    Async(Duration),
+}
+
+/// The guarantees that explicit flags ask for, and that an existing cluster may lack.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Demands {
+    pub(crate) is_sharded: bool,
+    pub(crate) is_sync: bool,
+    pub(crate) max_window: Option<Duration>,
+}
+
+impl Demands {
+    /// Checks the flags against the map. A cluster that loses fewer writes than they allow is fine.
+    pub(crate) fn check(self, map: &Map) -> Result<(), PlacementError> {
+        if self.is_sharded && map.is_unsharded() {
+            return Err(PlacementError::Unsharded);
+        }
+        match map.async_mode.window {
+            Some(window)
+                if map.is_founded() && (self.is_sync || self.max_window.is_some_and(|max| max < window)) =>
+            {
+                Err(PlacementError::Async(window))
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 /// Checks `--placement` and `--unsharded` against the map.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::cluster::Cluster;
 use crate::fixtures::wait::until;
+use crate::running::exit_log;
 
 #[test]
 fn replication_mode_is_fixed_at_first_start() {
@@ -52,4 +53,17 @@ fn wait_returns_when_replicas_have_everything() {
         cluster.ask(b"SET key 1\r\nAPPEND key 2\r\nWAIT 2 0\r\nGET key\r\n"),
         "+OK\r\n:2\r\n:2\r\n$2\r\n12\r\n"
     );
+}
+
+#[test]
+fn node_that_asks_for_more_safety_than_its_cluster_has_exits() {
+    let mut cluster = Cluster::start_with(&["--replication=async", "--async-window=250"]);
+    cluster.nodes[0].process.kill().unwrap();
+    for (flag, stricter) in
+        [("--replication=async", "--replication=sync"), ("--async-window=250", "--async-window=5")]
+    {
+        let flags: Vec<String> = cluster.flags[0].iter().map(|given| given.replace(flag, stricter)).collect();
+        let log = exit_log(&flags);
+        assert!(log.contains("replicates asynchronously with a window of 250 ms"), "{log}");
+    }
 }

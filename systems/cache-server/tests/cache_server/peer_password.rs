@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use nemesis_net::Port;
 use tempfile::TempDir;
 
-use crate::fixtures::server::{initial_cluster, launch, spawn};
+use crate::fixtures::server::initial_cluster;
 use crate::fixtures::wait::until;
-use crate::running::Running;
+use crate::running::{Running, exit_log};
 
 const PASSWORD: &str = "sesame";
 const WRONG: &str = "sesame-2";
@@ -139,19 +139,6 @@ fn node_without_users_cannot_join_nodes_with_users() {
         let log = exit_log(&without_users(node));
         assert!(log.contains("the starting node has no users"), "{log}");
     }
-}
-
-/// Starts a node that must exit with code 254, and returns its log.
-fn exit_log(flags: &[String]) -> String {
-    let port = Port::reserve().unwrap();
-    let directory = tempfile::tempdir().unwrap();
-    let port_flag = format!("--port={}", port.address().port());
-    let arguments: Vec<&str> = flags.iter().chain([&port_flag]).map(String::as_str).collect();
-    let mut process = spawn(launch(env!("CARGO_BIN_EXE_cache-server"), &arguments, directory.path()));
-    let status = until("the node exits", || process.ended().unwrap());
-    let log = fs::read_to_string(directory.path().join("stderr")).unwrap();
-    assert_eq!(status.code(), Some(254), "{log}");
-    log
 }
 
 #[test]

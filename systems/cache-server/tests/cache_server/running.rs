@@ -6,7 +6,7 @@ use std::path::Path;
 
 use nemesis_net::Launch;
 
-use crate::fixtures::server::{Program, Server, launch};
+use crate::fixtures::server::{Program, Server, free_port, launch, spawn};
 use crate::fixtures::wait::{TIMEOUT, until};
 
 /// The file name of a fake systemd socket. If it exists in a node's directory, the node sends its readiness
@@ -58,4 +58,17 @@ pub(crate) fn try_ask(address: SocketAddr, bytes: &[u8]) -> io::Result<String> {
     let mut replies = String::new();
     stream.read_to_string(&mut replies)?;
     Ok(replies)
+}
+
+/// Starts a node that must exit with code 254, and returns its log.
+pub(crate) fn exit_log(flags: &[String]) -> String {
+    let port = free_port();
+    let directory = tempfile::tempdir().unwrap();
+    let port_flag = format!("--port={}", port.address().port());
+    let arguments: Vec<&str> = flags.iter().chain([&port_flag]).map(String::as_str).collect();
+    let mut process = spawn(launch(env!("CARGO_BIN_EXE_cache-server"), &arguments, directory.path()));
+    let status = until("the node exits", || process.ended().unwrap());
+    let log = std::fs::read_to_string(directory.path().join("stderr")).unwrap();
+    assert_eq!(status.code(), Some(254), "{log}");
+    log
 }
