@@ -4,6 +4,7 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::net::{SocketAddr, TcpStream};
+use std::process::Command;
 
 use crate::client::Client;
 use crate::cluster::Cluster;
