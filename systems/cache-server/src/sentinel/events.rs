@@ -51,8 +51,8 @@ impl Announced {
     }
 
     /// Records the primary's address. Returns `+switch-master` if it has changed.
-    pub(super) fn switch_to(&mut self, name: &str, new: String) -> Option<Event> {
-        let old = self.primary.replace(new.clone())?;
+    pub(super) fn switch_to(&mut self, name: &str, new: &str) -> Option<Event> {
+        let old = self.primary.replace(new.to_owned())?;
         if old == new {
             return None;
         }

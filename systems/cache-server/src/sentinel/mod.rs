@@ -69,12 +69,12 @@ impl Server {
 
         let mut events = Vec::new();
         if let Some(primary) = view::primary(cluster) {
-            events.extend(announced.switch_to(name, view::address(cluster, primary)));
+            events.extend(announced.switch_to(name, &view::address(cluster, primary)));
         }
         match *down_since {
             None => events.extend(announced.set_up(name, view::instances(cluster))),
             Some(since) if now.saturating_sub(since) > GRACE_PERIOD => {
-                events.extend(announced.set_down(name))
+                events.extend(announced.set_down(name));
             }
             Some(_) => {}
         }

@@ -74,6 +74,6 @@ fn timeout_spares_blocked_and_subscribed_clients() {
 #[test]
 fn timeout_treats_relayed_clients_like_direct_clients() {
     with_stable_primary(&Cluster::start_unsharded(&[]), |primary, replica| {
-        check_timeout(&[replica, primary])
+        check_timeout(&[replica, primary]);
     });
 }

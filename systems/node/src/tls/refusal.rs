@@ -22,13 +22,11 @@ impl Route {
     /// Probes the peer with a new connection. Returns an explanation if the peer is running but its TLS setup
     /// is incompatible with this node's.
     pub(crate) async fn refusal(&self, tls: Option<&Tls>) -> Option<String> {
-        match tls {
-            Some(tls) => self.refusal_of(tls).await,
-            None => {
-                let [first, ..] = self.greet_in_plaintext().await.ok()?;
-                (first == ALERT).then(|| "it requires TLS, which this node doesn't use".to_owned())
-            }
+        if let Some(tls) = tls {
+            return self.refusal_of(tls).await;
         }
+        let [first, ..] = self.greet_in_plaintext().await.ok()?;
+        (first == ALERT).then(|| "it requires TLS, which this node doesn't use".to_owned())
     }
 
     async fn refusal_of(&self, tls: &Tls) -> Option<String> {

@@ -39,10 +39,12 @@ fn peer_port_is_open_if_it_accepts_the_certificates_of_clients() {
         settings
     };
     let check = |peers: &Settings, clients: &Settings, password: Password| {
-        let mut security = Security::default();
-        security.peers = Some(Tls::load(peers.clone()).unwrap());
-        security.clients = Some(Tls::load(clients.clone()).unwrap());
-        security.password = password;
+        let security = Security {
+            peers: Some(Tls::load(peers.clone()).unwrap()),
+            clients: Some(Tls::load(clients.clone()).unwrap()),
+            password,
+            ..Security::default()
+        };
         security.check_peer_port("0.0.0.0:1".parse().unwrap())
     };
     let clients = trusting("clients.crt", &[CLIENT_CA]);
