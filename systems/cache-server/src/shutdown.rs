@@ -58,11 +58,11 @@ pub(crate) fn force_exit(status: &ShutdownStatus, addresses: &BTreeMap<NodeId, A
     exit(0)
 }
 
-/// True if exiting drops the last copy of a shard while another node may keep running. The exit code must then
-/// stop a script that restarts one node after another.
+/// True if exiting drops the last copy of a shard while another node may keep running. The exit code must
+/// then stop a script that restarts one node after another.
 ///
-/// Silence doesn't prove that a peer is down, because it may be paused, cut off or misconfigured. A peer counts
-/// as down only if both its peer port and its client port refuse a connection. While the whole cluster is
+/// Silence doesn't prove that a peer is down, because it may be paused, cut off or misconfigured. A peer
+/// counts as down only if both its peer port and its client port are closed. While the whole cluster is
 /// stopping, it is enough that the peer has announced its shutdown and doesn't accept a connection.
 pub(crate) fn loses_data_of_running_cluster(
     status: &ShutdownStatus,

@@ -41,8 +41,8 @@ pub(crate) struct TlsFlags {
     #[arg(requires = "certificate_file")]
     client_cert_auth: bool,
 
-    /// Without TLS, let other hosts connect as peers without a password, and as clients while authentication is
-    /// off
+    /// Without TLS, let other hosts connect as peers without a password, and as clients while authentication
+    /// is off
     #[arg(long, conflicts_with = "certificate_file")]
     pub(crate) insecure: bool,
 }

@@ -13,8 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::command::{Command, DeleteRange, Keys, Put, Query, Range, Step, Txn};
 use crate::reply::Refusal;
 
-/// The default limit on the conditions in a transaction, and on the steps in each branch. A nested transaction only
-/// gets the part of the limit that its parents haven't used, which also bounds the nesting depth.
+/// The default limit on the conditions in a transaction, and on the steps in each branch. A nested
+/// transaction only gets the part of the limit that its parents haven't used, which also bounds the nesting
+/// depth.
 pub const MAX_OPS: usize = 128;
 
 /// Checks that a command is well formed. `max_ops` limits transactions, as described for [`MAX_OPS`].

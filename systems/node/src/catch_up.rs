@@ -5,8 +5,8 @@
 //! that state until the node has applied everything that was committed when it started.
 //!
 //! A linearizable read proves exactly that, so the event loop reads the membership until one read succeeds.
-//! It doesn't wait for one read to fail before it starts the next, because a lost message would then delay the
-//! server for a whole request timeout.
+//! It doesn't wait for one read to fail before it starts the next, because a lost message would then delay
+//! the server for a whole request timeout.
 
 use std::time::Duration;
 

@@ -1,12 +1,13 @@
 //! Records whether a cluster has a default storage quota.
 //!
-//! Releases up to 0.1.6 had no default quota. Their clusters may hold any amount of data, so they must not get
-//! a quota through an upgrade. Only the clusters that a later release has created get one.
+//! Releases up to 0.1.6 had no default quota. Their clusters may hold any amount of data, so they must not
+//! get a quota through an upgrade. Only the clusters that a later release has created get one.
 //!
 //! In every release, the members describe themselves as soon as the cluster has a leader, which changes the
 //! membership. A node that reads the initial membership linearizably therefore knows that its cluster is new.
-//! It sets a flag in its description, and every other member copies the flag (see `publish.rs`). The flag thus
-//! survives snapshots and the replacement of members. Older releases ignore it, so it needs no feature level.
+//! It sets a flag in its description, and every other member copies the flag (see `publish.rs`). The flag
+//! thus survives snapshots and the replacement of members. Older releases ignore it, so it needs no feature
+//! level.
 
 use bytes::Bytes;
 use raft::Membership;

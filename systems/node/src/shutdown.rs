@@ -31,8 +31,8 @@ pub const NO_ROOM: u8 = 4;
 
 impl End {
     /// The exit code of a server that ends for this reason: 0 for stopped or removed from the cluster, 4 for
-    /// a full disk, 3 for any other halt, such as for damaged data or a failed disk, 254 for wrong credentials,
-    /// and 1 for anything else.
+    /// a full disk, 3 for any other halt, such as for damaged data or a failed disk, 254 for wrong
+    /// credentials, and 1 for anything else.
     pub fn exit_code(&self) -> u8 {
         match self {
             End::Stopped | End::Halted(Halt::Removed) => 0,

@@ -25,10 +25,10 @@ pub(crate) const MIN_HEARTBEATS: u64 = 5;
 
 /// One node of a replicated key-value store with the etcd v3 API.
 ///
-/// The flags are a subset of etcd's, plus a few extra ones. As in etcd, each flag has an environment variable,
-/// such as `ETCD_NAME` for --name. etcd's other flags for tuning and logging are accepted with a warning.
-/// Without flags, the node runs as a single-node cluster, listens on etcd's default ports, and stores its data
-/// in ./default.raft.
+/// The flags are a subset of etcd's, plus a few extra ones. As in etcd, each flag has an environment
+/// variable, such as `ETCD_NAME` for --name. etcd's other flags for tuning and logging are accepted with a
+/// warning. Without flags, the node runs as a single-node cluster, listens on etcd's default ports, and
+/// stores its data in ./default.raft.
 #[derive(Parser, Clone, Debug)]
 #[command(name = "raft-node", version, after_help = AFTER_HELP, max_term_width = 110, args_override_self = true)]
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]

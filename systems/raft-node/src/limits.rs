@@ -15,8 +15,8 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// The maximum size of an incoming message. As in etcd, it is 512 KiB above the command limit, so that most
-    /// oversized requests get etcd's error instead of the gRPC library's.
+    /// The maximum size of an incoming message. As in etcd, it is 512 KiB above the command limit, so that
+    /// most oversized requests get etcd's error instead of the gRPC library's.
     pub(crate) fn message_bytes(self) -> usize {
         self.request_bytes + 512 * 1024
     }

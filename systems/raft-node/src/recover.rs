@@ -47,8 +47,8 @@ pub struct Recover {
     #[arg(long, value_name = "URL,…", value_delimiter = ',', default_value = "http://127.0.0.1:2380")]
     pub initial_advertise_peer_urls: Vec<String>,
 
-    /// Skip this many revisions and compact the history, because clients may have seen later revisions; with 0,
-    /// the history is kept, but watchers can miss writes and fencing tokens can repeat
+    /// Skip this many revisions and compact the history, because clients may have seen later revisions; with
+    /// 0, the history is kept, but watchers can miss writes and fencing tokens can repeat
     #[arg(long, value_name = "COUNT", default_value_t = 1_000_000_000)]
     #[arg(value_parser = clap::value_parser!(u64).range(..=1 << 60))]
     pub bump_revision: u64,

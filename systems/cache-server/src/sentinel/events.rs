@@ -3,7 +3,8 @@
 //! `+switch-master` isn't enough, because node-redis only listens for other events, and then looks up the
 //! primary. As in Redis, a switch is therefore followed by `+slave` for each replica.
 //!
-//! There is no `+odown` or `+slave-reconf-done`, because nodes don't vote on failures or reconfigure replicas.
+//! There is no `+odown` or `+slave-reconf-done`, because nodes don't vote on failures or reconfigure
+//! replicas.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -71,7 +72,8 @@ impl Announced {
         (was != Health::Down).then(|| ("+sdown", format!("master {name} {primary}")))
     }
 
-    /// Records that the primary is up, and the state of the other instances. Returns an event for each change.
+    /// Records that the primary is up, and the state of the other instances. Returns an event for each
+    /// change.
     pub(super) fn set_up(&mut self, name: &str, instances: BTreeMap<Instance, bool>) -> Vec<Event> {
         let mut events = Vec::new();
         let Some(primary) = &self.primary else { return events };

@@ -76,8 +76,8 @@ impl Auth {
 
     /// Rejects a client on another host if it would need neither a login nor a certificate.
     ///
-    /// `KurrentDB` doesn't start in that case. We check each request instead, because a new member learns only
-    /// from its cluster that authentication is on, and an admin can turn it off later.
+    /// `KurrentDB` doesn't start in that case. We check each request instead, because a new member learns
+    /// only from its cluster that authentication is on, and an admin can turn it off later.
     fn check_address(&self, rule: Rule, address: Option<IpAddr>) -> Result<(), Status> {
         let is_local = address.is_some_and(|address| address.to_canonical().is_loopback());
         if self.is_protected && !is_local && !matches!(rule, Rule::Public) && !self.local.is_enabled() {

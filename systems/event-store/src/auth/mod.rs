@@ -91,7 +91,8 @@ pub(crate) fn caller<T>(request: &tonic::Request<T>) -> Caller {
 }
 
 impl Auth {
-    /// Creates the services. With `--admin-password-file`, this also starts enabling authentication in the background.
+    /// Creates the services. With `--admin-password-file`, this also starts enabling authentication in the
+    /// background.
     pub(crate) fn start(
         handle: Handle<AuthStore>,
         streams: Service,

@@ -67,7 +67,8 @@ impl Process {
         for variable in UNSET {
             command.env_remove(variable);
         }
-        // `raft-node` reads its flags from these variables, which could give all nodes the same name or address.
+        // `raft-node` reads its flags from these variables, which could give all nodes the same name or
+        // address.
         for (variable, _) in
             std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"ETCD_"))
         {

@@ -225,7 +225,8 @@ impl Links {
         inner.members.iter().map(|node| (*node, state(node))).collect()
     }
 
-    /// Returns the credentials that `peer` has accepted on its link, or this node's own while the link is down.
+    /// Returns the credentials that `peer` has accepted on its link, or this node's own while the link is
+    /// down.
     pub(crate) fn credentials_for(&self, peer: NodeId) -> PeerCredentials {
         self.to(peer).and_then(|link| link.credentials()).unwrap_or_else(|| self.security().current())
     }

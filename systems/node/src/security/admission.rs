@@ -4,8 +4,8 @@
 //! way, so an operator can still start a stopped cluster one node at a time.
 //!
 //! * Before it serves clients, the node waits briefly for its peers' first responses. It fails to start if
-//!   most of its peers reject it, or if more admitted peers reject it than peers accept it. A lone node that is
-//!   starting too doesn't decide, because it may be the one with the wrong credentials.
+//!   most of its peers reject it, or if more admitted peers reject it than peers accept it. A lone node that
+//!   is starting too doesn't decide, because it may be the one with the wrong credentials.
 //! * If its peers were unreachable then, the node stops later when most of them keep rejecting it.
 //! * A node that has worked with a leader never stops for this reason. Otherwise, misconfigured nodes could
 //!   take down the correct ones.
@@ -50,9 +50,9 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Sets whether clients need a login for full access to this node, for a server that doesn't replicate its
-    /// users. A node with users rejects a starting node without users, which would serve the data to anyone.
-    /// Nodes that are already running stay in the cluster, so users can be added one node at a time.
+    /// Sets whether clients need a login for full access to this node, for a server that doesn't replicate
+    /// its users. A node with users rejects a starting node without users, which would serve the data to
+    /// anyone. Nodes that are already running stay in the cluster, so users can be added one node at a time.
     pub fn set_has_users(&self, has_users: bool) {
         self.has_users.store(has_users, Ordering::Relaxed);
         self.lacks_users.store(!has_users, Ordering::Relaxed);
@@ -133,7 +133,8 @@ pub(crate) async fn check_first_responses(
     }
 }
 
-/// Waits until the cluster has accepted this node. Fails if most peers keep rejecting it before it has served.
+/// Waits until the cluster has accepted this node. Fails if most peers keep rejecting it before it has
+/// served.
 pub(crate) async fn watch(
     shared: Arc<Shared>,
     admission: Arc<Admission>,

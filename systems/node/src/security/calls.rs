@@ -170,7 +170,8 @@ impl Security {
             Ok(connected) => return Ok(connected),
             Err(error) => error,
         };
-        // A probe delays the next attempt, so skip it after a timeout, and if its result would change nothing.
+        // A probe delays the next attempt, so skip it after a timeout, and if its result would change
+        // nothing.
         let is_needed = self.admission.is_starting() || self.previous().is_some();
         let is_response = matches!(
             error.code(),

@@ -66,8 +66,8 @@ async fn expire_tokens(api: &Api, ttl: Duration) {
 /// Takes a snapshot whenever authentication is turned on or off.
 ///
 /// A restarted node checks the callers of `Status` and `MemberList` against its snapshot until it reaches a
-/// leader. If that snapshot predated `auth enable`, the node would respond to anyone. A new member that replays
-/// the old log would have the same problem, so the log is compacted too.
+/// leader. If that snapshot predated `auth enable`, the node would respond to anyone. A new member that
+/// replays the old log would have the same problem, so the log is compacted too.
 async fn snapshot_on_toggle(api: &Api, mut was_enabled: bool) {
     let mut access = api.auth().subscribe();
     while access.wait_for(|access| access.is_enabled() != was_enabled).await.is_ok() {

@@ -3,9 +3,9 @@
 //! A setting takes effect if this server has a flag with the same name. Other settings are rejected, or
 //! ignored with a warning if they are harmless.
 //!
-//! As in etcd, a variable must not contradict a flag, and a file replaces the variables. Unlike in etcd, flags
-//! override the file. With `--etcd-env`, all three sources are combined: flags override variables, which
-//! override the file.
+//! As in etcd, a variable must not contradict a flag, and a file replaces the variables. Unlike in etcd,
+//! flags override the file. With `--etcd-env`, all three sources are combined: flags override variables,
+//! which override the file.
 
 mod file;
 mod unsupported;
@@ -74,8 +74,9 @@ pub(crate) fn resolve(
         return Ok(Configuration { arguments, warnings });
     }
     let mut settings = take_unsupported(&mut arguments);
-    // Return early for a subcommand or `--help`, which need no configuration. Ignore invalid arguments, because
-    // a flag may require a setting from another source. The caller parses the result and reports any errors.
+    // Return early for a subcommand or `--help`, which need no configuration. Ignore invalid arguments,
+    // because a flag may require a setting from another source. The caller parses the result and reports any
+    // errors.
     let matches = command.clone().ignore_errors(true).try_get_matches_from(&arguments).ok();
     let Some(matches) = matches.filter(|matches| matches.subcommand().is_none()) else {
         return Ok(Configuration { arguments, warnings });
@@ -194,8 +195,9 @@ fn to_argument(command: &Command, flag: &Arg, setting: &Setting) -> Result<Optio
 }
 
 /// Fails if an upgrade would silently switch the node to a different data directory. Earlier releases ignored
-/// some settings, and kept the data in the default directory instead. Up to 0.1.4, these were keys with capital
-/// letters, such as `Data-Dir`. Up to 0.1.6, they were all variables, unless the node had `--etcd-env`.
+/// some settings, and kept the data in the default directory instead. Up to 0.1.4, these were keys with
+/// capital letters, such as `Data-Dir`. Up to 0.1.6, they were all variables, unless the node had
+/// `--etcd-env`.
 fn protect_existing_data(settings: &[Setting], matches: &ArgMatches) -> Result<(), String> {
     let has_data = |directory: &Path| directory.join(wal::Identity::FILE).exists();
     let new = data_dir(matches, settings.iter());
