@@ -90,7 +90,7 @@ async fn power_failure_leaves_a_complete_backup_or_none() {
     // After a crash, the new backup must restore and verify. The restore may only fail if the `state` file is
     // missing and `scavenge` hadn't reported success.
     let check = r#"
-        if "$PROGRAM" restore {data}/new --data-dir {data}/node; then
+        if "$PROGRAM" restore {data}/new --data-dir {data}/node --bump-position 0; then
             "$PROGRAM" verify --data-dir {data}/node | grep -q 'no damage up to position 8$'
         else
             ! test -e {data}/new/state && ! test -s {output}
