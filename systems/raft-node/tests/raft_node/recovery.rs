@@ -243,6 +243,12 @@ async fn recovery_skips_the_revisions_that_clients_may_hold() {
     for value in ["1", "2"] {
         cluster.nodes[0].kv().put(put("a", value)).await.unwrap();
     }
+    // The default quota is recorded when the member first describes itself.
+    let is_described = || async {
+        let list = cluster.nodes[0].members().member_list(pb::MemberListRequest::default()).await.ok()?;
+        list.into_inner().members.iter().all(|member| !member.client_urls.is_empty()).then_some(())
+    };
+    eventually("the member has described itself", is_described).await;
     cluster.nodes[0].kill().await;
 
     for (name, flags, next_revision, is_compacted) in [
