@@ -24,6 +24,7 @@
 //! **Limits.** A proxy can't drop individual packets or make a connection attempt fail with `ECONNREFUSED`. A
 //! cut link accepts connections and immediately resets them.
 
+mod budget;
 mod chain;
 pub mod conditions;
 mod connection;

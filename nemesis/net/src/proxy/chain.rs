@@ -16,9 +16,9 @@ use rand_chacha::ChaCha8Rng;
 use super::stage::{Move, Stage};
 use super::toxic::{Direction, Toxic};
 
-/// The memory limit for data in flight. Reading pauses at this limit, which applies backpressure to the
-/// sender.
-const MAX_IN_FLIGHT: usize = 1 << 20;
+/// The amount of data that a chain can always hold. It holds more only while latency is all that delays the
+/// data. Otherwise reading pauses, which applies backpressure to the sender.
+const BUFFER: usize = 1 << 20;
 
 /// Toxics with this ID or higher last as long as the link, and are applied first.
 pub(super) const PERMANENT: u64 = u64::MAX - 1;
@@ -124,9 +124,21 @@ impl Chain {
         self.stages.is_empty() && self.out.is_empty()
     }
 
-    /// True if the memory limit has been reached.
-    pub(super) fn is_full(&self) -> bool {
-        self.stages.iter().map(|(_, stage)| stage.memory()).sum::<usize>() >= MAX_IN_FLIGHT
+    /// Returns the approximate memory use, in bytes.
+    pub(super) fn memory(&self) -> usize {
+        self.stages.iter().map(|(_, stage)| stage.memory()).sum()
+    }
+
+    /// True if the sender has to wait. `may_grow` is true if there is memory for more than the buffer.
+    pub(super) fn is_full(&self, now: Duration, may_grow: bool) -> bool {
+        self.memory() >= BUFFER && (!may_grow || self.is_congested(now))
+    }
+
+    /// True if some data has waited for longer than the latency explains, for example behind a bandwidth limit.
+    fn is_congested(&self, now: Duration) -> bool {
+        let stages = || self.stages.iter().map(|(_, stage)| stage);
+        let latency = stages().map(Stage::max_latency).fold(Duration::ZERO, Duration::saturating_add);
+        stages().filter_map(Stage::oldest).any(|arrival| now.saturating_sub(arrival) >= latency)
     }
 
     /// Returns the number of bytes that toxics are holding back, not counting the link's base latency.

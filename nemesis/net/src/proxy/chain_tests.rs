@@ -247,7 +247,22 @@ fn tiny_pieces_do_not_pile_up() {
 fn chain_is_full_at_its_memory_limit() {
     let mut chain = chain(&[toxic(Effect::Bandwidth { rate: 0 })]);
     (0..63).for_each(|_| chain.push(ms(0), bytes(16 << 10)));
-    assert!(!chain.is_full());
+    assert!(!chain.is_full(ms(0), true));
     chain.push(ms(0), bytes(16 << 10));
-    assert!(chain.is_full());
+    assert!(chain.is_full(ms(0), true));
+}
+
+#[test]
+fn latency_holds_more_than_the_buffer_until_another_toxic_congests_the_chain() {
+    let (_, latency) = toxic(Effect::Latency { latency: ms(1000), jitter: ms(0) });
+    let (_, bandwidth) = toxic(Effect::Bandwidth { rate: 1000 });
+    for toxics in [[(1, latency), (2, bandwidth)], [(1, bandwidth), (2, latency)]] {
+        let mut chain = chain(&toxics);
+        (0..128).for_each(|_| chain.push(ms(0), bytes(16 << 10)));
+        leaving(&mut chain, ms(0), ms(999));
+        assert!(!chain.is_full(ms(999), true));
+        assert!(chain.is_full(ms(999), false));
+        leaving(&mut chain, ms(999), ms(1001));
+        assert!(chain.is_full(ms(1001), true));
+    }
 }

@@ -16,9 +16,10 @@ use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::budget::IN_TRANSIT;
 use super::chain::{Chain, Item, Next, Sampling};
 use super::gate::{Counters, GateState, HeldBytes, OpenConnection, State, Toxics, count};
-use super::toxic::{Direction, Effect};
+use super::toxic::Direction;
 
 /// The size of the read buffer.
 const BUFFER: usize = 16 * 1024;
@@ -128,10 +129,7 @@ impl Connection {
     /// Returns the maximum total delay of the latency toxics.
     fn longest_delay(&self) -> Duration {
         let toxics = self.toxics.borrow();
-        let delays = toxics.iter().filter_map(|(_, toxic)| match toxic.effect {
-            Effect::Latency { latency, jitter } => Some(latency.saturating_add(jitter)),
-            _ => None,
-        });
+        let delays = toxics.iter().map(|(_, toxic)| toxic.effect.max_latency());
         delays.fold(Duration::ZERO, Duration::saturating_add)
     }
 
@@ -147,6 +145,7 @@ impl Connection {
         chain.update(Duration::ZERO, &self.toxics.borrow_and_update());
         let mut buffer = vec![0; BUFFER];
         let mut held = HeldBytes::new(Arc::clone(&self.counters));
+        let mut memory = IN_TRANSIT.share();
         let mut has_ended = false;
         // Create these futures outside the loop. They rarely complete, so recreating them for each read would
         // be wasteful.
@@ -176,7 +175,9 @@ impl Connection {
                     Next::Wait(due) => wake = due.map(|due| start + due),
                 }
             }
-            let may_read = !has_ended && !chain.is_full();
+            memory.set(chain.memory());
+            let may_read =
+                !has_ended && (chain.is_empty() || !chain.is_full(start.elapsed(), memory.may_grow()));
             tokio::select! {
                 biased;
                 () = &mut cut => return Err(Broken::Reset),

@@ -94,6 +94,16 @@ impl Stage {
         self.bytes
     }
 
+    /// Returns the time at which the first queued item arrived.
+    pub(super) fn oldest(&self) -> Option<Duration> {
+        self.queue.front().map(|passing| passing.at)
+    }
+
+    /// Returns the longest delay of a latency toxic, or zero for any other toxic.
+    pub(super) fn max_latency(&self) -> Duration {
+        if self.applies { self.toxic.effect.max_latency() } else { Duration::ZERO }
+    }
+
     /// True if the stage's queue is empty.
     pub(super) fn is_idle(&self) -> bool {
         self.queue.is_empty()

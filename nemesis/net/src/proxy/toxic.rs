@@ -74,3 +74,13 @@ pub enum Effect {
         bytes: u64,
     },
 }
+
+impl Effect {
+    /// Returns the longest delay of a latency toxic, or zero for any other toxic.
+    pub(super) fn max_latency(self) -> Duration {
+        match self {
+            Effect::Latency { latency, jitter } => latency.saturating_add(jitter),
+            _ => Duration::ZERO,
+        }
+    }
+}
