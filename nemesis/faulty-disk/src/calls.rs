@@ -24,7 +24,8 @@ pub(crate) fn create(
     mode: u16,
     target: &[u8],
 ) -> Result<Inode, Errno> {
-    state.claim_space(true, PAGE)?;
+    state.claim_blocks(|_| true)?;
+    state.claim_memory(PAGE)?;
     let inode = state.files.next_inode();
     state.apply(&Op::Create { name, kind, mode, target: target.to_vec() });
     Ok(inode)
@@ -63,11 +64,18 @@ pub(crate) fn read(state: &mut State, inode: Inode, offset: u64, size: u64) -> V
 /// Checks that there is space for a write. On a full disk, a file can still use its existing blocks (rule 8
 /// in `docs/testing/disks.md`).
 pub(crate) fn claim_space_for_write(state: &mut State, inode: Inode, bytes: Range<u64>) -> Result<(), Errno> {
-    let content = state.files.node(inode).content();
-    let grows = bytes.end > content.len().next_multiple_of(PAGE);
+    state.claim_blocks(|files| !files.is_allocated(inode, bytes.clone()))?;
+    claim_memory(state, inode, bytes)
+}
+
+/// Checks that the disk's capacity allows writing these bytes.
+///
+/// This is the only check for a write-back from a memory-mapped file. A real file system allocates the block
+/// when the program first touches the page, so the write-back doesn't fail if the disk has filled up since.
+pub(crate) fn claim_memory(state: &mut State, inode: Inode, bytes: Range<u64>) -> Result<(), Errno> {
     let pages = pages_of(bytes.clone());
-    let new_pages = pages.end - pages.start - content.pages(bytes).count() as u64;
-    state.claim_space(grows, new_pages * PAGE)
+    let new_pages = pages.end - pages.start - state.files.node(inode).content().pages(bytes).count() as u64;
+    state.claim_memory(new_pages * PAGE)
 }
 
 /// Handles a write-back from a memory-mapped file, by recording each page whose content has changed.
@@ -76,7 +84,7 @@ pub(crate) fn store(state: &mut State, inode: Inode, offset: u64, data: &[u8]) -
     for page in pieces(offset..offset + data.len() as u64, PAGE) {
         let stored = &data[index(page.start - offset)..index(page.end - offset)];
         if state.files.node(inode).content().read(page.start, page.end - page.start) != stored {
-            claim_space_for_write(state, inode, page.clone())?;
+            claim_memory(state, inode, page.clone())?;
             state.apply(&Op::Store(inode, page.start, stored.into()));
         }
     }
@@ -87,8 +95,12 @@ pub(crate) fn store(state: &mut State, inode: Inode, offset: u64, data: &[u8]) -
 /// capacity.
 pub(crate) fn allocate(state: &mut State, inode: Inode, bytes: Range<u64>, mode: i32) -> Result<(), Errno> {
     let len = state.files.node(inode).content().len();
-    let reserves = bytes.end > len && mode & libc::FALLOC_FL_PUNCH_HOLE == 0;
-    state.claim_space(reserves, 0)?;
+    if mode & libc::FALLOC_FL_PUNCH_HOLE == 0 {
+        state.claim_blocks(|files| !files.is_allocated(inode, bytes.clone()))?;
+        state.files.reserve(inode, bytes.clone());
+    } else {
+        state.files.release(inode, bytes.clone());
+    }
 
     if mode & (libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE) != 0 {
         let pages = state.files.node(inode).content().pages(bytes.clone());
@@ -99,7 +111,7 @@ pub(crate) fn allocate(state: &mut State, inode: Inode, bytes: Range<u64>, mode:
             state.apply(&Op::Write(inode, part.start, vec![0; index(part.end - part.start)].into()));
         }
     }
-    if reserves && mode & libc::FALLOC_FL_KEEP_SIZE == 0 {
+    if bytes.end > len && mode & libc::FALLOC_FL_KEEP_SIZE == 0 {
         state.apply(&Op::Resize(inode, bytes.end));
     }
     state.apply(&Op::Allocate(inode, bytes));

@@ -250,8 +250,8 @@ impl Disk {
         self.shared.change(|state| state.faults.is_stuck = is_stuck);
     }
 
-    /// Sets whether the disk is full. On a full disk, no file can be created, extended with `fallocate`, or
-    /// written beyond its last page.
+    /// Sets whether the disk is full. On a full disk, no file can be created, and a write or `fallocate` fails
+    /// if it needs a new block.
     pub fn set_full(&self, is_full: bool) {
         self.shared.lock().faults.is_full = is_full;
     }

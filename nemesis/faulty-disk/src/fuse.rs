@@ -24,6 +24,7 @@ use nix::errno::Errno;
 use nix::libc;
 
 use crate::calls::{self, Listing, MAX_NAME};
+use crate::io_uring;
 use crate::mappings::Processes;
 use crate::model::content::PAGE;
 use crate::model::{Inode, Kind, Name, Op, WHOLE_FILE};
@@ -84,9 +85,7 @@ impl Mount {
         FileAttr {
             ino: INodeNo(inode.0),
             size: node.content().len(),
-            // Report sparse files as fully allocated. Otherwise some programs assume that preallocation
-            // failed.
-            blocks: node.content().len().div_ceil(512),
+            blocks: state.files.allocated_bytes(inode) / 512,
             atime: time,
             mtime: time,
             ctime: time,
@@ -157,6 +156,7 @@ impl Mount {
         let may_be_msync =
             is_data_only && written.is_none() && (is_traced || state.mapped.contains_key(&inode));
         drop(state);
+        let is_io_uring = written.is_none() && io_uring::is_worker(&self.processes.thread(thread));
 
         let (shared, processes) = (Arc::clone(&self.shared), Arc::clone(&self.processes));
         let request_sync = move || {
@@ -165,8 +165,14 @@ impl Mount {
             if is_traced {
                 processes.collect_stores(&shared, mount);
             }
-            let bytes = if may_be_msync { processes.bytes_of_msync(thread, inode) } else { written };
-            let op = match bytes {
+            let bytes = if is_io_uring {
+                io_uring::bytes_of_fsync(&processes.thread(thread), inode)
+            } else if may_be_msync {
+                processes.bytes_of_msync(thread, inode)
+            } else {
+                written
+            };
+            let op = match bytes.filter(|bytes| *bytes != WHOLE_FILE) {
                 None if !is_data_only => Op::Sync(inode),
                 bytes => Op::PartialSync { inode, bytes: bytes.unwrap_or(WHOLE_FILE), is_data_only },
             };
@@ -182,7 +188,7 @@ impl Mount {
 
         // Use a separate thread if the sync has to inspect the program's memory. Doing that on the FUSE
         // thread could deadlock with a program that is waiting for the disk.
-        if !is_traced && !may_be_msync {
+        if !is_traced && !may_be_msync && !is_io_uring {
             request_sync();
         } else if let Err(error) = spawn("disk-sync", request_sync) {
             self.shared.lock().failure.get_or_insert(error.to_string());
@@ -456,7 +462,8 @@ impl Filesystem for Mount {
         if is_store && state.is_traced {
             return answer(reply, calls::store(&mut state, inode, offset, data));
         }
-        if let Err(error) = calls::claim_space_for_write(&mut state, inode, bytes.clone()) {
+        let claim = if is_store { calls::claim_memory } else { calls::claim_space_for_write };
+        if let Err(error) = claim(&mut state, inode, bytes.clone()) {
             return reply.error(errno(error));
         }
         let op = if is_store {

@@ -15,7 +15,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use nix::sys::stat::Mode;
 use nix::unistd::{Whence, lseek, mkfifo};
 
-use crate::model::content::{Content, pages_of};
+use crate::model::content::{Content, PAGE, pages_of};
 use crate::model::image::Entry;
 use crate::model::{Image, Inode, Kind};
 
@@ -29,6 +29,7 @@ impl Image {
         let mut entries = Vec::new();
         let mut inodes = BTreeMap::new();
         let mut zeroed = BTreeMap::new();
+        let mut reserved = BTreeMap::new();
         let mut remaining = max_bytes;
         let mut folders = vec![PathBuf::new()];
         while let Some(directory) = folders.pop() {
@@ -43,6 +44,12 @@ impl Image {
                     kind if kind.is_dir() => (Kind::Folder, Content::default()),
                     kind if kind.is_file() => {
                         let (content, pages) = read(&found.path(), &mut remaining)?;
+                        // Preallocated space looks like a hole, so only the number of blocks reveals it. Its
+                        // position is unknown, so assume that it covers the file.
+                        let allocated = about.blocks() * 512;
+                        if allocated > content.stored() + pages.len() as u64 * PAGE {
+                            reserved.insert(inode, allocated.max(content.len()));
+                        }
                         zeroed.entry(inode).or_insert(pages);
                         (Kind::File, content)
                     }
@@ -59,7 +66,7 @@ impl Image {
                 entries.push(Entry { path, inode, kind, mode: permissions(about.mode()), modified, content });
             }
         }
-        Ok(Image { entries, zeroed })
+        Ok(Image { entries, zeroed, reserved })
     }
 
     /// Writes the image to a new directory. Skips sockets, because many tools can't copy them.

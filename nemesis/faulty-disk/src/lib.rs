@@ -31,6 +31,7 @@ mod disk;
 #[cfg(feature = "fuse")]
 mod fuse;
 mod image_io;
+mod io_uring;
 mod mappings;
 mod mirror;
 pub mod model;

@@ -84,7 +84,7 @@ impl Processes {
     /// Returns the byte range of the file that a thread is syncing with `msync`, or `None` if the thread is
     /// in a different system call.
     pub(crate) fn bytes_of_msync(&self, thread: u32, inode: Inode) -> Option<Range<u64>> {
-        let thread = self.top().join(thread.to_string());
+        let thread = self.thread(thread);
         let call = SystemCall::of(&thread).filter(|call| call.number == libc::SYS_msync)?;
         let [start, len, ..] = call.arguments;
         let parts = self.mappings(&thread.join("maps")).into_iter().filter_map(|mapping| {
@@ -94,6 +94,11 @@ impl Processes {
                 .then(|| mapping.offset_of(synced.start)..mapping.offset_of(synced.end))
         });
         parts.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))
+    }
+
+    /// Returns a thread's directory in `/proc`.
+    pub(crate) fn thread(&self, id: u32) -> PathBuf {
+        self.top().join(id.to_string())
     }
 
     fn top(&self) -> PathBuf {
@@ -187,7 +192,7 @@ impl Mapping {
                 if overtaken.iter().any(|(inode, bytes)| *inode == self.inode && overlaps(bytes)) {
                     addresses.push(address);
                 } else {
-                    // Ignore a disk-full error. Exceeding the capacity is reported separately, through
+                    // Ignore the error. Exceeding the capacity is reported separately, through
                     // `has_overflowed`.
                     let _ = calls::store(&mut state, self.inode, offset, &page);
                 }
@@ -239,6 +244,6 @@ impl Mapping {
 }
 
 /// Reads a `/proc` file, replacing invalid UTF-8. Returns an empty string if the process has exited.
-fn read(path: &Path) -> String {
+pub(crate) fn read(path: &Path) -> String {
     String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }

@@ -307,14 +307,20 @@ impl State {
         });
     }
 
-    /// Returns `ENOSPC` if a call needs more space than is free. `grows` is true if the call creates or
-    /// extends a file, which a disk-full fault rejects. `bytes` is the amount that it may add towards the
-    /// capacity.
-    pub(crate) fn claim_space(&mut self, grows: bool, bytes: u64) -> Result<(), Errno> {
-        if grows && self.faults.is_full {
+    /// Returns `ENOSPC` if a full-disk fault is active, and a call needs a new block.
+    pub(crate) fn claim_blocks(
+        &mut self,
+        needs_block: impl FnOnce(&FileSystem) -> bool,
+    ) -> Result<(), Errno> {
+        if self.faults.is_full && needs_block(&self.files) {
             self.counts.refused += 1;
             return Err(Errno::ENOSPC);
         }
+        Ok(())
+    }
+
+    /// Returns `ENOSPC` if adding this many bytes would exceed the disk's capacity.
+    pub(crate) fn claim_memory(&mut self, bytes: u64) -> Result<(), Errno> {
         let exceeds = |state: &State| state.files.used() + bytes > state.settings.capacity;
         if exceeds(self) {
             // Try to reclaim space first. A deleted file is only freed once its removal is durable.

@@ -5,6 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rangemap::RangeSet;
+
 use super::content::{Content, PAGE, index, pages_of, pieces};
 
 /// The data of a file.
@@ -25,6 +27,8 @@ pub(super) struct File {
     /// The pages that a write or a truncation has left with only zeros. Unlike other blank pages, they have a
     /// block on the disk.
     pub(super) zeroed: BTreeSet<u64>,
+    /// The pages whose blocks `fallocate` has reserved. They can lie beyond the end of the file.
+    pub(super) reserved: RangeSet<u64>,
     /// The end offsets of `fallocate` calls made inside the file while it had unsynced edits. On ext4, such
     /// an offset can become the file's length after a crash.
     allocated_ends: BTreeSet<u64>,
@@ -118,9 +122,12 @@ impl File {
         self.push(op, now, Edit::Write(write));
     }
 
+    pub(super) fn was_written(&self, page: u64) -> bool {
+        !self.current.is_blank(page) || self.zeroed.contains(&page)
+    }
+
     fn has_block(&self, page: u64) -> bool {
-        let was_written = !self.current.is_blank(page) || self.zeroed.contains(&page);
-        was_written && !self.unallocated.contains(&page)
+        self.was_written(page) && !self.unallocated.contains(&page)
     }
 
     /// Returns the pages that got their block from an unsynced write.
@@ -138,6 +145,9 @@ impl File {
         let cleared = len..len.next_multiple_of(PAGE).min(self.current.len());
         // A page that is cut in the middle keeps its block, even if only zeros remain in it.
         let cut_page = Some(len / PAGE).filter(|page| !cleared.is_empty() && self.has_block(*page));
+        if len < self.current.len() {
+            self.reserved.remove(len.div_ceil(PAGE)..u64::MAX);
+        }
         self.current.resize(len);
         self.dropped.split_off(&len.div_ceil(PAGE));
         self.unallocated.split_off(&len.div_ceil(PAGE));

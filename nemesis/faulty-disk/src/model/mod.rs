@@ -11,6 +11,7 @@
 //! The simulator has a separate disk model. Its harsher rules suit our own log, but would cause false alarms
 //! for third-party software.
 
+mod blocks;
 pub(crate) mod content;
 mod crash;
 mod describe;
@@ -178,6 +179,9 @@ impl FileSystem {
         for (inode, pages) in &image.zeroed {
             nodes.entry(*inode).and_modify(|node| node.file.zeroed.clone_from(pages));
         }
+        for (inode, bytes) in &image.reserved {
+            nodes.entry(*inode).and_modify(|node| node.file.reserved.insert(content::pages_of(0..*bytes)));
+        }
         let Inode(last) = *nodes.keys().next_back().expect("there is a root");
         FileSystem {
             rules,
@@ -195,9 +199,9 @@ impl FileSystem {
     pub(crate) fn reset(&mut self, image: &Image) {
         let before = std::mem::replace(self, FileSystem::new(self.rules, image));
         for (inode, node) in &mut self.nodes {
-            let zeroed =
-                before.nodes.get(inode).map(|former| former.file.durably_zeroed(node.content().len()));
-            node.file.zeroed = zeroed.unwrap_or_default();
+            let Some(former) = before.nodes.get(inode) else { continue };
+            node.file.zeroed = former.file.durably_zeroed(node.content().len());
+            node.file.reserved.clone_from(&former.file.reserved);
         }
         self.next_inode = self.next_inode.max(before.next_inode);
     }
@@ -426,6 +430,6 @@ impl FileSystem {
                 entries.push(Entry { path, inode, kind, mode, modified, content: content(inode) });
             }
         }
-        Image { entries, zeroed: BTreeMap::new() }
+        Image { entries, ..Image::default() }
     }
 }

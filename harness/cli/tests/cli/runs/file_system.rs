@@ -227,16 +227,68 @@ except OSError as error: print(written, errno.errorcode[error.errno])";
 }
 
 #[test]
-fn full_disk_rejects_growth_but_not_overwriting() {
+fn full_disk_rejects_only_calls_that_need_a_new_block() {
     let Some(machine) = Machine::new() else { return };
-    machine.run("open('f', 'w').write('x' * 4096)");
-    machine.disk.set_full(true);
-    let script = "
-f = os.open('f', os.O_WRONLY)
-for call in lambda: os.pwrite(f, b'y', 0), lambda: os.pwrite(f, b'y', 4096), lambda: os.mkdir('d'):
-    try: print(call())
-    except OSError as error: print(errno.errorcode[error.errno])";
-    assert_eq!(machine.run(script), "1\nENOSPC\nENOSPC");
+    let prelude = "
+def allocate(mode, offset, size):
+    assert ctypes.CDLL(None).fallocate(f, mode, ctypes.c_long(offset), ctypes.c_long(size)) == 0
+KEEP_SIZE, PUNCH = 1, 3
+f = os.open('f', os.O_RDWR | os.O_CREAT)";
+    let write = "os.pwrite(f, b'y', 8192)";
+    let filled = "os.write(f, b'x' * 16384)";
+    let sparse = "os.ftruncate(f, 16384)";
+    for (before, call, expected) in [
+        (filled, write, "ok"),
+        (filled, "os.pwrite(f, b'y', 16384)", "ENOSPC"),
+        (filled, "os.posix_fallocate(f, 0, 16384)", "ok"),
+        (filled, "os.mkdir('d')", "ENOSPC"),
+        ("os.write(f, bytes(16384))", write, "ok"),
+        (sparse, write, "ENOSPC"),
+        (sparse, "os.posix_fallocate(f, 0, 16384)", "ENOSPC"),
+        (sparse, "assert os.fstat(f).st_blocks == 0", "ok"),
+        (sparse, "m = mmap.mmap(f, 0); m[0] = 1; m.flush()", "ok"),
+        ("allocate(0, 0, 16384)", "assert os.fstat(f).st_blocks == 32", "ok"),
+        ("allocate(KEEP_SIZE, 0, 16384)", write, "ok"),
+        ("allocate(0, 0, 16384); os.ftruncate(f, 100)", write, "ENOSPC"),
+        ("allocate(0, 0, 16384); allocate(PUNCH, 8192, 4096)", write, "ENOSPC"),
+        ("os.pwrite(f, b'x', 8192); allocate(PUNCH, 8192, 100)", write, "ok"),
+    ] {
+        machine.disk.erase();
+        machine.disk.set_full(false);
+        machine.run(&format!("{prelude}\n{before}; os.fsync(f)"));
+        // Blocks survive a power failure.
+        machine.cut_power();
+        machine.disk.set_full(true);
+        let report = "except OSError as error: print(errno.errorcode[error.errno])";
+        let result = machine.run(&format!("{prelude}\ntry: {call}; print('ok')\n{report}"));
+        assert_eq!(result, expected, "{before}, and then {call}");
+    }
+}
+
+#[test]
+fn fsync_through_io_uring_covers_only_its_range() {
+    let Some(machine) = Machine::new() else { return };
+    let setup = "
+import struct
+call = ctypes.CDLL(None).syscall
+SETUP, ENTER, FSYNC = 425, 426, 3
+layout = ctypes.create_string_buffer(120)
+ring = call(SETUP, 1, layout)";
+    if machine.run(&format!("{setup}\nprint(ring)")) == "-1" {
+        return println!("skipped: io_uring is not available");
+    }
+    for (offset, len, expected) in [(0, 0, "new"), (0, 100, "new"), (4096, 100, "old")] {
+        let script = format!(
+            "{setup}
+os.write(f, b'new')
+queue, entries = mmap.mmap(ring, 4096), mmap.mmap(ring, 64, offset=0x10000000)
+struct.pack_into('BBHiQQI', entries, 0, FSYNC, 0, 0, f, {offset}, 0, {len})
+(tail,) = struct.unpack_from('I', layout, 44)
+struct.pack_into('I', queue, tail, 1)
+assert call(ENTER, ring, 1, 1, 1, None, None) == 1"
+        );
+        assert_eq!(machine.left_after(&script), expected, "{len} bytes at {offset}");
+    }
 }
 
 #[test]
