@@ -20,6 +20,7 @@
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod args;
+mod blindness;
 mod case;
 mod check;
 mod commands;
@@ -56,16 +57,12 @@ use crate::commands::Commands;
 use crate::explore::{Example, Explorer, Group, Purpose};
 use crate::fixes::SuggestedFix;
 use crate::record::Recorded;
-use crate::recording::Recording;
-use crate::report::{Blindness, Finding, Findings, Report};
+use crate::report::{Finding, Findings, Report};
 use crate::work::Work;
 
 /// The maximum number of failure kinds to reduce and report. A check that quotes corrupt data produces a new
 /// kind for each state.
 const MAX_KINDS: usize = 8;
-/// If a check passes every state, it is given deliberately damaged files to see whether it can fail at all.
-/// The first pass tries up to this many crash points.
-const DAMAGE_TEST_POINTS: usize = 8;
 
 /// Runs `harness crash`. The command line `_argv` is ignored.
 pub fn crash(args: CrashArgs, _argv: &[String]) -> Result<Exit, Refusal> {
@@ -169,8 +166,7 @@ fn find_failures(
     let combined = fixes::combine(remedies, recording, explorer, settings.case.max_states)?;
     explorer.checker.set_budget(None);
 
-    let blindness =
-        if kinds.is_empty() { find_blindness(recorded, explorer, settings.case.max_states)? } else { None };
+    let blindness = if kinds.is_empty() { blindness::find(recorded, explorer, settings)? } else { None };
 
     let work = Work::measure(recorded, explorer.checker);
     let shortfall = if kinds.is_empty() {
@@ -182,60 +178,6 @@ fn find_failures(
     // amount, but a fixed program may have to write less in order to finish.
     let work = recorded.cut.is_none().then_some(work);
     Ok(Findings { explored, kinds, combined, blindness, work, shortfall })
-}
-
-/// Tests whether the user's check can fail, by running it on deliberately damaged files. Returns the kind of
-/// damage that it misses, if any. The test is skipped if the check sees no program output, because the report
-/// already warns about that.
-fn find_blindness(
-    recorded: &Recorded,
-    explorer: &Explorer<'_>,
-    max_states: usize,
-) -> Result<Option<Blindness>, Refusal> {
-    let recording = &recorded.recording;
-    let checker = explorer.checker;
-    if !checker.reads_output() || recorded.output.is_empty() {
-        return Ok(None);
-    }
-
-    // Try several crash points, not just the last. A program may delete what it wrote, so the check may
-    // rightly accept anything at the end.
-    explorer.board.phase("testing whether the check can fail");
-    let at_first = blindness_at(&recording.crash_points(), DAMAGE_TEST_POINTS, recording, checker)?;
-    if at_first != Some(Blindness::ToEverything) {
-        return Ok(at_first);
-    }
-
-    // A check that accepts everything makes the verdict unknown. Before concluding that, try a crash point
-    // for each distinct prefix of the output.
-    let mut moments: Vec<usize> = (recording.uncertain_ops()..=recording.steps.len()).collect();
-    moments.dedup_by_key(|ops| recording.printed_after(*ops));
-    blindness_at(&moments, max_states, recording, checker)
-}
-
-/// Returns the damage that the check misses at all of these crash points. Tries at most `limit` of them,
-/// always including the last.
-fn blindness_at(
-    moments: &[usize],
-    limit: usize,
-    recording: &Recording,
-    checker: &Checker<'_>,
-) -> Result<Option<Blindness>, Refusal> {
-    let step = moments.len().div_ceil(limit);
-    let mut replay = recording.replay();
-    let mut blindness = Blindness::ToEverything;
-    for ops in moments.iter().copied().rev().step_by(step).rev() {
-        let point = replay.until(ops);
-        if !matches!(checker.check(&recording.start.image(), point.printed)?, CheckResult::Passed) {
-            return Ok(None);
-        }
-        if blindness == Blindness::ToEverything
-            && !matches!(checker.check_corrupted(&point.files.image(), point.printed)?, CheckResult::Passed)
-        {
-            blindness = Blindness::ToLosses;
-        }
-    }
-    Ok(Some(blindness))
 }
 
 fn examine_failure(

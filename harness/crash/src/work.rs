@@ -14,11 +14,11 @@ use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
 use crate::args::DATA;
+use crate::blindness::Blindness;
 use crate::check::Checker;
 use crate::crash_points::without_digits;
 use crate::record::Recorded;
 use crate::recording::Recording;
-use crate::report::Blindness;
 
 /// If the program's output or writes shrink by more than this factor, compared with the failed run, it counts
 /// as doing far less work.

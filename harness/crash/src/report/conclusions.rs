@@ -7,8 +7,9 @@ use faulty_disk::model::{NameModel, Sector};
 use serde::{Serialize, Serializer};
 
 use super::failure::Failure;
-use super::{Blindness, Findings, States, count};
+use super::{Findings, States, count};
 use crate::args::{DATA, OUTPUT, Settings};
+use crate::blindness::{Blindness, late_output};
 use crate::check::Checker;
 use crate::explore::Explored;
 use crate::record::Recorded;
@@ -95,16 +96,38 @@ fn doubt(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Opt
         unknown(&format!("the program changed nothing in {DATA}"), None, Some(&hint))
     } else if !explored.is_complete && explored.lossy == 0 {
         unknown("no sampled state lost a write", None, Some("raise --max-states"))
-    } else if findings.blindness == Some(Blindness::ToEverything) {
-        let detail = "it also passes if all writes are lost, and if all files are overwritten";
-        let hint = format!(
-            "look for a pipe or a later command that hides its exit code, and for data outside {DATA}. If it \
-             fails only at rare moments, raise --max-states"
-        );
-        unknown("the check cannot fail", Some(detail), Some(&hint))
     } else {
-        return None;
+        blind_check(findings.blindness?)
     })
+}
+
+fn blind_check(blindness: Blindness) -> Conclusion {
+    match blindness {
+        Blindness::NoOutput => {
+            let detail = format!("the check reads {OUTPUT}, but the program printed nothing");
+            let hint = "print a line to standard output for each acknowledged write";
+            unknown("no write was acknowledged", Some(&detail), Some(hint))
+        }
+        Blindness::BufferedOutput => {
+            let detail = "all acknowledgements came after the last sync, which hides any that are too early";
+            let hint = "flush each line; for a C program, put `stdbuf -oL` before the command";
+            unknown("the output is buffered", Some(detail), Some(hint))
+        }
+        Blindness::ToLosses => {
+            let detail = "it also passes if all writes are lost";
+            let hint =
+                format!("require the data that {OUTPUT} acknowledges, or remove {OUTPUT} from the check");
+            unknown("the check accepts lost writes", Some(detail), Some(&hint))
+        }
+        Blindness::ToEverything => {
+            let detail = "it also passes if all writes are lost, and if all files are overwritten";
+            let hint = format!(
+                "look for a pipe or a later command that hides its exit code, and for data outside {DATA}. If it \
+                 fails only at rare moments, raise --max-states"
+            );
+            unknown("the check cannot fail", Some(detail), Some(&hint))
+        }
+    }
 }
 
 fn unknown(headline: &str, detail: Option<&str>, hint: Option<&str>) -> Conclusion {
@@ -206,24 +229,10 @@ fn unrecorded(recorded: &Recorded) -> Vec<String> {
 /// Explains why the check could not have noticed a lost acknowledged write. Returns `None` if there is no
 /// such gap.
 fn untested_durability(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Option<String> {
-    // Detect buffered output: nothing is printed between the first op and the last sync, and several lines
-    // follow. This allows for a startup banner, and for cleanup ops at the end.
-    let steps = &recorded.recording.steps;
-    let last_sync = steps.iter().rfind(|step| step.op.is_sync()).or(steps.last());
-    let [before, until_sync] = [steps.first(), last_sync].map(|step| step.map_or(0, |step| step.printed));
-    let is_output_late = before == until_sync && recorded.output[until_sync..].trim_ascii().contains(&b'\n');
-
-    let survival = "whether acknowledged writes survive";
     if !checker.reads_output() {
-        Some(format!("{survival}, because the check has no {OUTPUT}"))
-    } else if recorded.output.is_empty() {
-        Some(format!("{survival}, because the program printed nothing"))
-    } else if is_output_late {
-        let why = "the output came after the last sync; flush each line";
-        Some(format!("whether writes are acknowledged too early, because {why}"))
-    } else if findings.blindness == Some(Blindness::ToLosses) {
-        Some(format!("{survival}, because the check also passes if all are lost"))
-    } else {
-        None
+        return Some(format!("whether acknowledged writes survive, because the check has no {OUTPUT}"));
     }
+    let why = "the output came after the last sync; flush each line";
+    let is_late = findings.blindness.is_none() && late_output(recorded).is_some();
+    is_late.then(|| format!("whether writes are acknowledged too early, because {why}"))
 }

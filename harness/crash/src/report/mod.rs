@@ -21,6 +21,7 @@ use self::failure::{Failure, MissingSync};
 use self::fix::Fix;
 use self::trace::Row;
 use crate::args::Settings;
+use crate::blindness::Blindness;
 use crate::check::Checker;
 use crate::commands::cannot;
 use crate::explore::{Example, Explored};
@@ -43,15 +44,6 @@ pub(crate) struct Findings {
     pub(crate) work: Option<Work>,
     /// The reason why this passing run doesn't show a fix, such as writing far less than the failed run.
     pub(crate) shortfall: Option<String>,
-}
-
-/// The damage that a check wrongly accepts.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Blindness {
-    /// The check passes even if all writes are lost, including acknowledged ones.
-    ToLosses,
-    /// The check passes if all writes are lost, and also if all files are overwritten with garbage.
-    ToEverything,
 }
 
 /// A group of crash states that fail the check in the same way, with an example and a suggested fix.

@@ -158,7 +158,9 @@ fn check_that_cannot_fail_earns_no_verdict() {
     // This check rejects a corrupt file, but accepts a missing one.
     let of_damage = "test -e {output} && { ! test -s {data}/file || grep -q new {data}/file; }";
     let synced = "echo new > {data}/draft; sync {data}/draft; mv {data}/draft {data}/file; echo saved";
-    assert_contains(&report("valid", &[], of_damage, synced)["notes"], "also passes if all are lost");
+    assert_contains(&report("unknown", &[], of_damage, synced)["reason"], "accepts lost writes");
+    let silent = synced.replace("echo saved", "true");
+    assert_contains(&report("unknown", &[], FILE_SURVIVES, &silent)["reason"], "printed nothing");
 
     // This check requires the job file only between the outputs `queued` and `taking`. It must not be
     // mistaken for a check that can't fail.
@@ -178,4 +180,17 @@ fn late_output_is_noted_despite_a_banner_and_a_cleanup() {
     let script = "echo starting; echo new > {data}/file; sync {data}/file {data}; echo one; echo two; touch {data}/done";
     let check = "! grep -q one {output} || grep -qs new {data}/file";
     assert_contains(&report("valid", &[], check, script)["notes"], "flush each line");
+}
+
+#[test]
+fn buffered_acknowledgements_earn_no_verdict_but_a_batch_does() {
+    if !has_python() {
+        return;
+    }
+    let check = "for i in $(cat {output}); do test -s {data}/$i || exit 1; done";
+    let too_early = "for i in 1 2 3 4; do echo $i | tee {data}/$i; sync {data}/$i; done";
+    report("invalid", &[], check, too_early);
+    let buffered = format!("{too_early} | sort");
+    assert_contains(&report("unknown", &[], check, &buffered)["reason"], "the output is buffered");
+    report("valid", &[], check, "cd {data}; for i in 1 2 3 4; do echo $i > $i; done; sync 1 2 3 4; seq 4");
 }
