@@ -93,6 +93,10 @@ pub(crate) enum ContainerError {
         "service `{service}`: the image {image} is not on this machine, and {why}\n  hint: build or load it first"
     )]
     NoImage { service: String, image: String, why: String },
+    #[error(
+        "service `{service}` is built on the image of `{base}`, which is out of date\n  hint: run `docker compose build {base}`"
+    )]
+    StaleBase { service: String, base: String },
 }
 
 impl ContainerError {

@@ -35,6 +35,8 @@ pub(crate) struct Image {
     pub(super) working_directory: String,
     /// The directories that the image declares with `VOLUME`.
     pub(super) volumes: Vec<String>,
+    /// The digests of the image's file system layers.
+    pub(super) layers: Vec<String>,
 }
 
 impl Image {
@@ -62,7 +64,17 @@ impl Image {
             volumes: entries(&config["Volumes"])
                 .map(|(path, _)| path.trim_end_matches('/').to_owned())
                 .collect(),
+            layers: texts(&image["RootFS"]["Layers"]),
         }))
+    }
+
+    /// True if both images run the same program on the same files. Their IDs can differ anyway, because Compose
+    /// labels each image with its project.
+    pub(super) fn has_contents_of(&self, other: &Image) -> bool {
+        self.layers == other.layers
+            && self.environment == other.environment
+            && self.entrypoint == other.entrypoint
+            && self.command == other.command
     }
 }
 
@@ -75,6 +87,7 @@ pub(super) fn provide(
 ) -> Result<BTreeMap<String, Image>, ContainerError> {
     if known.is_empty() {
         build(project, engine)?;
+        super::bases::check(project, engine)?;
     }
     let mut images = BTreeMap::new();
     for service in project.services.values() {
@@ -97,32 +110,9 @@ pub(super) fn dockerfile(service: &Service) -> Option<PathBuf> {
     Some(Path::new(build["context"].as_str()?).join(build["dockerfile"].as_str().unwrap_or("Dockerfile")))
 }
 
-/// Warns about each service whose Dockerfile starts `FROM` an image that another service builds. The harness
-/// builds under its own tags, so that base image may be stale.
-pub(super) fn stale_bases(services: &BTreeMap<String, Service>) -> Vec<String> {
-    let built = services
-        .values()
-        .filter(|service| service.build.is_some())
-        .filter_map(|service| service.image.as_deref());
-    let built: Vec<&str> = built.map(|image| image.trim_end_matches(":latest")).collect();
-    let warning = |service: &Service| {
-        let text = history::read_text(&dockerfile(service)?).ok()?;
-        let mut words = text
-            .lines()
-            .filter(|line| line.to_uppercase().starts_with("FROM "))
-            .flat_map(str::split_whitespace);
-        let base = words.find(|word| built.contains(&word.trim_end_matches(":latest")))?;
-        Some(format!(
-            "the service {} is built on the existing image {base}; update that image with `compose build`",
-            service.name
-        ))
-    };
-    services.values().filter_map(warning).collect()
-}
-
 /// Returns the image tag for a service's build, which is a hash of its build settings and platform. A later
 /// build with the same settings reuses the tag.
-fn build_tag(service: &Service) -> String {
+pub(super) fn build_tag(service: &Service) -> String {
     let hash = Sha256::digest(json!([service.build, service.platform]).to_string());
     format!(
         "{BUILD_REPOSITORY}:{:012x}",

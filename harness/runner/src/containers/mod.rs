@@ -10,6 +10,7 @@
 //! random label, and is [removed](removal) by that label. `compose down` is never called, because it deletes
 //! volumes by name, whichever project owns them.
 
+mod bases;
 mod compose;
 mod contents;
 mod copies;

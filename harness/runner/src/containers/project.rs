@@ -152,8 +152,6 @@ impl Project {
             warnings.push("all services share one network, although the Compose file has several".to_owned());
         }
 
-        warnings.extend(images::stale_bases(&services));
-
         let whole = config.to_string();
         let is_used =
             |secret: &String| whole.contains(Value::from(secret.as_str()).to_string().trim_matches('"'));

@@ -36,6 +36,7 @@ pub(crate) fn prepared(project: &Project) -> Result<Prepared, String> {
         environment: Vec::new(),
         working_directory: String::new(),
         volumes: vec!["/data".to_owned()],
+        layers: Vec::new(),
     };
     let images: BTreeMap<_, _> = project.services.keys().map(|name| (name.clone(), image(name))).collect();
     let copies = Copies::collect(&project.services, &images, &[]).map_err(|error| error.to_string())?;

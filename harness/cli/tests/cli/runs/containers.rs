@@ -164,6 +164,28 @@ fn containers_are_removed_after_sigkill_during_a_pause() {
 }
 
 #[test]
+fn service_on_an_outdated_base_image_is_rejected() {
+    let Some(TestImage(name)) = &TestImage::import() else { return };
+    // The image that has the base's name lacks the layer that the base's Dockerfile adds.
+    let compose = format!(
+        "services:
+  base: {{ image: {name}, build: {{ context: ., dockerfile: base }} }}
+  app: {{ build: {{ context: ., dockerfile: app }} }}"
+    );
+    let dockerfile = format!("FROM {name}\nLABEL test={name}\n");
+    let directory = test_dir(&[
+        ("compose.yaml", &compose),
+        ("base", &format!("{dockerfile}COPY compose.yaml /\n")),
+        ("app", &dockerfile),
+        ("system.toml", "protocol = 'etcd'\ncompose = 'compose.yaml'\nconnect-to = 'app'\n"),
+    ]);
+    let output = command(directory.path(), "--system system.toml").output().unwrap();
+    shell(&format!("docker images -q -f label=test={name} | xargs -r docker image rm"));
+    let error = error_of(&output);
+    assert!(error.contains("`app` is built on the image of `base`, which is out of date"), "{error}");
+}
+
+#[test]
 fn failed_startup_names_the_service_and_the_unreachable_host() {
     let Some(image) = TestImage::import() else { return };
     let compose = format!(
