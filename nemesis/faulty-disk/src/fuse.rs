@@ -11,14 +11,14 @@ use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use fuser::{
     Config, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
-    InitFlags, KernelConfig, LockOwner, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate,
-    ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request,
-    SecurityContext, Session, SessionACL, SetAttr, TimeOrNow, WriteFlags,
+    InitFlags, KernelConfig, LockOwner, Mode, Notifier, OpenFlags, Owner, RenameFlags, ReplyAttr,
+    ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite,
+    Request, SecurityContext, Session, SessionACL, SetAttr, TimeOrNow, WriteFlags,
 };
 use nix::errno::Errno;
 use nix::libc;
@@ -43,10 +43,21 @@ pub(crate) fn serve(
     processes: Arc<Processes>,
     device: OwnedFd,
 ) -> io::Result<()> {
-    let mount =
-        Mount { shared, id, owner, processes, listings: Mutex::default(), syncing_writes: Mutex::default() };
+    let notifier = Arc::new(OnceLock::new());
+    let mount = Mount {
+        shared,
+        id,
+        owner,
+        processes,
+        notifier: Arc::clone(&notifier),
+        listings: Mutex::default(),
+        syncing_writes: Mutex::default(),
+    };
     match Session::from_fd(mount, device, SessionACL::All, Config::default()) {
-        Ok(session) => session.run(),
+        Ok(session) => {
+            notifier.get_or_init(|| session.notifier());
+            session.run()
+        }
         // Not an error: the program was killed before the FUSE session started.
         Err(error) if error.kind() == io::ErrorKind::NotConnected => Ok(()),
         Err(error) => Err(error),
@@ -58,6 +69,8 @@ struct Mount {
     id: MountId,
     owner: (u32, u32),
     processes: Arc<Processes>,
+    /// Sends notifications to the kernel. It is set before the first request.
+    notifier: Arc<OnceLock<Notifier>>,
     /// For each thread, the file handle and byte range of its latest `O_DSYNC` write. The kernel follows such
     /// a write with a sync request, which doesn't include the range.
     syncing_writes: Mutex<BTreeMap<u32, (FileHandle, Range<u64>)>>,
@@ -193,6 +206,19 @@ impl Mount {
         } else if let Err(error) = spawn("disk-sync", request_sync) {
             self.shared.lock().failure.get_or_insert(error.to_string());
         }
+    }
+
+    /// Removes the data of a rejected write from the kernel's cache, where Linux 7.3 leaves it readable.
+    ///
+    /// Call this after the reply. It uses another thread, because the kernel has to lock the pages, which a
+    /// request that is waiting for this thread may hold.
+    fn evict(&self, inode: Inode, bytes: Range<u64>) -> io::Result<()> {
+        let notifier = self.notifier.wait().clone();
+        spawn("disk-evict", move || {
+            let len = bytes.end - bytes.start;
+            // Ignore an error. It means that the kernel has dropped the file or the mount, and so the pages.
+            drop(notifier.inval_inode(INodeNo(inode.0), bytes.start.cast_signed(), len.cast_signed()));
+        })
     }
 
     /// Records the byte range of an `O_DSYNC` write, for the sync request that the kernel sends next. The
@@ -464,7 +490,13 @@ impl Filesystem for Mount {
         }
         let claim = if is_store { calls::claim_memory } else { calls::claim_space_for_write };
         if let Err(error) = claim(&mut state, inode, bytes.clone()) {
-            return reply.error(errno(error));
+            reply.error(errno(error));
+            if offset < state.files.len_of(inode)
+                && let Err(error) = self.evict(inode, bytes)
+            {
+                state.failure.get_or_insert(error.to_string());
+            }
+            return;
         }
         let op = if is_store {
             state.note_mapped(inode);

@@ -266,6 +266,21 @@ f = os.open('f', os.O_RDWR | os.O_CREAT)";
 }
 
 #[test]
+fn rejected_write_does_not_stay_in_the_cache() {
+    let Some(machine) = Machine::new() else { return };
+    machine.run("open('f', 'w').truncate(16384)");
+    machine.disk.set_full(true);
+    let script = "
+f = os.open('f', os.O_RDWR)
+os.read(f, 16384)
+try: os.pwrite(f, b'x' * 5000, 100)
+except OSError as error: print(errno.errorcode[error.errno])
+deadline = time.monotonic() + 60
+while any(os.pread(f, 16384, 0)): assert time.monotonic() < deadline";
+    assert_eq!(machine.run(script), "ENOSPC");
+}
+
+#[test]
 fn fsync_through_io_uring_covers_only_its_range() {
     let Some(machine) = Machine::new() else { return };
     let setup = "
