@@ -66,7 +66,7 @@ pub use lock::Locks;
 pub use name::{Askable, Name, UnknownWorkload, Visitor};
 pub use pace::{Stagger, Until, stagger, until};
 pub use per_key::{PerKey, Subject, per_key};
-pub use queue::queue;
+pub use queue::{GROUP_REDELIVERY, queue};
 pub use registers::{Registers, Values};
 pub use sets::Sets;
 pub use slots::{ClientSlots, FIRST_REST, LONGEST_REST, PATIENCE, Slots, Turn};

@@ -33,7 +33,7 @@ impl<const IS_RUN: bool> Args for WorkloadFlags<IS_RUN> {
             match flag.form() {
                 Form::Switch => Some(arg.help(flag.help()).action(ArgAction::SetTrue)),
                 Form::Seconds { value, max } => Some(
-                    arg.help(format!("{} [default: {value}]", flag.help()))
+                    arg.help(with_default(flag, value))
                         .value_name("SECONDS")
                         .allow_negative_numbers(true)
                         .value_parser(move |text: &str| whole_seconds(text, max)),
@@ -95,6 +95,11 @@ impl<'de> Deserialize<'de> for WorkloadFlags<true> {
             None => Ok(WorkloadFlags(given)),
         }
     }
+}
+
+/// Returns the help of a flag that takes seconds, including its default value if it has one.
+fn with_default(flag: Flag, value: u32) -> String {
+    if flag.has_default() { format!("{} [default: {value}]", flag.help()) } else { flag.help().to_owned() }
 }
 
 /// Parses a duration of at most `max` seconds. Rejects fractions, because workloads and run records store

@@ -15,6 +15,8 @@ use serde::Deserialize;
 #[non_exhaustive]
 pub struct RunSetup {
     pub(crate) seed: Option<u64>,
+    /// The value of `--system`.
+    pub system: String,
     pub workload: Option<String>,
     pub workload_flags: Vec<String>,
     pub(crate) nemesis: Option<String>,

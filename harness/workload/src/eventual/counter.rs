@@ -11,7 +11,7 @@ use history::{Answered, Asked, Attempt, FINAL_READ, History, Operation, Unreadab
 use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 
-use super::generator::Converging;
+use super::generator::{Converging, Growing};
 use super::{Ops, SETTLE, ask_read, assess_keys, is_final, may_precede, witness};
 use crate::generator::{Generator, Workload};
 use crate::messages::{bad, is_before, named};
@@ -26,7 +26,7 @@ pub(crate) fn definition() -> Definition<EventualCounters> {
     let description = "adds of small numbers to counters, and reads that may be stale; checks that every node ends with \
          the sum of the acknowledged adds";
     Definition::new("eventual-counter", description, |choice| EventualCounters {
-        settle: choice.duration(SETTLE),
+        settle: choice.given_duration(SETTLE),
     })
     .with_flags(&[SETTLE])
     .for_programs()
@@ -35,7 +35,7 @@ pub(crate) fn definition() -> Definition<EventualCounters> {
 /// The `eventual-counter` workload, which also acts as its own checker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EventualCounters {
-    pub(super) settle: Duration,
+    pub(super) settle: Option<Duration>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -113,6 +113,16 @@ impl Subject for Adds {
 
     fn look() -> Op {
         Op::Read { is_final: false }
+    }
+}
+
+impl Growing for Adds {
+    fn growth(op: &Op) -> i64 {
+        if let Op::Add(delta) = op { *delta } else { 0 }
+    }
+
+    fn size(sum: &i64) -> i64 {
+        *sum
     }
 }
 

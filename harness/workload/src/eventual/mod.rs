@@ -29,10 +29,17 @@ pub(crate) use self::set::definition as set;
 use crate::messages::bad;
 use crate::registry::Flag;
 
-/// The `--settle` flag: the time allowed for convergence, 10 s by default. The maximum is 40 s, because a
-/// run's final reads must finish within a minute.
-const SETTLE: Flag =
-    Flag::seconds("settle", "How long the healed nodes may take to converge before the final reads", 10, 40);
+/// The `--settle` flag: the time allowed for convergence. The maximum is 40 s, because a run's final reads
+/// must finish within a minute.
+const SETTLE: Flag = Flag::seconds(
+    "settle",
+    "How long the healed nodes may take to converge before the final reads; without this flag, the run waits \
+     for 10 to 40 s, until they have converged",
+    MAX_SETTLE,
+    MAX_SETTLE,
+)
+.without_default();
+const MAX_SETTLE: u32 = 40;
 
 /// The argument of a final read.
 const FINAL: &str = "final";

@@ -12,7 +12,7 @@ use rand_chacha::ChaCha8Rng;
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
-use super::generator::Converging;
+use super::generator::{Converging, Growing};
 use super::{Ops, SETTLE, ask_read, assess_keys, is_final, may_precede, witness};
 use crate::generator::{Generator, Workload};
 use crate::messages::{acknowledged, bad, is_before, named};
@@ -22,15 +22,17 @@ use crate::registry::Definition;
 pub(crate) fn definition() -> Definition<EventualSets> {
     let description = "adds of unique values to sets, and reads that may be stale; checks that no read invents a value, \
          and that every node ends with all acknowledged values";
-    Definition::new("eventual-set", description, |choice| EventualSets { settle: choice.duration(SETTLE) })
-        .with_flags(&[SETTLE])
-        .for_programs()
+    Definition::new("eventual-set", description, |choice| EventualSets {
+        settle: choice.given_duration(SETTLE),
+    })
+    .with_flags(&[SETTLE])
+    .for_programs()
 }
 
 /// The `eventual-set` workload, which also acts as its own checker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EventualSets {
-    pub(super) settle: Duration,
+    pub(super) settle: Option<Duration>,
 }
 
 /// An arbitrary JSON value. Most elements are integers, which are stored without allocating a string.
@@ -151,6 +153,16 @@ impl Subject for Adds {
 
     fn look() -> Op {
         Op::Read { is_final: false }
+    }
+}
+
+impl Growing for Adds {
+    fn growth(op: &Op) -> i64 {
+        i64::from(op.added().is_some())
+    }
+
+    fn size(elements: &Ret) -> i64 {
+        i64::try_from(elements.len()).unwrap_or(i64::MAX)
     }
 }
 

@@ -14,7 +14,7 @@ use super::set::{self, Element, EventualSets};
 use crate::generator::{Next, Now, Workload as _};
 use crate::messages::is_before;
 
-const SETTLE: Duration = Duration::from_secs(1);
+const SETTLE: Option<Duration> = Some(Duration::from_secs(1));
 
 /// Generates a short history of overlapping ops with random outcomes.
 fn random_history<O: Operation>(
@@ -138,4 +138,48 @@ fn final_reads_wait_and_then_ask_each_node_that_has_a_client() {
     let reads: Vec<_> = std::iter::from_fn(|| answer(&mut *generator, 1_000_000_005)).collect();
     assert_eq!(reads, free.map(|process| (process, counter::Op::Read { is_final: true })));
     assert_eq!(generator.next(Now { time: 1_000_000_005, free: &free }), Next::Done);
+}
+
+#[test]
+fn final_reads_wait_for_a_slow_node_unless_the_time_is_given() {
+    const SECOND: u64 = 1_000_000_000;
+    // Returns the second of the first final read, if the second node gets the adds at `converges_at`.
+    let first_final_read = |settle, converges_at: u64| {
+        let mut generator = EventualCounters { settle }.generator(1);
+        let mut sums = std::collections::BTreeMap::new();
+        let mut time = 0;
+        for step in 0.. {
+            if step == 20 {
+                generator.conclude_at(&[NodeId(1), NodeId(2)]);
+            }
+            let (process, key, op) = match generator.next(Now { time, free: &[Process(0), Process(1)] }) {
+                Next::Invoke { op: counter::Op::Read { is_final: true }, .. } | Next::Done => break,
+                Next::Invoke { process, key, op } => (process, key, op),
+                Next::Wait { until } => {
+                    time = until.unwrap();
+                    continue;
+                }
+            };
+            let sum: &mut i64 = sums.entry(key.clone()).or_default();
+            if let counter::Op::Add(delta) = op {
+                *sum += delta;
+            }
+            let lags = process == Process(1) && time < converges_at * SECOND;
+            for kind in [Kind::Invoke(op), Kind::Ok(if lags { 0 } else { *sum })] {
+                generator.observe(&Observation {
+                    index: 0,
+                    time,
+                    process,
+                    node: None,
+                    key: key.clone(),
+                    kind,
+                });
+            }
+        }
+        time / SECOND
+    };
+    assert_eq!(first_final_read(None, 0), 10);
+    assert_eq!(first_final_read(None, 15), 16);
+    assert_eq!(first_final_read(None, 100), 40);
+    assert_eq!(first_final_read(SETTLE, 15), 1);
 }

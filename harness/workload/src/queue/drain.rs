@@ -17,7 +17,7 @@ use history::{NodeId, Outcome};
 use super::op::{Op, Ret};
 
 /// The latency in nanoseconds below which an error is not treated as a timeout.
-const MIN_TIMEOUT: u64 = 250_000_000;
+pub(super) const MIN_TIMEOUT: u64 = 250_000_000;
 
 /// Tracks the empty dequeues since a message was last enqueued, delivered or requeued.
 #[derive(Debug, Default)]

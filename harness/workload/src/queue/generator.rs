@@ -10,7 +10,9 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use super::drain::Drain;
+use super::hidden::Outstanding;
 use super::op::{Batch, Op, Ret, Wanted};
+use super::{MARGIN, MAX_REDELIVERY, Queue};
 use crate::generator::{Generator, Next, Now};
 use crate::messages::Message;
 
@@ -40,12 +42,16 @@ pub(super) struct Clients {
     open: BTreeMap<Process, (Op, u64)>,
     /// The progress of the final drain, or `None` during the main phase.
     drain: Option<Drain>,
+    /// The time at which the final drain began.
+    drain_began: Option<u64>,
     must_be_empty_for: Duration,
+    /// The messages that the drain may have to wait for. `None` if the redelivery time is known.
+    outstanding: Option<Outstanding>,
     paused_until: BTreeMap<Process, u64>,
 }
 
 impl Clients {
-    pub(super) fn new(seed: u64, must_be_empty_for: Duration, abandons: bool) -> Clients {
+    pub(super) fn new(seed: u64, queue: &Queue) -> Clients {
         let (due, open, paused_until) = Default::default();
         let rng = ChaCha8Rng::seed_from_u64(seed);
         Clients {
@@ -54,10 +60,12 @@ impl Clients {
             has_acks: true,
             backlog: 0,
             due,
-            abandons_from: abandons.then_some(0),
+            abandons_from: queue.abandons.then_some(0),
             open,
             drain: None,
-            must_be_empty_for,
+            drain_began: None,
+            must_be_empty_for: queue.empty_for(),
+            outstanding: queue.redelivery.is_none().then(Outstanding::default),
             paused_until,
         }
     }
@@ -84,9 +92,19 @@ impl Clients {
         self.drain.as_ref().and_then(Drain::empty_for) >= Some(self.must_be_empty_for)
     }
 
+    /// True if the broker may still redeliver a missing message, after a drain that has lasted this long.
+    fn awaits_redelivery(&self, lasted: Duration) -> bool {
+        let Some(outstanding) = &self.outstanding else { return false };
+        lasted < Duration::from_secs(MAX_REDELIVERY.into()) + MARGIN
+            && outstanding.missing().is_worth_waiting()
+    }
+
     fn continue_drain(&mut self, now: Now<'_>) -> Next<Op> {
+        let began = *self.drain_began.get_or_insert(now.time);
+        let lasted = Duration::from_nanos(now.time.saturating_sub(began));
+
         // Wait for in-flight dequeues before finishing, because they may still return a message.
-        if self.is_drained() {
+        if self.is_drained() && !self.awaits_redelivery(lasted) {
             return if self.open.is_empty() { Next::Done } else { Next::Wait { until: None } };
         }
         let ready_at = |process: &Process| self.paused_until.get(process).copied().unwrap_or(0);
@@ -128,6 +146,9 @@ impl Generator for Clients {
         let outcome = match &seen.kind {
             Kind::Invoke(op) => {
                 self.open.insert(seen.process, (op.clone(), seen.time));
+                if let Some(outstanding) = &mut self.outstanding {
+                    outstanding.invoked(op);
+                }
                 return;
             }
             Kind::Ok(ret) => Outcome::Ok(ret.clone()),
@@ -153,7 +174,11 @@ impl Generator for Clients {
             }
             _ => {}
         }
-        if let (Some((op, began)), Some(drain)) = (self.open.remove(&seen.process), &mut self.drain) {
+        let Some((op, began)) = self.open.remove(&seen.process) else { return };
+        if let Some(outstanding) = &mut self.outstanding {
+            outstanding.completed(seen.node, began..seen.time, &op, &outcome);
+        }
+        if let Some(drain) = &mut self.drain {
             drain.observe(seen.node, began..seen.time, &op, &outcome);
         }
     }
@@ -161,5 +186,6 @@ impl Generator for Clients {
     fn conclude(&mut self) {
         self.abandons_from = None;
         self.drain = Some(Drain::default());
+        self.drain_began = None;
     }
 }

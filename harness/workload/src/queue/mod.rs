@@ -4,13 +4,14 @@
 //! brokers promise. `ack` is a separate op, so a dequeue that times out consumes nothing. Occasionally a
 //! consumer disconnects without an ack, and its message must be redelivered.
 //!
-//! A missing message is *lost* only if the queue is [proven to be empty](drain) at the end. Otherwise it is
-//! *unseen*, and the verdict is *unknown*.
+//! A missing message is *lost* only if the queue is [proven to be empty](drain) at the end, and the
+//! broker can't be [hiding](hidden) it. Otherwise it is *unseen*, and the verdict is *unknown*.
 
 mod analysis;
 mod check;
 mod drain;
 mod generator;
+mod hidden;
 mod op;
 pub(crate) mod pops;
 mod returns;
@@ -42,12 +43,21 @@ const ALWAYS_ACK: Flag =
 /// The `--redelivery` flag. Its maximum is 40 s, because a run's final reads must finish within a minute.
 const REDELIVERY: Flag = Flag::seconds(
     "redelivery",
-    "How long a queue may take to redeliver an unacknowledged message; only after that can the message \
-     count as lost",
-    DEFAULT_REDELIVERY,
-    40,
-);
-const DEFAULT_REDELIVERY: u32 = 3;
+    "How long a queue may take to redeliver an unacknowledged message; without this flag, such a message \
+     never counts as lost",
+    SHORT_REDELIVERY,
+    MAX_REDELIVERY,
+)
+.without_default();
+const MAX_REDELIVERY: u32 = 40;
+
+/// A bound on the redelivery time of the consumer groups that the harness creates itself, in seconds. A queue
+/// with an unknown redelivery time must be empty for at least this long too.
+const SHORT_REDELIVERY: u32 = 3;
+
+/// The `--redelivery` flag for a consumer group that the harness created, and whose timeout it therefore
+/// knows.
+pub const GROUP_REDELIVERY: Flag = REDELIVERY;
 
 /// The safety margin added to the redelivery time before a queue counts as empty.
 const MARGIN: Duration = Duration::from_secs(1);
@@ -60,10 +70,10 @@ pub(crate) fn definition() -> Definition<Queue> {
         .for_programs()
 }
 
-/// Returns the `queue` workload with its default settings. Its op and result types are private, so callers
+/// Returns the `queue` workload with [`GROUP_REDELIVERY`]. Its op and result types are private, so callers
 /// access them through the `Operation` trait.
 pub fn queue() -> impl Workload + Clone {
-    let redelivery = Duration::from_secs(DEFAULT_REDELIVERY.into());
+    let redelivery = Some(Duration::from_secs(SHORT_REDELIVERY.into()));
     Queue {
         is_fifo: false,
         is_exactly_once: false,
@@ -81,7 +91,8 @@ pub(crate) struct Queue {
     is_fifo: bool,
     is_exactly_once: bool,
     flags_repeats: bool,
-    redelivery: Duration,
+    /// The time within which the broker redelivers a message, if it is known.
+    redelivery: Option<Duration>,
     /// True if consumers sometimes disconnect without an ack.
     abandons: bool,
     /// True if the queue may lose a message with each dequeue whose response is missing.
@@ -94,7 +105,7 @@ impl Queue {
             is_fifo: choice.has(FIFO),
             is_exactly_once: choice.has(EXACTLY_ONCE),
             flags_repeats: choice.has(FLAGGED_REPEATS),
-            redelivery: choice.duration(REDELIVERY),
+            redelivery: choice.given_duration(REDELIVERY),
             // Always ack with `exactly-once`, because such a queue might never redeliver an unacknowledged
             // message.
             abandons: !choice.has(ALWAYS_ACK) && !choice.has(EXACTLY_ONCE),
@@ -104,7 +115,7 @@ impl Queue {
 
     /// How long the queue must be empty before a message counts as lost.
     fn empty_for(&self) -> Duration {
-        self.redelivery + MARGIN
+        self.redelivery.unwrap_or(Duration::from_secs(SHORT_REDELIVERY.into())) + MARGIN
     }
 }
 
@@ -113,7 +124,7 @@ impl Workload for Queue {
     type Ret = Ret;
 
     fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Op, Ret = Ret>> {
-        Box::new(generator::Clients::new(seed, self.empty_for(), self.abandons))
+        Box::new(generator::Clients::new(seed, self))
     }
 
     fn ends_client(&self, op: &Op) -> bool {

@@ -49,7 +49,7 @@ impl PopQueue {
             is_fifo: matches!(self, PopQueue::List),
             is_exactly_once: true,
             flags_repeats: false,
-            redelivery: Duration::ZERO,
+            redelivery: Some(Duration::ZERO),
             abandons: false,
             is_at_most_once: true,
         }
@@ -61,7 +61,7 @@ impl Workload for PopQueue {
     type Ret = Ret;
 
     fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Op, Ret = Ret>> {
-        Box::new(generator::Clients::new(seed, self.rules().empty_for(), false).without_acks())
+        Box::new(generator::Clients::new(seed, &self.rules()).without_acks())
     }
 
     fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {

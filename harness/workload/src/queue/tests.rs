@@ -13,10 +13,11 @@ const AT_LEAST_ONCE: Queue = Queue {
     is_fifo: false,
     is_exactly_once: false,
     flags_repeats: false,
-    redelivery: Duration::from_secs(3),
+    redelivery: Some(Duration::from_secs(3)),
     abandons: true,
     is_at_most_once: false,
 };
+const UNKNOWN_TIMEOUT: Queue = Queue { redelivery: None, ..AT_LEAST_ONCE };
 const STRICT: Queue = Queue { is_fifo: true, flags_repeats: true, ..AT_LEAST_ONCE };
 
 struct Stored {
@@ -32,6 +33,10 @@ struct Broker {
     bug: Option<Anomaly>,
     messages: Vec<Stored>,
     last_offset: i64,
+    /// The seconds to add to the redelivery time.
+    delay: u64,
+    /// True if a hidden message blocks the messages behind it.
+    is_ordered: bool,
 }
 
 impl Broker {
@@ -62,12 +67,12 @@ impl Broker {
                 Ret::Enqueued(Some(offset))
             }
             Op::Dequeue(_) => {
-                let mut visible =
-                    self.messages.iter_mut().filter(|stored| stored.hidden_until <= Some(call.now));
+                let candidates = self.messages.iter_mut().take(if self.is_ordered { 1 } else { usize::MAX });
+                let mut visible = candidates.filter(|stored| stored.hidden_until <= Some(call.now));
                 visible.next().map_or(Ret::Empty, |stored| {
                     let redelivered =
                         stored.hidden_until.is_some() && self.bug != Some(Anomaly::UnflaggedRepeat);
-                    stored.hidden_until = Some(call.now + 3000 * MILLISECOND);
+                    stored.hidden_until = Some(call.now + (3 + self.delay) * 1000 * MILLISECOND);
                     Ret::Delivered {
                         batch: Batch::One(stored.message.clone()),
                         offset: Some(stored.offset),
@@ -169,6 +174,84 @@ fn broker_that_forgets_what_it_has_delivered_loses_messages() {
     };
     assert_eq!(verdict_of(AT_LEAST_ONCE), "lost");
     assert_eq!(verdict_of(Queue { abandons: false, ..AT_LEAST_ONCE }), "valid");
+}
+
+/// Runs a broker whose redelivery time is unknown. Returns the verdict, and the seconds from the last enqueue
+/// to the end of the drain.
+fn run_with_unknown_timeout(mut broker: Broker, queue: Queue, seed: u64) -> (String, u64) {
+    let history = run(&queue, seed, 60, |call, op| broker.serve(call, op));
+    let last_enqueue = history.attempts.iter().rfind(|attempt| matches!(attempt.op, Op::Enqueue(_))).unwrap();
+    let lasted = history.attempts.last().unwrap().invoked.time - last_enqueue.invoked.time;
+    (verdict(queue, &history), lasted / (1000 * MILLISECOND))
+}
+
+#[test]
+fn drain_waits_for_a_slow_redelivery_but_no_longer() {
+    for seed in 0..30 {
+        for queue in [UNKNOWN_TIMEOUT, Queue { abandons: false, ..UNKNOWN_TIMEOUT }] {
+            let (verdict, lasted) =
+                run_with_unknown_timeout(Broker { delay: 12, ..Broker::default() }, queue, seed);
+            assert_eq!(verdict, "valid", "seed {seed}");
+            assert!(lasted < 25, "seed {seed}: {lasted} s");
+        }
+    }
+}
+
+#[test]
+fn hidden_messages_are_not_lost_however_slow_the_redelivery_is() {
+    for seed in 0..30 {
+        for is_ordered in [false, true] {
+            let broker = Broker { delay: 300, is_ordered, ..Broker::default() };
+            let (verdict, lasted) = run_with_unknown_timeout(broker, UNKNOWN_TIMEOUT, seed);
+            assert_eq!(verdict, "unknown", "seed {seed}");
+            assert!((40..45).contains(&lasted), "seed {seed}: {lasted} s");
+        }
+    }
+}
+
+#[test]
+fn dropped_messages_are_lost_without_a_redelivery_time() {
+    let with_delay = |delay| {
+        let broker = Broker { bug: Some(Anomaly::Lost), delay, ..Broker::default() };
+        run_with_unknown_timeout(broker, UNKNOWN_TIMEOUT, 1)
+    };
+    assert_eq!(with_delay(0).0, "lost");
+    assert_eq!(with_delay(300).0, "lost");
+}
+
+#[test]
+fn drain_waits_for_an_undelivered_message_only_after_an_unknown_outcome() {
+    let mut outstanding = hidden::Outstanding::default();
+    let mut waits_after = |number, outcome| {
+        let op = Op::Enqueue(Message::Number(number));
+        outstanding.invoked(&op);
+        outstanding.completed(None, 0..1, &op, &outcome);
+        outstanding.missing().is_worth_waiting()
+    };
+    assert!(!waits_after(1, Outcome::Ok(Ret::Enqueued(None))));
+    assert!(waits_after(2, Outcome::Info(String::new())));
+}
+
+#[test]
+fn only_messages_that_may_be_hidden_need_a_redelivery_time() {
+    const TIMEOUT: &str = "5 dequeue null -> info null";
+    const SECOND_TIMEOUT: &str = "6 dequeue null -> info null";
+    let history = |ops: &[&str]| {
+        drained(&[&["0 enqueue 1 -> ok 1", "0 enqueue 2 -> ok 2", "0 enqueue 3 -> ok 3"], ops].concat())
+    };
+    let after = |ops: &[&str]| verdict(UNKNOWN_TIMEOUT, &history(ops));
+    let [first, last] = ["1 dequeue null -> ok 1", "1 dequeue null -> ok 3"];
+    let (close, ack) = ("1 close null -> ok null", "1 ack 3 -> ok 3");
+
+    assert_eq!(after(&[first, "1 ack 1 -> ok 1"]), "lost");
+    assert_eq!(after(&[first, "1 ack 1 -> info 1"]), "unknown", "the first may block the others");
+    assert_eq!(after(&[TIMEOUT]), "unknown", "the first may block the others");
+    assert_eq!(after(&[first, close]), "unknown", "the first may block the others");
+    assert_eq!(after(&[last, close]), "lost", "the last doesn't block the others");
+    assert_eq!(after(&[TIMEOUT, last, ack]), "lost", "one dequeue can't take two messages");
+    assert_eq!(after(&[TIMEOUT, SECOND_TIMEOUT, last, ack]), "unknown");
+    assert_eq!(verdict(AT_LEAST_ONCE, &history(&[TIMEOUT, SECOND_TIMEOUT, last, ack])), "lost");
+    assert!(report_text(UNKNOWN_TIMEOUT, &history(&[first, close])).contains("with --redelivery"));
 }
 
 #[test]

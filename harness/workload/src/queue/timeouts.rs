@@ -1,9 +1,7 @@
 //! Accounts for dequeues with an unknown outcome, such as timeouts. Each may have taken messages that the
 //! history doesn't show, up to its batch size.
 
-use history::Attempt;
-
-use super::op::{Op, Ret, Wanted};
+use super::op::{Op, Wanted};
 
 /// The total number of messages that a set of dequeues with an unknown outcome may have taken.
 #[derive(Clone, Copy, Default)]
@@ -26,8 +24,8 @@ pub(super) enum Explanation {
 impl Allowance {
     /// Adds a dequeue or drain with an unknown outcome. A dequeue without a limit is assumed to take
     /// `largest_batch` messages, the most that any dequeue of this queue returned.
-    pub(super) fn add(&mut self, unanswered: &Attempt<Op, Ret>, largest_batch: usize) {
-        let count = match unanswered.op {
+    pub(super) fn add(&mut self, unanswered: &Op, largest_batch: usize) {
+        let count = match *unanswered {
             Op::Drain => usize::MAX,
             Op::Dequeue(Wanted::AtMost(count)) => count,
             _ => {

@@ -54,11 +54,12 @@ impl Choice {
 
     /// The value of a flag that takes seconds: the last one given, or its default.
     pub(crate) fn duration(&self, flag: Flag) -> Duration {
-        let given = self.flags.iter().rfind(|given| given.name() == flag.name());
-        match given.unwrap_or(&flag).form() {
-            Form::Seconds { value, .. } => Duration::from_secs(value.into()),
-            _ => unreachable!("the flag takes seconds"),
-        }
+        self.given_duration(flag).unwrap_or_else(|| seconds(flag))
+    }
+
+    /// The last value that was given for a flag that takes seconds.
+    pub(crate) fn given_duration(&self, flag: Flag) -> Option<Duration> {
+        self.flags.iter().rfind(|given| given.name() == flag.name()).copied().map(seconds)
     }
 
     /// Rejects flags that belong to other workloads, and a zero duration that would disable a check.
@@ -72,6 +73,13 @@ impl Choice {
         let owners = super::entries().iter().filter(|entry| entry.takes(*flag));
         let owners = owners.map(Entry::name).collect::<Vec<_>>().join(" or ");
         Err(format!("{flag} applies only to the {owners} workload, not to {self}"))
+    }
+}
+
+fn seconds(flag: Flag) -> Duration {
+    match flag.form() {
+        Form::Seconds { value, .. } => Duration::from_secs(value.into()),
+        _ => unreachable!("the flag takes seconds"),
     }
 }
 

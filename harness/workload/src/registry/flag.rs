@@ -10,6 +10,7 @@ pub struct Flag {
     form: Form,
     is_for_runs: bool,
     may_be_zero: bool,
+    has_default: bool,
 }
 
 /// A flag's command-line syntax.
@@ -31,7 +32,7 @@ pub enum Form {
 
 impl Flag {
     pub(crate) const fn new(name: &'static str, help: &'static str) -> Flag {
-        Flag { name, help, form: Form::Switch, is_for_runs: true, may_be_zero: true }
+        Flag { name, help, form: Form::Switch, is_for_runs: true, may_be_zero: true, has_default: true }
     }
 
     pub(crate) const fn guarantee(name: &'static str, help: &'static str) -> Flag {
@@ -44,6 +45,15 @@ impl Flag {
 
     pub(crate) const fn above_zero(self) -> Flag {
         Flag { may_be_zero: false, ..self }
+    }
+
+    pub(crate) const fn without_default(self) -> Flag {
+        Flag { has_default: false, ..self }
+    }
+
+    /// False if omitting the flag differs from passing any value.
+    pub fn has_default(self) -> bool {
+        self.has_default
     }
 
     pub(super) fn is_too_short(self) -> bool {

@@ -65,6 +65,14 @@ fn loss_depends_on_the_time_of_redelivery() {
 }
 
 #[test]
+fn unacknowledged_message_is_lost_only_with_a_time_of_redelivery() {
+    let mut ops = vec![(0, "enqueue", "1", "1"), (1, "dequeue", "nil", "1"), (1, "close", "nil", "nil")];
+    ops.extend([(2, "dequeue", "nil", "nil"); 6]);
+    assert_checks(&edn(&ops), "", 2, "redelivery time with --redelivery");
+    assert_checks(&edn(&ops), "--redelivery 3", 1, "lost: ");
+}
+
+#[test]
 fn threads_may_share_a_file_but_joined_files_are_rejected() {
     let line = |time: u64, process: u8, kind: &str| {
         format!(r#"{{"time":{time},"process":{process},"type":"{kind}","f":"enqueue","value":{process}}}"#)

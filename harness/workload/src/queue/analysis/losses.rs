@@ -1,6 +1,6 @@
 //! Finds the messages that are missing at the end of a history, because they were either never delivered or
 //! never acknowledged by a consumer. A missing message counts as lost only if the queue is proven to be
-//! [empty](crate::queue::drain).
+//! [empty](crate::queue::drain), and the broker can't be [hiding](crate::queue::hidden) it.
 
 use std::time::Duration;
 
@@ -9,12 +9,17 @@ use rustc_hash::FxHashSet;
 use super::Analysis;
 use crate::messages::{Anomaly, Entry, Findings, acknowledged, is_before, named};
 use crate::queue::drain::Drain;
+use crate::queue::hidden::{Absence, Missing, Unanswered};
 use crate::queue::op::{Op, Ret};
 use crate::queue::timeouts::{ALL_NEEDED, Allowance, Explanation, UNKNOWN_BATCH};
 
 /// A hint appended to the description of a message that wasn't redelivered after its consumer disconnected.
 const AUTOMATIC_ACKS: &str =
     "; if the client acknowledges each message as it arrives, run with --always-ack, or record an `ack`";
+
+/// A hint appended to the description of a message that may be lost, or only hidden.
+const UNKNOWN_REDELIVERY: &str = "to count it as lost, pass the broker's redelivery time with --redelivery, or \
+    lower that time if it is above 40 s";
 
 /// The evidence that a queue was empty at the end of the history.
 struct Ending {
@@ -49,13 +54,17 @@ impl<'a> Analysis<'a> {
         {
             return;
         }
-        for (position, send) in missing {
+        let hidings = self.hidings(&missing);
+        for ((position, send), hiding) in missing.into_iter().zip(hidings) {
             let entry = &self.ledger.entries[position];
             let (proof, why) = match entry.delivery {
                 None => self.proof_after(send, &ending, timeouts),
                 Some(_) => self.proof_after_delivery(position, &ending, timeouts),
             };
-            if proof.is_some() && timeouts.explanation == Explanation::Doubtful {
+            if let (Some(_), Some(hiding)) = (proof, hiding) {
+                let why = || format!("{why}; {hiding}: {UNKNOWN_REDELIVERY}");
+                self.ledger.missing((entry, send), None, why, findings);
+            } else if proof.is_some() && timeouts.explanation == Explanation::Doubtful {
                 findings.add(Anomaly::Unanswered, || {
                     (format!("{} is missing{UNKNOWN_BATCH}", entry.message), vec![send])
                 });
@@ -63,6 +72,37 @@ impl<'a> Analysis<'a> {
                 self.ledger.missing((entry, send), proof, || why, findings);
             }
         }
+    }
+
+    /// Explains, for each `(ledger index, enqueue)` in `missing`, how the broker may be hiding the message.
+    /// Nothing stays hidden if the redelivery time is known, or if a dequeue removes its messages.
+    fn hidings(&self, missing: &[(usize, usize)]) -> Vec<Option<&'static str>> {
+        // A history without deliveries doesn't show whether its consumers would acknowledge them.
+        let dequeue_removes = !self.has_acks && self.deliveries > 0;
+        if missing.is_empty() || self.queue.redelivery.is_some() || dequeue_removes {
+            return vec![None; missing.len()];
+        }
+        let mut unanswered = Unanswered::default();
+        for &op in &self.ops {
+            let attempt = &self.attempts[op];
+            let end = attempt.completed.map_or(u64::MAX, |end| end.time);
+            unanswered.observe(attempt.node, attempt.invoked.time..end, &attempt.op, &attempt.outcome);
+        }
+
+        let delivered = self.ledger.entries.iter().filter(|entry| entry.delivery.is_some());
+        let last_delivered = delivered.filter_map(|entry| entry.send).max();
+        let absence = |&(position, send): &(usize, usize)| {
+            if self.ledger.entries[position].delivery.is_some() {
+                Absence::Unacknowledged
+            } else if last_delivered.is_some_and(|last| is_before(&self.attempts[send], &self.attempts[last]))
+            {
+                Absence::Passed
+            } else {
+                Absence::Last
+            }
+        };
+        let all = Missing::new(missing.iter().map(absence).collect(), &unanswered);
+        missing.iter().map(|message| all.hiding(absence(message))).collect()
     }
 
     fn ending(&self) -> Ending {
@@ -119,7 +159,7 @@ impl<'a> Analysis<'a> {
         let by_itself = self.allowance(ending).explains(missing);
         let mut all = Allowance::default();
         for &op in &self.unanswered {
-            all.add(&self.attempts[op], self.largest_batch);
+            all.add(&self.attempts[op].op, self.largest_batch);
         }
         let explanation = by_itself.max(all.explains(missing + taken_unseen));
         Timeouts {
@@ -141,7 +181,7 @@ impl<'a> Analysis<'a> {
             let is_late = attempt.completed.is_none()
                 || last_drain.is_some_and(|drain| !self.is_long_before(op, drain));
             if !self.has_acks || is_late {
-                allowance.add(attempt, self.largest_batch);
+                allowance.add(&attempt.op, self.largest_batch);
             }
         }
         allowance
@@ -199,11 +239,12 @@ impl<'a> Analysis<'a> {
         let (proof, why) = self.proof(drain, &when, ending, timeouts);
         let given_back = &self.attempts[given_back];
         let hint = if given_back.op == Op::Close { AUTOMATIC_ACKS } else { "" };
+        let limit =
+            self.queue.redelivery.map_or_default(|time| format!(" (--redelivery {})", time.as_secs()));
         let sentence = format!(
-            "{}, and after {} it was not delivered again (--redelivery {}){why}{hint}",
+            "{}, and after {} it was not delivered again{limit}{why}{hint}",
             taken_by(delivery),
-            named(given_back),
-            self.queue.redelivery.as_secs()
+            named(given_back)
         );
         (proof, sentence)
     }

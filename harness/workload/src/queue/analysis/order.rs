@@ -50,7 +50,7 @@ impl<'a> Analysis<'a> {
                 dequeues.next_if(|dequeue| Some(dequeue.invoked.index) < acknowledged(first))
             {
                 let allowance = if dequeue.is_open() { &mut timeouts } else { &mut others };
-                allowance.add(dequeue, self.largest_batch);
+                allowance.add(&dequeue.op, self.largest_batch);
             }
             let flag =
                 if let Some(Ret::Delivered { redelivered, .. }) = second.ret() { *redelivered } else { None };
