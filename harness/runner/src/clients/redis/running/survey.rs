@@ -9,12 +9,12 @@ use super::session::Session;
 use crate::clients::redis::probe::{Fields, text};
 use crate::cluster::interface::client_entry::{MIN_FREE_BYTES, Survey, Surveyed};
 
-/// Redis module commands that list objects which may react to new keys, each with a name for those objects.
-const OF_MODULES: [(&str, &str); 3] = [
-    ("FT._LIST", "search indexes"),
-    ("RG.DUMPREGISTRATIONS", "registrations of RedisGears"),
-    ("TFUNCTION LIST", "triggers"),
-];
+/// The start of the prefix of every test key.
+const KEY_PREFIX: &str = "harness_";
+
+/// Redis module commands that list triggers, each with a name for those triggers.
+const TRIGGERS: [(&str, &str); 2] =
+    [("RG.DUMPREGISTRATIONS", "RedisGears registrations"), ("TFUNCTION LIST", "module triggers")];
 
 pub(in crate::clients::redis) async fn survey(login: &Login, node: Surveyed) -> Result<Survey, String> {
     let mut session = Session::open(node.address, login).await?;
@@ -22,11 +22,8 @@ pub(in crate::clients::redis) async fn survey(login: &Login, node: Surveyed) -> 
     let mut survey = Survey::default();
     survey.hazards.extend(lack_of_memory(&info));
     find_listeners(&mut session, &info, &login.database, &mut survey).await;
-
-    for (command, what) in OF_MODULES.iter().filter(|_| info.get("module").is_some()) {
-        if matches!(session.call(&words(command)).await, Ok(Reply::List(found)) if !found.is_empty()) {
-            survey.doubts.push(format!("it has {what}, which may act on the test keys"));
-        }
+    if info.get("module").is_some() {
+        find_indexes_and_triggers(&mut session, &mut survey).await;
     }
 
     if info.get("cluster_enabled") == Some("1") {
@@ -82,6 +79,51 @@ async fn find_listeners(session: &mut Session<'_>, info: &Fields, database: &str
     }
 }
 
+/// Adds a hazard to `survey` for the search indexes and triggers that may act on the test keys.
+async fn find_indexes_and_triggers(session: &mut Session<'_>, survey: &mut Survey) {
+    for index in list(session, "FT._LIST", "search indexes", survey).await {
+        let name = text(&index).unwrap_or_default();
+        let info = session.call(&["FT.INFO".into(), name.clone().into()]).await;
+        if info.ok().as_ref().is_none_or(covers_test_keys) {
+            survey
+                .hazards
+                .push(format!("the search index `{name}` may index the test keys; use another server"));
+        }
+    }
+    for (command, what) in TRIGGERS {
+        if !list(session, command, what, survey).await.is_empty() {
+            survey.hazards.push(format!("it has {what}, which may act on the test keys; use another server"));
+        }
+    }
+}
+
+/// Runs a module's command that lists `what`. The list is empty if the server lacks the module.
+async fn list(session: &mut Session<'_>, command: &str, what: &str, survey: &mut Survey) -> Vec<Reply> {
+    match session.call(&words(command)).await {
+        Ok(Reply::List(found)) => return found,
+        Err(why) if why.starts_with("NOPERM") => {
+            survey.doubts.push(format!("this user cannot see whether it has {what}"));
+        }
+        _ => {}
+    }
+    Vec::new()
+}
+
+/// False if a response to `FT.INFO` shows that the index is limited to other prefixes.
+fn covers_test_keys(info: &Reply) -> bool {
+    let prefixes = field(info, "index_definition").and_then(|definition| field(definition, "prefixes"));
+    let Some(Reply::List(prefixes)) = prefixes else { return true };
+    let overlaps = |prefix: String| KEY_PREFIX.starts_with(&prefix) || prefix.starts_with(KEY_PREFIX);
+    prefixes.is_empty() || prefixes.iter().any(|prefix| text(prefix).is_none_or(overlaps))
+}
+
+/// Finds a value in a list of alternating names and values.
+fn field<'a>(reply: &'a Reply, name: &str) -> Option<&'a Reply> {
+    let Reply::List(items) = reply else { return None };
+    let (pairs, _) = items.as_chunks::<2>();
+    pairs.iter().find(|[key, _]| text(key).as_deref() == Some(name)).map(|[_, value]| value)
+}
+
 /// Runs a command that returns a list of strings. Returns `None` on any error, such as a missing permission.
 async fn texts(session: &mut Session<'_>, command: &str) -> Option<Vec<String>> {
     let Ok(Reply::List(items)) = session.call(&words(command)).await else { return None };
@@ -90,4 +132,23 @@ async fn texts(session: &mut Session<'_>, command: &str) -> Option<Vec<String>> 
 
 fn words(command: &str) -> Vec<Bytes> {
     command.split(' ').map(|word| word.to_owned().into()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn index_is_harmless_only_if_it_is_limited_to_other_prefixes() {
+        let word = |word: &&'static str| Reply::Text(Bytes::from(*word));
+        let covers = |prefixes: &[&'static str]| {
+            let definition = vec![word(&"prefixes"), Reply::List(prefixes.iter().map(word).collect())];
+            covers_test_keys(&Reply::List(vec![word(&"index_definition"), Reply::List(definition)]))
+        };
+        assert!(!covers(&["product:", "user:"]));
+        for prefixes in [&[][..], &[""], &["product:", "h"], &["harness_0c"]] {
+            assert!(covers(prefixes), "{prefixes:?}");
+        }
+        assert!(covers_test_keys(&Reply::Nil));
+    }
 }
