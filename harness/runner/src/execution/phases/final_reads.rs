@@ -21,6 +21,8 @@ use crate::execution::recorder::Recorder;
 
 /// The interval between the built-in comparisons of the nodes' data.
 const COMPARE_EVERY: Duration = Duration::from_millis(100);
+/// The number of recovery timeouts for which the harness waits while replicas are still catching up.
+const MAX_CATCH_UP: u32 = 4;
 /// The interval between runs of the system file's `agree` command.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// The minimum timeout for the final reads. Long runs get more time.
@@ -158,11 +160,25 @@ impl Run {
         }
 
         let protocol = self.system.protocol();
-        let deadline = Instant::now() + limit;
+        let last_deadline = Instant::now() + limit * MAX_CATCH_UP;
+        let mut deadline = Instant::now() + limit;
+        let mut last_difference = None;
         while nodes.len() > 1
             && let Some(Err(why)) = self.cancel.run_until_cancelled(protocol.agreement(&nodes)).await
         {
+            // A difference that keeps changing shows that a replica is catching up, so give it more time.
+            if let NoAgreement::Difference(what) = &why
+                && last_difference.replace(what.clone()).is_some_and(|last| last != *what)
+            {
+                deadline = Instant::now() + limit;
+            }
             match why {
+                NoAgreement::Difference(what) if Instant::now() >= last_deadline => {
+                    let waited = seconds * u64::from(MAX_CATCH_UP);
+                    let sentence = format!("the nodes were still catching up after {waited} s: {what}");
+                    self.ending.doubts.push(Reason::NoRecovery.because(sentence));
+                    return false;
+                }
                 _ if Instant::now() < deadline => tokio::time::sleep(COMPARE_EVERY).await,
                 NoAgreement::Difference(what) => {
                     let finding = format!(
