@@ -118,7 +118,8 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
         .into_iter()
         .filter(|flag| entry.takes(*flag))
         .chain(args.workload_flags.0.iter().copied())
-        .chain(guarantees);
+        .chain(guarantees)
+        .chain(system.protocol().workload_flags().iter().copied().filter(|flag| entry.takes(*flag)));
     let workload = Choice::new(entry).with_flags(flags.unique_by(|flag| flag.name()));
     overrides.workload = Some(workload.clone());
 
@@ -141,7 +142,7 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
         disk: if args.disk == Some(DiskArg::Lossy) { Disk::Lossy } else { Disk::Real },
         reads: args.reads.map_or(default.reads, Into::into),
         isolation: isolation.unwrap_or(default.isolation),
-        expect,
+        expect: if case.has_old_level && entry.has_levels() { expect.or(isolation) } else { expect },
         stay_open: args.stay_open.unwrap_or(default.stay_open),
         nodes,
         bin,

@@ -81,7 +81,8 @@ async fn start(
     let workload = overrides.workload_of(&requested).entry();
     let plan = requested.clone().settled_for(&*system, workload);
     supplied_secrets::learn(&plan, &layout);
-    let settings = Settings::new(plan, overrides, layout);
+    let has_chosen_level = requested.expect.is_some();
+    let settings = Settings { has_chosen_level, ..Settings::new(plan, overrides, layout) };
 
     // Create the run directory and the cleanup list.
     let name = system.name().to_owned();

@@ -4,7 +4,7 @@ pub mod protocol {
     //! The interface for a protocol: clients, probes, and changes of membership.
 
     pub use crate::cluster::interface::protocol::{
-        Client, ClientError, NoAgreement, NodeStatus, PendingOp, Probe, Protocol,
+        Client, ClientError, NoAgreement, NodeStatus, PendingOp, Probe, Protocol, WeakerLevel,
     };
     #[doc(hidden)]
     pub use crate::released::systems::{PROTOCOLS, named};

@@ -37,6 +37,9 @@ struct CaseFile {
     /// without such crashes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     recovery_crashes: bool,
+    /// True if the isolation level to check depends on the database.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    level_of_database: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     ops: Option<Vec<ScriptedOp>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -59,6 +62,16 @@ fn join(name: &str, value: Option<String>) -> String {
 }
 
 impl Case {
+    /// True if the case requests an isolation level that differs between databases, and expects no level.
+    fn has_ambiguous_level(&self) -> bool {
+        let flags = self.flags();
+        let requested = flags.isolation.map(|level| level.0);
+        matches!(
+            requested,
+            Some(workload::Isolation::RepeatableRead | workload::Isolation::SnapshotIsolation)
+        ) && flags.expect.iter().all(|expected| expected.level().is_none())
+    }
+
     /// Serializes this case for `case.json`, without secrets and with absolute paths.
     pub(crate) fn to_json(&self) -> String {
         self.with_absolute_paths().to_json_with_own_paths()
@@ -78,6 +91,7 @@ impl Case {
             generated: Some(case.generated.to_object()),
             flags: None,
             recovery_crashes: self.flags().chain.is_some() && !self.has_old_chain,
+            level_of_database: self.has_ambiguous_level() && !self.has_old_level,
             password_variable: case.password_variable,
             schedule: case.schedule,
             ops: case.ops,
@@ -141,6 +155,7 @@ impl Case {
         case.chosen.check_limits()?;
         case.generated.check_limits()?;
         case.has_old_chain = case.flags().chain.is_some() && !file.recovery_crashes;
+        case.has_old_level = case.has_ambiguous_level() && !file.level_of_database;
         let CaseFile { password_variable, schedule, ops, catch_up_s, checksum, environment, .. } = file;
         Ok(Case { schedule, ops, catch_up_s, checksum, environment, password_variable, ..case })
     }

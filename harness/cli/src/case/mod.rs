@@ -45,6 +45,10 @@ pub(crate) struct Case {
     /// omits those crashes, so that the seed generates the same faults.
     #[serde(default)]
     pub(crate) has_old_chain: bool,
+    /// True if the case was saved by a release that checked `repeatable-read` as snapshot isolation on every
+    /// database. A replay checks that level too, so that the finding doesn't seem to be fixed.
+    #[serde(default)]
+    pub(crate) has_old_level: bool,
     /// The only operations to execute, instead of those that the workload generates.
     pub(crate) ops: Option<Vec<ScriptedOp>>,
     /// The seconds to add to the deadline of each `eventually` invariant. `harness recheck` sets this when it
@@ -160,10 +164,11 @@ impl Case {
     /// Returns the arguments of `harness run` that repeat this case.
     pub(crate) fn words(&self) -> Vec<String> {
         let flags = self.flags();
-        // Use `--replay` if flags can't express the case: it has a list of operations, a chain from an
-        // earlier release, or an embedded schedule.
+        // Use `--replay` if flags can't express the case: it has a list of operations, a chain or level
+        // from an earlier release, or an embedded schedule.
         let needs_file = self.ops.is_some()
             || self.has_old_chain
+            || self.has_old_level
             || self.schedule.is_some() && flags.common.schedule.is_none();
         match &self.file {
             Some(file) if needs_file => [replay_flag(file), flags.words()].concat(),

@@ -232,6 +232,14 @@ fn old_chain_stays_old_when_it_is_saved_again() {
 }
 
 #[test]
+fn old_repeatable_read_stays_snapshot_isolation_when_it_is_saved_again() {
+    let mut case = Case::from_json(r#"{"format":2,"chosen":{"isolation":"repeatable-read"}}"#).unwrap();
+    assert!(Case::from_json(&case.to_json()).unwrap().has_old_level);
+    case.has_old_level = false;
+    assert!(!Case::from_json(&case.to_json()).unwrap().has_old_level);
+}
+
+#[test]
 fn unnamed_files_in_one_directory_are_different_systems() {
     let directory = tempfile::tempdir().unwrap();
     let [queue, cache] = ["queue.toml", "cache.toml"].map(|name| {

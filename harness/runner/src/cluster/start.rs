@@ -205,8 +205,7 @@ impl Cluster {
                 self.set_up(&stage, folder).await?;
             }
         }
-        self.await_settled().await?;
-        self.confirm_one_cluster().await
+        self.await_settled().await
     }
 
     /// Starts the nodes of one role, and waits until they serve.

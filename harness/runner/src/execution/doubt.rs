@@ -40,6 +40,8 @@ pub(crate) enum Reason {
     NodeRejectsWrites,
     OpNeverSucceeded,
     NoAgreement,
+    /// The history has a violation, but the servers may be unrelated.
+    UnconfirmedCluster,
     FinalReadsMissing,
     ClientSilent,
     ClientCheckFailed,
@@ -94,6 +96,7 @@ impl Reason {
             Reason::NodeRejectsWrites => (Undecided, "a node rejects every write"),
             Reason::OpNeverSucceeded => (Undecided, "an operation never succeeded"),
             Reason::NoAgreement => (Undecided, "the nodes were not shown to agree"),
+            Reason::UnconfirmedCluster => (Undecided, "the servers may not form one cluster"),
             Reason::FinalReadsMissing => (Undecided, "the final reads failed"),
             Reason::ClientSilent => (Undecided, "the client program did not respond"),
             Reason::ClientCheckFailed => (Undecided, "a check in the client failed"),
@@ -132,6 +135,9 @@ impl Reason {
             | Reason::NoAgreement => "look for the cause in nodes.log, next to the report",
             Reason::NoRecovery | Reason::FinalReadsMissing => {
                 "look for the cause in nodes.log; if the system is only slow, raise --start-timeout"
+            }
+            Reason::UnconfirmedCluster => {
+                r#"if the servers do share their data, add `agree = ["true"]` to the system file"#
             }
             Reason::OnlyRejections => "check whether a fault broke this operation, or its test data ran out",
             Reason::OpNeverSucceeded => {

@@ -45,6 +45,8 @@ pub(crate) struct Ending {
     pub(crate) coverage: engine::Coverage,
     /// The reasons why the verdict is *unknown* even if no violation is found.
     pub(crate) doubts: Vec<Doubt>,
+    /// The explanation if nothing showed that the servers form one cluster.
+    pub(crate) unconfirmed_cluster: Option<String>,
     /// A description of the nodes or ops that still didn't work at the end. It also appears in `doubts`.
     pub(crate) outage: Option<String>,
     /// The nodes at which several reads or ops were tried and none succeeded.

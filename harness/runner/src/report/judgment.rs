@@ -102,6 +102,11 @@ impl Facts<'_> {
             doubts.insert(0, Reason::LossAllowed.because(sentence));
             contradictions.clear();
         }
+        if let (Some(why), Some(first)) = (&ending.unconfirmed_cluster, contradictions.first()) {
+            let sentence = format!("{why}; otherwise invalid: {}", self.reason_for(first));
+            doubts.insert(0, Reason::UnconfirmedCluster.because(sentence));
+            contradictions.clear();
+        }
         let of_responses = self.recorder.findings().into_iter().map(|finding| {
             let time = Duration::from_millis(finding.at_millis.unwrap_or_default());
             (timeline.placed_at(finding, time), None)

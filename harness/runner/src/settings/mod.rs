@@ -30,6 +30,8 @@ pub(crate) struct Settings {
     /// The selected workload, including any custom ops from the system file.
     pub(crate) workload: Choice,
     pub(crate) faults: Faults,
+    /// True if the user chose the isolation level to check, so that it doesn't depend on the database.
+    pub(crate) has_chosen_level: bool,
 }
 
 impl Settings {
@@ -38,7 +40,7 @@ impl Settings {
         let workload = overrides.workload_of(&plan).with_ops(Arc::clone(&layout.ops));
         let faults = overrides.requested_faults(&plan);
         layout.warnings.extend(faults.note_on_roles(&layout.roles));
-        Settings { plan, overrides, layout, workload, faults }
+        Settings { plan, overrides, layout, workload, faults, has_chosen_level: false }
     }
 
     /// The requested faults: the built-in kinds, and the names of those that the system file defines.

@@ -169,10 +169,11 @@ fn commit_that_was_not_written_is_lost() {
 #[test]
 #[ignore = "night: needs MariaDB to lose updates"]
 fn mariadb_loses_updates_at_repeatable_read() {
-    let Some(run) = finding("--system mariadb --isolation repeatable-read --fail-fast") else { return };
+    let flags = "--system mariadb --isolation repeatable-read --expect snapshot-isolation --fail-fast";
+    let Some(run) = finding(flags) else { return };
     let remarks = run.report["checks"][0]["remarks"].to_string();
     assert!(remarks.contains("snapshot") || remarks.contains("read-committed"), "{remarks}");
-    assert!(remarks.contains("REPEATABLE READ was checked as snapshot isolation"), "{remarks}");
+    assert!(remarks.contains("only with innodb_snapshot_isolation=ON"), "{remarks}");
 }
 
 /// The run is expected to be invalid, because Galera violates repeatable read even without faults. This test
@@ -184,7 +185,8 @@ fn galera_recovers_from_a_kill_of_all() {
         return;
     }
     let kills = "--schedule examples/kill-all.toml --time-limit 10 --rate 300";
-    let Some(run) = finding(&format!("--system galera --isolation repeatable-read {kills}")) else { return };
+    let levels = "--isolation repeatable-read --expect snapshot-isolation";
+    let Some(run) = finding(&format!("--system galera {levels} {kills}")) else { return };
     assert_eq!(run.faults()[0]["took_effect"], true, "{run}");
     assert_eq!(run.report["failings"]["stuck"], serde_json::json!([]), "{run}");
 }

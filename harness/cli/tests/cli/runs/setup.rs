@@ -40,3 +40,17 @@ fn setup_runs_with_a_warning_if_the_nodes_need_it_to_serve() {
         assert!(run.stderr.contains(DELAYED_SETUP), "{run}");
     }
 }
+
+#[test]
+#[ignore = "night: waits for the start timeout"]
+fn independent_servers_are_rejected_instead_of_blamed() {
+    const SYSTEM: &str = r#"
+        protocol = "redis"
+        start = ["redis-server", "--bind", "{host}", "--port", "{port}", "--dir", "{data}", "--protected-mode", "no"]
+    "#;
+    if is_installed("redis-server") {
+        let run = run(&test_dir(&[("system.toml", SYSTEM)]), SHORT_RUN);
+        assert_eq!(run.code, Some(254), "{run}");
+        assert!(run.stderr.contains("a key that was written at n1 never reached n2"), "{run}");
+    }
+}

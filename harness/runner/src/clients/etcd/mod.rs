@@ -84,7 +84,8 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
     description: "the etcd v3 gRPC API",
     login: None,
     create: |_| Box::new(Etcd),
-    identify: |_, address| probe::identify(address).boxed(),
+    identify: |login, address| running::identify(login, address).boxed(),
+    marker: Some(|login, address, key, request| running::marker(login, address, key, request).boxed()),
     compose_probe: None,
     for_running: Some(ForRunning {
         create: |login, prefix| Box::new(running::RunningEtcd::new(login, prefix)),

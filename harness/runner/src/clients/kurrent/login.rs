@@ -12,7 +12,7 @@ use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
-use workload::registry::Entry;
+use workload::registry::{Entry, Flag};
 
 use super::probe::Probe;
 use super::{Client, Kurrent};
@@ -70,6 +70,10 @@ impl Protocol for LoggedIn {
 
     fn serves(&self, workload: &Entry) -> bool {
         Kurrent::KURRENT.serves(workload)
+    }
+
+    fn workload_flags(&self) -> &'static [Flag] {
+        Kurrent::KURRENT.workload_flags()
     }
 
     fn workloads(&self) -> &'static [workload::Name] {

@@ -39,7 +39,7 @@ use wire::event_store::client::wrong_expected_version::CurrentStreamRevisionOpti
 use wire::event_store::client::{
     AllStreamPosition, Empty, StreamIdentifier, Uuid, WrongExpectedVersion, uuid,
 };
-use workload::registry::Entry;
+use workload::registry::{Entry, Flag};
 use workload::store::InvalidResponse;
 
 use crate::clients::etcd::membership::Members;
@@ -87,6 +87,7 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
         if login.password.is_empty() { Box::new(Kurrent::KURRENT) } else { Box::new(LoggedIn::new(&login)) }
     },
     identify: |_, address| probe::identify(address).boxed(),
+    marker: None,
     compose_probe: None,
     for_running: None,
     for_sql: None,
@@ -104,6 +105,10 @@ impl Protocol for Kurrent {
     fn serves(&self, workload: &Entry) -> bool {
         matches!(workload.name(), "topic" | "queue")
             || self.workloads.iter().any(|name| name.as_str() == workload.name())
+    }
+
+    fn workload_flags(&self) -> &'static [Flag] {
+        &[workload::GROUP_REDELIVERY]
     }
 
     fn workloads(&self) -> &'static [workload::Name] {

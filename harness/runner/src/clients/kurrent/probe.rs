@@ -113,6 +113,11 @@ pub(super) async fn identify(address: SocketAddr) -> io::Result<Identity> {
         }
         Err(status) => return Err(io::Error::other(describe(&status))),
     };
+    // Add the address of a single member. Some servers number their members, so unrelated ones share that ID.
+    if let [member @ MemberInfo { http_end_point: Some(end_point), .. }] = members.as_slice() {
+        let (host, port) = (&end_point.address, end_point.port);
+        return Ok(Identity::Cluster(format!("only the member {:x} at {host}:{port}", number(member))));
+    }
     let lowest = members.iter().filter(|member| member.is_alive).map(number).min();
     Ok(lowest.map_or(Identity::Unknown, |id| Identity::Cluster(format!("a cluster with the member {id:x}"))))
 }

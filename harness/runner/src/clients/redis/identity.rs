@@ -7,13 +7,17 @@ use connection::Login;
 use workload::redis::Reply;
 
 use super::probe::{Fields, ask_as, text};
-use crate::cluster::interface::client_entry::Identity;
+use crate::cluster::interface::client_entry::{Identity, MarkerRequest};
 
 /// Finds out which cluster a server belongs to. Tries several commands, because a hardened server or a proxy
 /// may lack any of them.
 pub(super) async fn identify(login: &Login, address: SocketAddr) -> io::Result<Identity> {
     if let Some(Ok(reply)) = ask_as(address, login, ["CLUSTER", "NODES"]).await {
         let nodes = text(&reply).unwrap_or_default();
+        // Ignore the ID of a single node. Some servers number their nodes, so unrelated ones share that ID.
+        if nodes.lines().count() == 1 {
+            return Ok(Identity::Independent);
+        }
         if let Some(id) = nodes.lines().filter_map(|line| line.split_whitespace().next()).min() {
             return Ok(Identity::Cluster(format!("a cluster whose lowest node ID is {id}")));
         }
@@ -35,4 +39,20 @@ pub(super) async fn identify(login: &Login, address: SocketAddr) -> io::Result<I
         Some(_) => Ok(Identity::Unknown),
         None => Err(io::Error::other("no response")),
     }
+}
+
+/// Sends a request about the marker key. Returns whether the key exists afterwards, or `None` on an error.
+pub(super) async fn marker(
+    login: &Login,
+    address: SocketAddr,
+    key: &str,
+    request: MarkerRequest,
+) -> Option<bool> {
+    let words = match request {
+        MarkerRequest::Write => vec!["SET", key, "1"],
+        MarkerRequest::Read => vec!["GET", key],
+        MarkerRequest::Delete => vec!["DEL", key],
+    };
+    let reply = ask_as(address, login, words).await?.ok()?;
+    Some(matches!(reply, Reply::Text(_)))
 }

@@ -52,6 +52,7 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
     login: None,
     create: |login| Box::new(logged_in::LoggedIn(login)),
     identify: |login, address| identity::identify(login, address).boxed(),
+    marker: Some(|login, address, key, request| identity::marker(login, address, key, request).boxed()),
     compose_probe: Some(|login, node, endpoints| {
         Arc::new(probe::Probe::new(node, endpoints.client, endpoints.metrics, login).for_compose())
     }),

@@ -32,8 +32,10 @@ const MYSQL_CLUSTER: [IdQuery; 3] = [
 ];
 /// The queries that identify a single MySQL server. They detect several addresses, such as proxies, that lead
 /// to the same server.
-const MYSQL_SERVER: [IdQuery; 2] =
-    [("server UUID", "SELECT @@server_uuid"), ("host name", "SELECT @@hostname")];
+const MYSQL_SERVER: [IdQuery; 2] = [
+    ("server UUID", "SELECT @@server_uuid"),
+    ("location", "SELECT CONCAT(@@hostname, ':', @@port, @@datadir)"),
+];
 
 pub(super) async fn identify(dialect: Dialect, login: &Login, address: SocketAddr) -> io::Result<Identity> {
     let work = async {

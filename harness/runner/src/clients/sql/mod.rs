@@ -13,6 +13,7 @@ mod channel_binding;
 mod copies;
 mod dialect;
 mod identity;
+mod isolation;
 mod lists;
 #[cfg(feature = "mysql")]
 mod mysql;
@@ -53,7 +54,7 @@ use self::tables::Tables;
 use self::transaction::{Stop, Transaction};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::{ClientEntry, ForRunning, ForSql, Statements};
-use crate::cluster::interface::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol};
+use crate::cluster::interface::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol, WeakerLevel};
 use crate::settings::layout::Ports;
 use crate::settings::plan::{Plan, Reads};
 
@@ -124,6 +125,7 @@ pub(crate) const POSTGRES: ClientEntry = ClientEntry {
     login: Some(("postgres", "postgres")),
     create: |login| Box::new(Sql::new(Dialect::Postgres, login)),
     identify: |login, address| identity::identify(Dialect::Postgres, login, address).boxed(),
+    marker: None,
     compose_probe: None,
     for_running: Some(ForRunning {
         create: |login, prefix| Box::new(Sql::for_running(Dialect::Postgres, login, prefix)),
@@ -144,6 +146,7 @@ pub(crate) const MYSQL: ClientEntry = ClientEntry {
     login: Some(("root", "test")),
     create: |login| Box::new(Sql::new(Dialect::MySql, login)),
     identify: |login, address| identity::identify(Dialect::MySql, login, address).boxed(),
+    marker: None,
     compose_probe: None,
     for_running: Some(ForRunning {
         create: |login, prefix| Box::new(Sql::for_running(Dialect::MySql, login, prefix)),
@@ -228,20 +231,12 @@ impl Protocol for Sql {
         }
     }
 
+    fn weaker_level(&self, requested: Isolation) -> Option<WeakerLevel> {
+        self.find_weaker_level(requested)
+    }
+
     fn caveat(&self, plan: &Plan) -> Option<String> {
-        let is_snapshot = |level| matches!(level, Isolation::RepeatableRead | Isolation::SnapshotIsolation);
-        if self.dialect != Dialect::MySql || !is_snapshot(plan.isolation) || !is_snapshot(plan.expect?) {
-            return None;
-        }
-        let promise = match self.server()?.snapshot_isolation {
-            Some(true) => return None,
-            Some(false) => "which MariaDB promises only with innodb_snapshot_isolation=ON",
-            None => "which MySQL does not promise",
-        };
-        Some(format!(
-            "REPEATABLE READ was checked as snapshot isolation, {promise}: updates and locking reads see the newest \
-             committed rows, not the snapshot. `--expect read-committed` checks a weaker level"
-        ))
+        self.unpromised_level(plan)
     }
 
     fn agreement<'a>(

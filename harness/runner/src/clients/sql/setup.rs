@@ -26,6 +26,8 @@ pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The polling interval while waiting for the cluster.
 const POLL: Duration = Duration::from_millis(50);
+const UNRELATED_HINT: &str = "\n  hint: the servers must form one cluster; to test a single server, set `nodes = 1` \
+    or list only its host";
 
 type Nodes = BTreeMap<NodeId, SocketAddr>;
 
@@ -49,7 +51,8 @@ impl Sql {
         let shown = nodes.iter().map(async |(node, address)| {
             let shows = until_ok(|| within(QUERY_TIMEOUT, self.find_tables(*address))).await;
             shows.map_err(|failure| {
-                format!("{node} does not show them after {CLUSTER_TIMEOUT:?}: {}", failure.why())
+                let hint = if self.dialect.is_missing_table(&failure) { UNRELATED_HINT } else { "" };
+                format!("{node} does not show them after {CLUSTER_TIMEOUT:?}: {}{hint}", failure.why())
             })
         });
         try_join_all(shown).await.map(drop)

@@ -185,6 +185,21 @@ fn no_two_runs_share_a_table() {
 }
 
 #[test]
+fn repeatable_read_is_snapshot_isolation_only_where_the_server_provides_it() {
+    let weaker_level = |dialect, snapshot_isolation, requested| {
+        let sql = Sql::new(dialect, Login::default());
+        *sql.server.lock().unwrap() = Some(Server { data_directory: None, snapshot_isolation });
+        sql.weaker_level(requested).map(|weaker| weaker.level)
+    };
+    let repeatable = Isolation::RepeatableRead;
+    assert_eq!(weaker_level(Dialect::MySql, None, repeatable), Some(Isolation::ReadCommitted));
+    assert_eq!(weaker_level(Dialect::MySql, Some(false), repeatable), Some(Isolation::ReadCommitted));
+    assert_eq!(weaker_level(Dialect::MySql, Some(true), repeatable), None);
+    assert_eq!(weaker_level(Dialect::MySql, None, Isolation::Serializable), None);
+    assert_eq!(weaker_level(Dialect::Postgres, None, repeatable), None);
+}
+
+#[test]
 fn caveat_says_what_the_server_promises() {
     let caveat = |dialect, snapshot_isolation, isolation, expect| {
         let sql = Sql::new(dialect, Login::default());
@@ -193,7 +208,7 @@ fn caveat_says_what_the_server_promises() {
     };
     let (repeatable, serializable) = (Isolation::RepeatableRead, Isolation::Serializable);
     let of_mysql = caveat(Dialect::MySql, None, repeatable, repeatable).unwrap();
-    assert!(of_mysql.contains("checked as snapshot isolation, which MySQL does not promise"), "{of_mysql}");
+    assert!(of_mysql.contains("MySQL's REPEATABLE READ is not snapshot isolation"), "{of_mysql}");
     let of_mariadb = caveat(Dialect::MySql, Some(false), repeatable, Isolation::SnapshotIsolation).unwrap();
     assert!(of_mariadb.contains("only with innodb_snapshot_isolation=ON"), "{of_mariadb}");
 

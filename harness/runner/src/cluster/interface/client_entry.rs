@@ -16,6 +16,10 @@ use crate::cluster::addresses::Endpoints;
 
 type CreateProbe = fn(Login, NodeId, &Endpoints) -> Arc<dyn Probe>;
 
+/// Sends a request about the given key to a server. Returns whether the key exists afterwards, or `None` on
+/// an error.
+type SendMarker = for<'a> fn(&'a Login, SocketAddr, &'a str, MarkerRequest) -> BoxFuture<'a, Option<bool>>;
+
 /// Finds a built-in client by its name.
 pub(crate) type FindClient = fn(&str) -> Option<&'static ClientEntry>;
 
@@ -32,6 +36,8 @@ pub struct ClientEntry {
     pub(crate) create: fn(Login) -> Box<dyn Protocol>,
     /// Asks a server which cluster it belongs to.
     pub(crate) identify: for<'a> fn(&'a Login, SocketAddr) -> BoxFuture<'a, io::Result<Identity>>,
+    /// Writes, reads or deletes a key that shows whether servers share their data, if the protocol has keys.
+    pub(crate) marker: Option<SendMarker>,
     /// Creates the probe for a Compose service, if it differs from the protocol's usual probe.
     pub(crate) compose_probe: Option<CreateProbe>,
     /// Support for external clusters, if the client has it.
@@ -52,13 +58,21 @@ pub(crate) struct ForSql {
     pub(crate) probe_unused: fn(Login, NodeId, SocketAddr) -> Arc<dyn Probe>,
 }
 
-/// The settings for checking that the Compose services under test form a single cluster.
+/// The settings for checking that the servers under test form a single cluster.
 #[derive(Debug)]
 pub(crate) struct IdentityCheck {
     pub(crate) client: &'static ClientEntry,
     pub(crate) login: Login,
     /// True if the harness grouped the services itself, because there is no system file.
     pub(crate) is_guessed: bool,
+}
+
+/// A request about the key that shows whether servers share their data.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum MarkerRequest {
+    Write,
+    Read,
+    Delete,
 }
 
 /// A server's report about the cluster that it belongs to.

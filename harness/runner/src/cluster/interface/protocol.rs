@@ -22,11 +22,11 @@ use checker::WitnessOp;
 use futures_util::future::{BoxFuture, FutureExt as _, ready};
 use history::{Answered, Asked, Key};
 use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal};
-use workload::PATIENCE;
 use workload::redis::{Command, Dialect, Reply as RedisReply};
-use workload::registry::Entry;
+use workload::registry::{Entry, Flag};
 use workload::sql::Terms;
 use workload::store::{Call, InvalidResponse, Reply, Request};
+use workload::{Isolation, PATIENCE};
 
 use crate::cluster::Cluster;
 use crate::cluster::addresses::Endpoints;
@@ -85,6 +85,17 @@ pub trait Protocol: Send + Sync {
     /// True if clients can request an isolation level.
     fn isolates(&self) -> bool {
         false
+    }
+
+    /// Returns the isolation level that these servers provide, if it is weaker than the level that clients
+    /// request. Called after [`prepare`](Protocol::prepare).
+    fn weaker_level(&self, _requested: Isolation) -> Option<WeakerLevel> {
+        None
+    }
+
+    /// Returns the defaults for workload flags that follow from how this protocol's clients work.
+    fn workload_flags(&self) -> &'static [Flag] {
+        &[]
     }
 
     /// True if each client is a separate program that takes time to start. If so, the runner waits for the
@@ -176,6 +187,15 @@ pub trait Protocol: Send + Sync {
         let members = cluster.default_membership().ok_or(io::ErrorKind::Unsupported)?;
         members.join(cluster, node)
     }
+}
+
+/// An isolation level that a database provides in place of the requested level.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WeakerLevel {
+    /// The strongest level that the database promises.
+    pub level: Isolation,
+    /// A sentence that explains the difference.
+    pub why: &'static str,
 }
 
 /// The reason why [`Protocol::agreement`] could not confirm that the nodes hold the same data.

@@ -81,6 +81,12 @@ impl Run {
             let compared = self.cancel.run_until_cancelled(self.system.protocol().disagreement(&nodes)).await;
             self.ending.failings.disagreement = compared.flatten();
         }
+        if let Some(why) = &self.ending.unconfirmed_cluster
+            && let Some(difference) = self.ending.failings.disagreement.take()
+        {
+            let sentence = format!("{why}; otherwise invalid: {difference}");
+            self.ending.doubts.push(Reason::UnconfirmedCluster.because(sentence));
+        }
         self.evaluate_invariants(recorder).await
     }
 

@@ -17,6 +17,7 @@
 
 mod early_stop;
 mod final_reads;
+mod isolation;
 mod observer;
 mod recovery;
 
@@ -243,6 +244,7 @@ impl Run {
     /// Creates what clients need, and rejects a cluster that can't be tested.
     async fn prepare(&mut self, cluster: &Cluster) -> Result<(), Error> {
         self.record_changes(cluster).await?;
+        self.ending.unconfirmed_cluster = cluster.confirm_one_cluster().await?;
         let protocol = self.system.protocol();
         let nodes = cluster.addresses();
         let limit = self.settings.layout.timeouts.for_setup().max(PREPARATION);
@@ -255,7 +257,8 @@ impl Run {
                 error
             });
         }
-        match protocol.obstacle(&nodes, &self.settings.plan).await {
+        self.check_promised_level()?;
+        match self.system.protocol().obstacle(&nodes, &self.settings.plan).await {
             Some(obstacle) => Err(Error::Plan(obstacle)),
             None => self.invariants.try_queries().await,
         }

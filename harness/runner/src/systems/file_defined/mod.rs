@@ -191,6 +191,20 @@ impl Described {
         Launcher::new(node, roster, map, self.links(), plan, &self.overrides.workload_of(plan))
     }
 
+    /// Returns the settings for checking that the servers that clients use form one cluster.
+    fn identity_check(&self, roster: &Roster) -> Option<IdentityCheck> {
+        let client = client(self.file.protocol.built_in()?);
+        // A built-in SQL workload needs no such check, because it waits for its new tables on every server.
+        if client.for_sql.is_some() && self.file.application.ops.is_empty() && !self.is_inferred {
+            return None;
+        }
+        let login = match self.running.login(&roster.roles[roster.client_role].spec.name) {
+            Some(login) => login.clone(),
+            None => self.file.login.clone().unwrap_or_default().into(),
+        };
+        Some(IdentityCheck { client, login, is_guessed: self.is_inferred })
+    }
+
     /// True if the harness can ask the nodes of this role which one is the leader.
     fn observes_leader(&self, role: &Role, is_client_role: bool) -> bool {
         let speaks_protocol = is_client_role && self.file.protocol.built_in().is_some();
@@ -526,15 +540,7 @@ impl System for Described {
         let own_faults =
             self.file.own_faults.iter().map(|fault| commands::own_fault(fault, map, &launchers)).collect();
         let maintenance = commands::maintenance(&roster, map, &launchers);
-        let identity_check = match self.file.protocol.built_in() {
-            // Check that the Compose services form one cluster, unless an `agree` command already verifies
-            // that they share their data.
-            Some(name) if agree.is_none() && !roster.roles[roster.client_role].spec.services().is_empty() => {
-                let login = self.file.login.clone().unwrap_or_default().into();
-                Some(IdentityCheck { client: client(name), login, is_guessed: self.is_inferred })
-            }
-            _ => None,
-        };
+        let identity_check = if agree.is_none() { self.identity_check(&roster) } else { None };
 
         self.launchers.replace(launchers);
         *self.current.lock().unwrap_or_else(PoisonError::into_inner) =

@@ -4,6 +4,7 @@
 //! that affects the whole store, such as a compaction, a membership change or a hash comparison.
 
 mod cleanup;
+mod identity;
 mod namespace;
 mod probe;
 mod survey;
@@ -21,6 +22,7 @@ use nemesis::NodeId;
 use wire::etcdserverpb::StatusRequest;
 use workload::registry::Entry;
 
+pub(super) use self::identity::{identify, marker};
 pub(super) use self::namespace::Namespace;
 use self::probe::Probe;
 pub(super) use self::survey::survey;
