@@ -297,6 +297,9 @@ pub const ROLES: &str = "roles";
 /// roles.
 pub const CALLS: &str = "observed-calls";
 
+/// The name of the nemesis line that says how many percent too fast a simulated clock runs without a fault.
+pub const CLOCK_RATE: &str = "clock-rate";
+
 /// The name of the nemesis lines with the results of a user's invariants.
 pub const INVARIANTS: &str = "invariants";
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::evidence::draw::imported_faults;
 use crate::evidence::draw::text::shortened;
-use crate::evidence::proof::{CALLS, HEAL, INTERRUPTED, INVARIANTS, ROLES, fault};
+use crate::evidence::proof::{CALLS, CLOCK_RATE, HEAL, INTERRUPTED, INVARIANTS, ROLES, fault};
 
 /// A fault, or a period in which the nemesis waited.
 #[derive(Serialize)]
@@ -124,7 +124,7 @@ fn own_bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
 fn bands(nemesis: &[NemesisOp]) -> Vec<Band<'_>> {
     let lines: Vec<_> = nemesis
         .iter()
-        .filter(|op| ![ROLES, CALLS, INVARIANTS, INTERRUPTED].contains(&op.f.as_str()))
+        .filter(|op| ![ROLES, CALLS, CLOCK_RATE, INVARIANTS, INTERRUPTED].contains(&op.f.as_str()))
         .collect();
     if are_ours(&lines) { own_bands(&lines) } else { imported_faults::bands(&lines) }
 }

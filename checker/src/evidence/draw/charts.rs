@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::evidence::draw::answers::Answers;
 use crate::evidence::draw::impact::succeeded;
-use crate::evidence::proof::{CALLS, ROLES};
+use crate::evidence::proof::{CALLS, CLOCK_RATE, ROLES};
 
 const MIN_COLUMNS: usize = 40;
 pub(super) const MAX_COLUMNS: usize = 240;
@@ -109,8 +109,11 @@ pub(crate) fn length<O: Operation>(history: &History<O, O::Ret>) -> Option<u64> 
 /// Returns the time of the first op or fault. The recorder's clock may have started much earlier.
 pub(crate) fn start<O: Operation>(history: &History<O, O::Ret>) -> u64 {
     let first_op = history.attempts.iter().map(|attempt| attempt.invoked.time).min().unwrap_or_default();
-    let faults =
-        history.nemesis.iter().filter(|line| line.f != ROLES && line.f != CALLS).map(|line| line.time);
+    let faults = history
+        .nemesis
+        .iter()
+        .filter(|line| ![ROLES, CALLS, CLOCK_RATE].contains(&line.f.as_str()))
+        .map(|line| line.time);
     faults.filter(|time| first_op.saturating_sub(*time) < MAX_LEAD_TIME).fold(first_op, u64::min)
 }
 

@@ -20,12 +20,14 @@
 //!
 //! A [mutex](super::mutex) has the same ops, and anyone may release it.
 
+mod clocks;
 mod fencing;
 mod turns;
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use clocks::{Clocks, LeaseTimes};
 use fencing::Fencing;
 use history::{Answered, Asked, Attempt, History, Key, Operation, Unreadable};
 use serde_json::Value;
@@ -164,7 +166,7 @@ impl Checker<Op, Ret> for Lock {
         let written = keys_of(|one| matches!(one.op, Op::Write(_)) && !one.failed());
         let numbered = keys_of(|one| matches!(one.ret(), Some(Ret::Token(_))));
         let fenced: HashSet<Option<&Key>> = written.intersection(&numbered).copied().collect();
-        let holders = (HELD_TWICE, check_holders(history, &fenced, Duration::MAX));
+        let holders = (HELD_TWICE, check_holders(history, &fenced, &|_| false));
         if fenced.is_empty() {
             return Assessment::from_rules(vec![holders]);
         }
@@ -198,7 +200,8 @@ fn writes_without_tokens(history: &History<Op, Ret>) -> Option<Caveat> {
 }
 
 /// Checks mutual exclusion for locks with a lease of this duration. A client stops holding the lock when the
-/// lease may have expired, measured from the invocation of its `acquire`.
+/// lease may have expired, measured from the invocation of its `acquire`. The lease may expire early by as
+/// much as the history's clock faults explain, up to half of its duration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Leased(pub Duration);
 
@@ -212,7 +215,8 @@ impl Checker<Op, Ret> for Leased {
     }
 
     fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {
-        check_holders(history, &HashSet::new(), self.0)
+        let clocks = Clocks::from_lines(&history.nemesis);
+        check_holders(history, &HashSet::new(), &|times| clocks.may_have_expired(self.0, times))
     }
 
     fn assess(&self, history: &History<Op, Ret>, budget: &Budget) -> Assessment {
@@ -220,19 +224,23 @@ impl Checker<Op, Ret> for Leased {
     }
 }
 
-/// Checks mutual exclusion for all locks that are not in `fenced`. `most` is the lease duration.
-fn check_holders(history: &History<Op, Ret>, fenced: &HashSet<Option<&Key>>, most: Duration) -> Verdict {
+/// Checks mutual exclusion for all locks that are not in `fenced`.
+fn check_holders(
+    history: &History<Op, Ret>,
+    fenced: &HashSet<Option<&Key>>,
+    may_have_expired: &dyn Fn(LeaseTimes) -> bool,
+) -> Verdict {
     const SINCE: &str = "a lock has one holder";
     let order = Order::from_history(history);
     if order == Order::ByLine {
-        return ordered::check(history, SINCE, |spans| held_twice(spans, fenced, most, order));
+        return ordered::check(history, SINCE, |spans| held_twice(spans, fenced, may_have_expired, order));
     }
 
     // Lines with equal timestamps may be out of order, so check the whole history instead of bisecting for
     // the shortest invalid prefix. A prefix could omit a release that really came before an acquire with the
     // same timestamp.
     let spans: Vec<_> = history.attempts.iter().map(|attempt| span_at(attempt, u64::MAX)).collect();
-    let Some(Clash { sentence, ops }) = held_twice(&spans, fenced, most, order) else {
+    let Some(Clash { sentence, ops }) = held_twice(&spans, fenced, may_have_expired, order) else {
         return Verdict::Valid { linearization: None };
     };
     let ops: Vec<_> = ops.into_iter().map(|op| spans[op].attempt).collect();
@@ -244,7 +252,7 @@ fn check_holders(history: &History<Op, Ret>, fenced: &HashSet<Option<&Key>>, mos
 fn held_twice(
     spans: &[Span<'_, Op>],
     fenced: &HashSet<Option<&Key>>,
-    most: Duration,
+    may_have_expired: &dyn Fn(LeaseTimes) -> bool,
     order: Order,
 ) -> Option<Clash> {
     let mut held: HashMap<Option<&Key>, usize> = HashMap::new();
@@ -253,9 +261,13 @@ fn held_twice(
         let (key, process) = (span.attempt.key.as_ref(), span.attempt.process);
         let is_own = |holder: usize| spans[holder].attempt.process == process;
         let lasts = |holder: &usize| {
-            let now = span.attempt.completed.map_or(0, |end| end.time);
-            event != LockEvent::Acquired
-                || Duration::from_nanos(now.saturating_sub(spans[*holder].attempt.invoked.time)) < most
+            let holder = spans[*holder].attempt;
+            let times = LeaseTimes {
+                requested: holder.invoked.time,
+                granted: holder.completed.map_or(u64::MAX, |end| end.time),
+                lost: span.attempt.completed.map_or(0, |end| end.time),
+            };
+            event != LockEvent::Acquired || !may_have_expired(times)
         };
         match (event, held.get(&key).copied().filter(lasts)) {
             (LockEvent::Acquired, Some(holder)) if !is_own(holder) && !fenced.contains(&key) => {

@@ -16,9 +16,16 @@ pub(crate) struct Timeline {
     pub(crate) entries: Vec<(u64, Entry)>,
     /// When the first node entered each term.
     pub(crate) terms: BTreeMap<Term, u64>,
+    /// The most that any node's clock has run fast, in percent.
+    pub(crate) max_drift: u8,
 }
 
 impl Timeline {
+    /// Records that a clock runs this many percent too fast, or too slow if `percent` is negative.
+    pub(crate) fn note_drift(&mut self, percent: i8) {
+        self.max_drift = self.max_drift.max(percent.max(0).unsigned_abs());
+    }
+
     /// Records the time at which an entry was applied, unless some node has already applied it.
     pub(crate) fn executed(&mut self, now: u64, entry: &Entry) {
         if self.entries.last().is_none_or(|(_, last)| last.id.index < entry.id.index) {

@@ -305,6 +305,9 @@ impl<M: Machine> SimCluster<M> {
     /// Makes a node's monotonic clock run this many percent too fast.
     pub(crate) fn drift(&mut self, index: usize, percent: i8) {
         self.nodes[index].clock.drift(self.now, percent);
+        if let Some(timeline) = &mut self.view.timeline {
+            timeline.note_drift(percent);
+        }
         self.plan_timers(index);
     }
 

@@ -332,9 +332,22 @@ impl<'a, M: Machine> Run<'a, M> {
         self.wait_until(FIRST_COPIES, 10_000_000, |run| run.missing_copies().is_none());
         self.start = self.cluster.now;
         self.clients.start = self.start;
+        self.record_clock_rate();
         self.run_operator();
         if let Some(long_values) = &mut self.long_values {
             long_values.write(&mut self.cluster);
+        }
+    }
+
+    /// Tells the checks of lease times how fast the clocks run without a fault.
+    fn record_clock_rate(&mut self) {
+        let Some(timeline) = &mut self.cluster.view.timeline else { return };
+        for node in &self.cluster.nodes {
+            timeline.note_drift(node.clock.usual_drift);
+        }
+        if timeline.max_drift > 0 {
+            let rate = serde_json::json!({ "drift": timeline.max_drift });
+            self.clients.nemesis(self.start, checker::proof::CLOCK_RATE, rate);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Checks that no lease expires early, and that every lease eventually expires.
 //!
-//! A node's clock can run fast, so a holder relies on its lease for only half the TTL, measured from its
-//! latest request for the lock. No other client may acquire the lock during that time. In the final phase,
+//! A holder relies on its lease for the whole TTL, measured from its latest request for the lock, less any
+//! time that clock faults explain. No other client may acquire the lock during that time. In the final phase,
 //! earlier leases aren't renewed, so every lock must become free.
 
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ impl Checker<Op, Ret> for LeasesEndOnTime {
     }
 
     fn assess(&self, history: &History<Op, Ret>, budget: &Budget) -> Assessment {
-        let mut assessment = Leased(self.0 / 2).assess(history, budget);
+        let mut assessment = Leased(self.0).assess(history, budget);
         if let Some(witness) = never_freed(history, self.0) {
             assessment = assessment.with_violation("lease never expired", witness);
         }
@@ -122,7 +122,8 @@ mod tests {
             };
             assert!(taken_at(3100, DONE).contains("process 1 still held"));
             assert_eq!(taken_at(3100, REFUSED), "valid");
-            assert_eq!(taken_at(4500, DONE), "valid");
+            assert!(taken_at(5800, DONE).contains("process 1 still held"));
+            assert_eq!(taken_at(5900, DONE), "valid");
         }
     }
 

@@ -18,7 +18,7 @@ use rustc_hash::FxHashSet;
 use super::accesses::{changes, places_read};
 use super::succeeded;
 use crate::evidence::draw::bands::are_all_healed;
-use crate::evidence::proof::{CALLS, INTERRUPTED, INVARIANTS, ROLES};
+use crate::evidence::proof::{CALLS, CLOCK_RATE, INTERRUPTED, INVARIANTS, ROLES};
 
 /// The nemesis line with which a run records whether the healed cluster has recovered.
 const AWAIT_HEALTH: &str = "await-health";
@@ -31,8 +31,10 @@ pub(crate) const MAX_UNNAMED_FINAL_READS: usize = 64;
 pub(crate) fn final_reads_start<O: Operation>(history: &History<O, O::Ret>) -> Option<u64> {
     let writes = history.attempts.iter().filter(|op| op.op.is_write());
     let last_write = writes.map(|op| op.completed.unwrap_or(op.invoked).index).max().unwrap_or_default();
-    let last_action =
-        history.nemesis.iter().rfind(|line| ![ROLES, CALLS, INVARIANTS].contains(&line.f.as_str()));
+    let last_action = history
+        .nemesis
+        .iter()
+        .rfind(|line| ![ROLES, CALLS, CLOCK_RATE, INVARIANTS].contains(&line.f.as_str()));
     let start = last_write.max(last_action.map_or(0, |line| line.index));
 
     let has_final_reads = match last_action {

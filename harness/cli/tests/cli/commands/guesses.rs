@@ -135,7 +135,7 @@ fn time_of_a_lease_is_named_and_can_be_changed() {
     let ops = ["0 acquire 1 -> 1", "1 acquire 2 -> 2"];
     let history = timed(&ops, |line| format!("{line}000000000"));
     assert_checks(&history, "--model lease", 0, "each lease is assumed to last 3 s");
-    assert_checks(&history, "--model lease --lease-time 10", 1, "verdict: invalid");
+    assert_checks(&history, "--model lease --lease-time 4", 1, "verdict: invalid");
     assert_checks(&edn(&ops), "--model lease", 254, "lease needs timestamps");
 }
 

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kv::{Answer, Command, Keys, Lease, LeaseCommand, LeaseId, Query, Range, Step, Store};
-use nemesis::Skew;
 use raft::{Bugs, Entry, Payload, StateMachine as _, Term};
 
 use crate::checks::audit::{Findings, Timeline};
@@ -97,10 +96,10 @@ impl Auditor<'_> {
         self.count(EXPIRED, true);
         self.count(INHERITED, started.term != term);
 
-        // Allow for the leader's clock running fast by the maximum drift that a fault can inject.
+        // Allow for the leader's clock running as fast as the fastest clock of this run, and for rounding.
         let seconds = started.lease.seconds;
-        let shortest =
-            Duration::from_secs(seconds) * 100 / (100 + u32::from(Skew::MOST_DRIFT.unsigned_abs()));
+        let rate = 100 + u32::from(self.timeline.max_drift);
+        let shortest = (Duration::from_secs(seconds) * 100 / rate).saturating_sub(Duration::from_millis(1));
         let (since, what) = match self.timeline.terms.get(&term) {
             Some(began) if *began > started.time => (*began, format!("the start of term {}", term.0)),
             _ => (started.time, "its last grant or renewal".to_owned()),
