@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use nemesis::{Kind, NodeId};
+use nemesis::{Kind, NodeId, Nodes};
 use strum::{EnumString, IntoStaticStr};
 use system_url::{Account, GivenLogin, Resolved};
 
@@ -50,6 +50,8 @@ pub struct Description {
     pub connect_to: Vec<Destination>,
     /// The node that is assumed to be the leader if the real leader can't be observed.
     pub primary: NodeId,
+    /// The nodes that don't have to serve their clients. A run may have fewer nodes than this set names.
+    pub standbys: Nodes,
     /// Whether a killed node loses its data.
     pub forgets: bool,
     /// The declared options, by name.

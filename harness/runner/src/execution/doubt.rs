@@ -38,6 +38,8 @@ pub(crate) enum Reason {
     OnlyRejections,
     /// One node rejects all writes while other nodes accept some, and no fault explains that.
     NodeRejectsWrites,
+    /// A node that isn't a standby got clients and never served them.
+    NodeNeverServed,
     OpNeverSucceeded,
     NoAgreement,
     /// The history has a violation, but the servers may be unrelated.
@@ -69,6 +71,7 @@ impl Reason {
                 | Reason::ElectionCutShort
                 | Reason::MembershipStuck
                 | Reason::NoRecovery
+                | Reason::NodeNeverServed
                 | Reason::OpNeverSucceeded
                 | Reason::NoAgreement
                 | Reason::FinalReadsMissing
@@ -94,6 +97,7 @@ impl Reason {
             Reason::NoRecovery => (Undecided, "the cluster did not recover"),
             Reason::OnlyRejections => (Undecided, "an operation is always rejected since a fault"),
             Reason::NodeRejectsWrites => (Undecided, "a node rejects every write"),
+            Reason::NodeNeverServed => (Undecided, "a node never served its clients"),
             Reason::OpNeverSucceeded => (Undecided, "an operation never succeeded"),
             Reason::NoAgreement => (Undecided, "the nodes were not shown to agree"),
             Reason::UnconfirmedCluster => (Undecided, "the servers may not form one cluster"),
@@ -132,6 +136,7 @@ impl Reason {
             Reason::MembershipStuck
             | Reason::NodeKeepsFailing
             | Reason::NodeRejectsWrites
+            | Reason::NodeNeverServed
             | Reason::NoAgreement => "look for the cause in nodes.log, next to the report",
             Reason::NoRecovery | Reason::FinalReadsMissing => {
                 "look for the cause in nodes.log; if the system is only slow, raise --start-timeout"

@@ -12,7 +12,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use history::{Answered, Key, Process};
-use nemesis::{NodeId, Time};
+use nemesis::{NodeId, Nodes, Time};
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -241,6 +241,11 @@ impl<'a> Drive<'a> {
     pub(crate) fn give_head_start(&mut self, node: NodeId, length: Duration) {
         let until = self.recorder.time().after(length);
         self.ops.slots().give_head_start(history::NodeId(node.0), until.0);
+    }
+
+    /// Spreads the clients over these nodes, starting with their next ops.
+    pub(crate) fn talk_to(&mut self, nodes: &Nodes) {
+        self.ops.slots().talk_to(nodes.iter().map(|node| history::NodeId(node.0)).collect());
     }
 
     /// Switches the workload to its final reads. Call this after all faults are healed.

@@ -34,6 +34,8 @@ pub struct Layout {
     pub(crate) roles: Roles,
     /// The nodes that clients connect to. They have the lowest node IDs.
     pub(crate) clients: Nodes,
+    /// The nodes that the system file allows to serve no clients.
+    pub(crate) standbys: Nodes,
     /// True if clients connect only to the current leader among the `clients` nodes.
     pub(crate) follows_leader: bool,
     pub(crate) leader: LeaderSource,
@@ -97,6 +99,7 @@ impl Layout {
             stop_signals: BTreeMap::new(),
             output_patterns: BTreeMap::new(),
             clients: nodes,
+            standbys: Nodes::new(),
             follows_leader: false,
             leader: LeaderSource::Observed,
             needs_leader: false,

@@ -38,7 +38,7 @@ use crate::timeouts::Timeouts;
 use crate::variation::Variation;
 
 /// The keys that describe the whole system.
-const FILE_KEYS: [&str; 32] = [
+const FILE_KEYS: [&str; 33] = [
     "about",
     "agree",
     "client",
@@ -66,6 +66,7 @@ const FILE_KEYS: [&str; 32] = [
     "protocol",
     "role",
     "secrets",
+    "standbys",
     "timeouts",
     "unsupported",
     "user",
@@ -94,6 +95,8 @@ struct Document {
     database: Option<Spanned<String>>,
     connect_to: Option<Spanned<Names>>,
     primary: Option<Spanned<String>>,
+    #[serde(default)]
+    standbys: Vec<Spanned<String>>,
     #[serde(default)]
     forgets: bool,
     agree: Option<Spanned<Vec<String>>>,
@@ -281,6 +284,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
         connect_to: reader.destinations(document.connect_to.as_ref(), &roles)?,
         roles,
         primary: document.primary.map_or(Ok(NodeId(1)), |name| reader.node(&name))?,
+        standbys: document.standbys.iter().map(|name| reader.node(name)).try_collect()?,
         forgets: document.forgets,
         options,
         timeouts: reader.timeouts(&document.timeouts)?,

@@ -164,6 +164,7 @@ fn errors_name_the_line_and_the_nearest_match() {
             "line 4: the fault `wipe` is not available in a system file (available: partition, ",
         ),
         ("primary = \"m1\"", "line 4: nodes are named n1 to n15"),
+        ("standbys = [\"n2\", \"db\"]", "line 4: nodes are named n1 to n15"),
         ("name = \"a/b\"", "line 4: a name may contain only"),
         ("setup = []", "line 4: a command must be a list"),
         ("environment = { A = \"{nod}\" }", "line 4: unknown placeholder `{nod}`; did you mean `{node}`?"),

@@ -34,6 +34,37 @@ fn service_that_stops_serving_is_unknown() {
     assert!(run.reason().contains("token expired"), "{run}");
 }
 
+/// Creates a system of two nodes, in which every op fails at n2. `key` is added to its system file.
+fn with_failing_node(key: &str) -> TempDir {
+    let system = SYSTEM.replace("nodes = 1", "nodes = 2").replace("concurrency = 1", "concurrency = 2");
+    let client = r#"
+        [ "$HARNESS_NODE" = n1 ] && type=ok || type=fail
+        while read op; do echo "{\"type\":\"$type\"}"; done
+    "#;
+    test_dir(&[("system.toml", &format!("{system}{key}")), ("client.sh", client)])
+}
+
+#[test]
+fn declared_standby_need_not_serve() {
+    decided(&with_failing_node("standbys = ['n2']"), SHORT_RUN).assert_verdict("valid");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn node_that_fails_the_leader_check_need_not_serve() {
+    let dir = with_failing_node("leader = ['test', '{node}', '=', 'n1']");
+    decided(&dir, SHORT_RUN).assert_verdict("valid");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn node_that_never_serves_is_unknown() {
+    let run = run(&with_failing_node(""), SHORT_RUN);
+    run.assert_verdict("unknown");
+    assert!(run.reason().starts_with("no write at n2 ever succeeded"), "{run}");
+    assert!(run.reason().ends_with(r#"set `standbys = ["n2"]` in the system file"#), "{run}");
+}
+
 #[test]
 #[ignore = "night: real run"]
 fn service_that_is_sold_out_is_valid() {

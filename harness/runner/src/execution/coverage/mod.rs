@@ -11,6 +11,7 @@ pub(crate) mod symptoms;
 #[cfg(test)]
 mod tests;
 mod thinning;
+mod unserved;
 
 use std::time::Duration;
 

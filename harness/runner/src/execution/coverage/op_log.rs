@@ -8,6 +8,7 @@ use nemesis::{NodeId, Time};
 
 use super::service_record::ServiceRecord;
 use super::thinning::thin;
+use super::unserved::{NodeOp, Outcomes};
 
 /// How many times an error must occur between successes before it counts as a normal rejection, such as "seat
 /// taken". One or two occurrences may be glitches.
@@ -159,7 +160,7 @@ pub(crate) struct OpLog {
     /// Two records of when ops last worked. The first counts every plain failure as an error. The second
     /// excludes those that `refusals` has identified as normal rejections.
     services: [ServiceRecord; 2],
-    outcomes: BTreeMap<(NodeId, usize, bool), Outcomes>,
+    outcomes: BTreeMap<NodeOp, Outcomes>,
 }
 
 #[derive(Default)]
@@ -167,13 +168,6 @@ struct Name {
     text: String,
     last_error: String,
     last_rejection: String,
-}
-
-/// The numbers of successful and unsuccessful ops.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Outcomes {
-    pub(super) successes: u64,
-    pub(super) failures: u64,
 }
 
 impl OpLog {
@@ -187,20 +181,21 @@ impl OpLog {
 
     /// Appends a completed op, with its error message if it didn't succeed.
     pub(crate) fn push(&mut self, op: LoggedOp, error: Option<&str>) {
-        let name = &mut self.names[op.name];
-        let outcomes = self.outcomes.entry((op.node, op.name, op.is_read)).or_default();
-        if op.answer == Answer::Success {
-            outcomes.successes += 1;
-        } else {
-            outcomes.failures += 1;
+        let response = error.unwrap_or("rejected");
+        if op.answer != Answer::Success {
+            let name = &mut self.names[op.name];
             let last = if op.is_error() { &mut name.last_error } else { &mut name.last_rejection };
-            error.unwrap_or("rejected").clone_into(last);
+            response.clone_into(last);
         }
 
         self.refusals.observe(&op);
+        let is_served = self.refusals.is_served(&op);
+        let LoggedOp { node, name, is_write, is_read, .. } = op;
+        let outcomes = self.outcomes.entry(NodeOp { node, name, is_write, is_read }).or_default();
+        outcomes.observe(&op, is_served, response);
         let [strict, lenient] = &mut self.services;
         strict.observe(&op, !op.is_error());
-        lenient.observe(&op, self.refusals.is_served(&op));
+        lenient.observe(&op, is_served);
         self.ops.push(op);
         self.thinned = thin(&mut self.ops, self.thinned);
     }
@@ -221,8 +216,8 @@ impl OpLog {
         &self.services[usize::from(has_plain_refusals)]
     }
 
-    /// Returns the outcome counts, keyed by node, op name ID and `is_read`.
-    pub(super) fn outcomes(&self) -> &BTreeMap<(NodeId, usize, bool), Outcomes> {
+    /// Returns the outcomes of each kind of op at each node.
+    pub(super) fn outcomes(&self) -> &BTreeMap<NodeOp, Outcomes> {
         &self.outcomes
     }
 

@@ -3,7 +3,7 @@
 //! A system that stops serving violates no safety property, so every checker passes it. A run is therefore
 //! valid only if everything that worked before also works after the last fault: writes, each kind of op, and
 //! each node if all nodes used to serve. The [service record](super::service_record) defines what *works*
-//! means.
+//! means. In addition, no node may [fail its clients for the whole run](super::unserved).
 //!
 //! A slow system is not a broken one, so clients continue after the time limit until everything has worked
 //! again or a timeout expires.
@@ -13,16 +13,17 @@ use std::time::Duration;
 use engine::words::count;
 use nemesis::{NodeId, Nodes, Time};
 
-use super::op_log::{Answer, OpLog, Outcomes};
+use super::op_log::{Answer, OpLog};
 use super::service_record::{Baseline, Group, Service, ServiceRecord};
 
 /// The number of consecutive failures needed to conclude that a kind of op or a node has stopped working.
-const ENOUGH_FAILURES: u64 = 3;
+pub(super) const ENOUGH_FAILURES: u64 = 3;
 /// The number of consecutive rejected writes after which a node is suspect, even if no fault preceded them.
 /// Shorter streaks are normal for clients that wait for a lock.
 const SUSPICIOUS_REJECTIONS: u64 = 100;
 
 /// The facts about a run that determine which ops must work at its end.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent properties of a run")]
 pub(crate) struct Requirement<'a> {
     /// When the last fault was healed, if there was one.
     pub(crate) healed: Option<Time>,
@@ -30,6 +31,10 @@ pub(crate) struct Requirement<'a> {
     pub(crate) closing: Time,
     /// The nodes that clients connect to.
     pub(crate) nodes: &'a Nodes,
+    /// The nodes that may never serve a client.
+    pub(crate) standbys: &'a Nodes,
+    /// True if a node's errors may come from another role, such as an application's database.
+    pub(crate) relays_errors: bool,
     /// Whether clients may report a rejection as a plain failure, as client programs do.
     pub(crate) has_plain_refusals: bool,
     /// True if clients replay a fixed list of ops, so that they can't try anything again.
@@ -46,17 +51,17 @@ pub(crate) struct Gap {
     pub(crate) cause: Cause,
     /// The name of the op, if the gap is about one kind of op.
     pub(crate) op: Option<String>,
-    /// The node that rejects all writes although others accept some. It may be broken, or its clients may
-    /// just lose every race for a key.
+    /// The node whose clients should run alone for a while. It may be broken, or its clients may just lose
+    /// every race for a key.
     pub(crate) starved_node: Option<NodeId>,
     /// True if this gap makes the verdict `unknown`. Otherwise the gap is only listed as not tested.
     pub(crate) is_decisive: bool,
     /// The ops in question, such as "write at n2".
     pub(crate) subject: String,
     /// The point since which the ops haven't worked, such as "the last fault".
-    since: String,
-    attempts: u64,
-    last_error: String,
+    pub(super) since: String,
+    pub(super) attempts: u64,
+    pub(super) last_error: String,
 }
 
 /// The reason that a group of ops hasn't been shown to work at the end of the run.
@@ -70,9 +75,26 @@ pub(crate) enum Cause {
     Rejections,
     /// One node rejects all writes, and no fault explains that.
     RejectionsAtNode,
+    /// The ops have only ever succeeded at other nodes.
+    NeverServed(NodeId, Instead),
+}
+
+/// What a node mostly does instead of serving its clients.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Instead {
+    Fails,
+    /// The node rejects writes, or aborts them with conflicts.
+    RejectsWrites,
+    GrantsLocksLate,
 }
 
 impl Gap {
+    /// Returns the node that has never served these ops, if that is the cause of the gap.
+    pub(crate) fn unserved_node(&self) -> Option<NodeId> {
+        let Cause::NeverServed(node, _) = self.cause else { return None };
+        Some(node)
+    }
+
     /// Describes the gap for the report. `waited` is how long clients kept trying, and `flag` is the
     /// command-line option that extends that time.
     pub(crate) fn sentence(&self, waited: Duration, flag: &str) -> String {
@@ -94,6 +116,13 @@ impl Gap {
                 "no {subject} succeeded in the last {attempts}, although another node accepted writes \
                  ({wait}); the last response: {last_error}"
             ),
+            Cause::NeverServed(node, Instead::GrantsLocksLate) => format!(
+                "no {subject} ever succeeded, in {attempts}: {node} granted every lock so late that it may have \
+                 expired; reduce that node's latency"
+            ),
+            Cause::NeverServed(..) => format!(
+                "no {subject} ever succeeded, in {attempts}, unlike at other nodes; the last response: {last_error}"
+            ),
         }
     }
 }
@@ -101,29 +130,27 @@ impl Gap {
 /// Returns the nodes at which all reads failed, or at which nothing but logins succeeded. The run says
 /// nothing about their data.
 pub(crate) fn nodes_without_service(log: &OpLog, login: Option<&str>) -> Nodes {
-    let has_no_service = |node: &_| {
-        let mut reads = Outcomes::default();
-        let mut all = Outcomes::default();
-        for (&(_, name, is_read), &Outcomes { successes, failures }) in
-            log.outcomes().iter().filter(|((at, ..), _)| at == node)
-        {
-            // Don't count a successful login as a success, because it doesn't show that the node can serve
-            // data.
-            let is_login = login == Some(log.name(name));
-            all.failures += failures;
-            if !is_login {
-                all.successes += successes;
+    let has_no_service = |node: &NodeId| {
+        // Count reads separately. A client may redirect its writes to another node, so their success says
+        // little about this one.
+        [true, false].into_iter().any(|only_reads| {
+            let mut successes = 0;
+            let mut failures = 0;
+            for (op, outcomes) in log.outcomes().iter().filter(|(op, _)| op.node == *node) {
+                // A successful login doesn't show that the node can serve data.
+                let is_login = login == Some(log.name(op.name));
+                if only_reads && (is_login || !op.is_read) {
+                    continue;
+                }
+                failures += outcomes.failures;
+                if !is_login {
+                    successes += outcomes.successes;
+                }
             }
-            // Count reads separately. A client may redirect its writes to another node, so their success says
-            // little about this one.
-            if is_read && !is_login {
-                reads.successes += successes;
-                reads.failures += failures;
-            }
-        }
-        [reads, all].iter().any(|ops| ops.successes == 0 && ops.failures >= ENOUGH_FAILURES)
+            successes == 0 && failures >= ENOUGH_FAILURES
+        })
     };
-    log.outcomes().keys().map(|(node, ..)| *node).filter(has_no_service).collect()
+    log.outcomes().keys().map(|op| op.node).filter(has_no_service).collect()
 }
 
 impl Requirement<'_> {
@@ -136,13 +163,14 @@ impl Requirement<'_> {
     /// worked at any node are reported elsewhere.
     pub(crate) fn gaps(&self, log: &OpLog) -> Vec<Gap> {
         let record = log.service(self.has_plain_refusals);
-        let required = record.groups.iter().filter(|(group, _)| self.is_required(**group, record));
-        let stopped = required.filter_map(|(group, service)| self.gap(*group, service, record, log));
-        let aborted = record
-            .groups
-            .iter()
-            .filter_map(|(group, service)| self.conflict_gap(*group, service, record, log));
-        stopped.chain(aborted).collect()
+        let mut gaps = Vec::new();
+        let mut of_nodes = self.unserved_nodes(log);
+        for (&group, service) in record.groups.iter().filter(|(group, _)| self.is_required(**group, record)) {
+            let list = if matches!(group, Group::Node { .. }) { &mut of_nodes } else { &mut gaps };
+            list.extend(self.gap(group, service, record, log));
+        }
+        gaps.append(&mut of_nodes);
+        gaps
     }
 
     /// True if this group must work. A particular node must serve only if all nodes did before the faults,
@@ -154,16 +182,12 @@ impl Requirement<'_> {
             match service.before_faults {
                 Baseline::NotServed => false,
                 // Infer a replica only for built-in clients. Other errors can mean anything.
-                Baseline::ReadOnly => !self.has_built_in_client(),
-                // A slow node may lose every race later. Only built-in clients can then run alone.
-                Baseline::OnlyLate => self.has_built_in_client() && !self.is_scripted,
+                Baseline::ReadOnly => self.is_application || self.has_plain_refusals,
+                // A slow node may lose every race later, and a fixed list of ops can't let it run alone.
+                Baseline::OnlyLate => !self.is_scripted,
                 Baseline::Served => true,
             }
         })
-    }
-
-    fn has_built_in_client(&self) -> bool {
-        !self.is_application && !self.has_plain_refusals
     }
 
     fn gap(&self, group: Group, service: &Service, record: &ServiceRecord, log: &OpLog) -> Option<Gap> {
@@ -178,7 +202,8 @@ impl Requirement<'_> {
         // Report the group only if its ops have started failing, or haven't worked since the last fault was
         // healed.
         let rejecting_node = self.rejecting_node(group, service, record);
-        let is_suspect = rejecting_node.is_some() && self.are_rejections_suspicious(service);
+        let has_long_streak = service.rejections + service.conflicts >= SUSPICIOUS_REJECTIONS;
+        let is_suspect = rejecting_node.is_some() && service.last_success.is_some() && has_long_streak;
         let worked_until_fault = !service.is_exhausted && service.last_success.is_some_and(is_before_heal);
         let needs_success = worked_until_fault || is_suspect;
         let is_unproven = needs_success || is_before_heal(last_served);
@@ -226,34 +251,9 @@ impl Requirement<'_> {
         Some(Gap { cause, op, starved_node, is_decisive, subject, since, attempts, last_error })
     }
 
-    /// Returns a gap if a node has never accepted a write, and is aborting writes because of conflicts.
-    /// Unlike a read-only error, a conflict implies that the node would accept a write without competition.
-    fn conflict_gap(
-        &self,
-        group: Group,
-        service: &Service,
-        record: &ServiceRecord,
-        log: &OpLog,
-    ) -> Option<Gap> {
-        if service.conflicts == 0 || service.last_success.is_some() || self.is_scripted {
-            return None;
-        }
-        let node = self.rejecting_node(group, service, record)?;
-        Some(Gap {
-            cause: Cause::RejectionsAtNode,
-            op: None,
-            starved_node: Some(node),
-            is_decisive: service.conflicts >= ENOUGH_FAILURES,
-            subject: format!("write at {node}"),
-            since: "the start of the run".to_owned(),
-            attempts: service.conflicts,
-            last_error: self.last_error(service, Cause::RejectionsAtNode, log),
-        })
-    }
-
     /// Returns the group's node if it has rejected or aborted a write since its last success, and another
-    /// node has accepted a write more recently. This only applies to built-in clients, whose test data can't
-    /// run out.
+    /// node has accepted a write more recently. This only applies to built-in workloads, whose test data
+    /// can't run out.
     ///
     /// One rejection is enough, because errors also count toward the attempts that make a gap decisive.
     fn rejecting_node(&self, group: Group, service: &Service, record: &ServiceRecord) -> Option<NodeId> {
@@ -262,17 +262,7 @@ impl Requirement<'_> {
         // One success after the main phase clears the node, even if it loses more races afterwards.
         let is_cleared = service.last_success >= Some(self.closing);
         let is_rejecting = service.rejections > 0 || service.conflicts > 0;
-        (self.has_built_in_client() && is_behind && !is_cleared && is_rejecting).then_some(node)
-    }
-
-    /// True if a node that is rejecting writes must accept one, whether or not a fault preceded the
-    /// rejections.
-    fn are_rejections_suspicious(&self, service: &Service) -> bool {
-        if service.may_be_read_only() {
-            return false;
-        }
-        let needs_first_success = service.last_success.is_none() && !self.is_scripted;
-        needs_first_success || service.rejections + service.conflicts >= SUSPICIOUS_REJECTIONS
+        (!self.is_application && is_behind && !is_cleared && is_rejecting).then_some(node)
     }
 
     fn last_error(&self, service: &Service, cause: Cause, log: &OpLog) -> String {

@@ -102,9 +102,7 @@ impl ServiceRecord {
         self.has_had_fault = true;
         for service in self.groups.values_mut() {
             service.errors = 0;
-            // Keep one conflict until the first success. Otherwise, the run could end before a node that
-            // aborts every write is asked again.
-            service.conflicts = if service.last_success.is_none() { service.conflicts.min(1) } else { 0 };
+            service.conflicts = 0;
             service.rejections = 0;
             service.failures_among_rejections = 0;
             service.has_fault_since_success = true;
@@ -121,7 +119,7 @@ impl Service {
     /// True if the node may be a read-only replica: no write has ever succeeded, and several have failed
     /// since the latest heal. A replica can reject a `cas` whose value differs, but fails the writes that
     /// would change something.
-    pub(super) fn may_be_read_only(&self) -> bool {
+    fn may_be_read_only(&self) -> bool {
         self.last_success.is_none() && self.failures_among_rejections >= READ_ONLY_FAILURES
     }
 

@@ -35,6 +35,13 @@ fn conflict() -> Answer {
     failure("could not serialize access")
 }
 
+const REPLICA: &str = "not the primary";
+
+/// Returns the failure with which a node says that it is a replica.
+fn replica() -> Answer {
+    failure(REPLICA)
+}
+
 /// Builds the op log of a fake run, in which ops execute one at a time.
 #[derive(Default)]
 struct Recording {
@@ -44,6 +51,7 @@ struct Recording {
     fault: Option<Time>,
     healed: Option<Time>,
     is_scripted: bool,
+    standbys: Nodes,
     /// True if every unknown outcome stands for a success that came too late.
     is_slow: bool,
 }
@@ -65,7 +73,7 @@ impl Recording {
             is_conflict: answer == conflict(),
             is_late_success: self.is_slow && answer == Unknown,
         };
-        self.log.push(op, Some("boom"));
+        self.log.push(op, Some(if answer == replica() { REPLICA } else { "boom" }));
     }
 
     /// Records one write at n1 for each outcome in `answers`, and repeats that sequence `times` times.
@@ -102,6 +110,8 @@ impl Recording {
             healed: self.healed,
             closing: self.now,
             nodes: &cluster(nodes),
+            standbys: &self.standbys,
+            relays_errors: is_application,
             has_plain_refusals,
             is_scripted: self.is_scripted,
             is_application,
@@ -309,34 +319,103 @@ fn long_streak_of_rejections_at_one_node_is_a_doubt_without_faults() {
 }
 
 #[test]
-fn node_that_only_rejected_writes_must_accept_one() {
-    let mut run = Recording::default();
-    run.competing_writes(&[Refusal]);
-    assert_eq!(run.gaps(2, false, false)[0].starved_node, Some(NodeId(2)));
-    assert_eq!(run.doubt(2, false), None, "one rejection only earns a head start");
+fn node_must_accept_a_write_whatever_it_does_instead() {
+    let behaviours = [
+        &[failure("500")][..],
+        &[Unknown],
+        &[Refusal],
+        &[conflict()],
+        &[Refusal, failure("500")],
+        &[Refusal, conflict()],
+    ];
+    let cases = itertools::iproduct!(behaviours, [false, true], [false, true], [false, true], [false, true]);
+    for (answers, is_program, is_application, is_scripted, has_fault) in cases {
+        let mut run = Recording { is_scripted, ..Recording::default() };
+        run.competing_writes(&answers.repeat(10));
+        if has_fault {
+            run.inject().heal().writes(1, &[Success]);
+        }
+        let gaps = run.gaps(2, is_program, is_application);
+        let gap = gaps.iter().find(|gap| gap.is_decisive).expect("n2 never served");
+        assert_eq!(gap.unserved_node(), Some(NodeId(2)), "{answers:?}");
 
-    // Failures while the node restarts don't make it a read-only replica.
-    run.inject().heal().competing_writes(&[failure("not sent"); 3]).competing_writes(&[Refusal; 3]);
-    assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded in the last 3 attempts"));
-
-    run.competing_writes(&[Success, Refusal, Refusal, Refusal]);
-    assert!(run.gaps(2, false, false).is_empty());
+        run.competing_writes(&[Success]);
+        assert!(run.gaps(2, is_program, is_application).is_empty(), "{answers:?}");
+    }
 }
 
 #[test]
-fn read_only_replica_need_not_accept_a_write() {
-    let mut run = Recording::default();
-    run.competing_writes(&[Refusal, failure("read-only")].repeat(3)).competing_writes(&[Refusal]);
-    assert!(run.gaps(2, false, false).is_empty());
+fn node_that_never_served_is_asked_again_before_it_counts() {
+    for answer in [Refusal, conflict(), Unknown] {
+        let mut run = Recording::default();
+        run.inject().competing_writes(&[answer; 5]).heal().competing_writes(&[answer]);
+        assert_eq!(run.gaps(2, true, false)[0].starved_node, Some(NodeId(2)));
+        assert_eq!(run.doubt(2, true), None, "failures during a fault don't count");
+
+        let doubt =
+            "no write at n2 ever succeeded, in 3 attempts, unlike at other nodes; the last response: boom";
+        assert_eq!(run.competing_writes(&[answer; 2]).doubt(2, true).unwrap(), doubt);
+    }
 }
 
 #[test]
-fn read_only_replica_may_reject_any_number_of_writes() {
-    // The fault comes too early for n2 to be recognized as a replica before it.
+fn node_must_serve_reads_and_each_op_that_works_elsewhere() {
+    for (name, is_write, subject) in [("list", false, "read"), ("cancel", true, "`cancel`")] {
+        let op = (name.to_owned(), is_write);
+        let mut run = Recording::default();
+        for _ in 0..10 {
+            run.op(2, &op, failure("500"));
+        }
+        run.competing_writes(&[Success]);
+        assert_eq!(run.doubt(2, false), None, "the op has worked nowhere");
+
+        run.op(1, &op, Success);
+        assert!(run.doubt(2, false).unwrap().starts_with(&format!("no {subject} at n2 ever succeeded")));
+    }
+}
+
+#[test]
+fn declared_standby_need_not_serve() {
+    for answer in [Refusal, conflict(), failure("500")] {
+        let mut run = Recording { standbys: [NodeId(2)].into(), ..Recording::default() };
+        assert!(run.competing_writes(&[answer; 200]).gaps(2, true, false).is_empty());
+    }
+}
+
+#[test]
+fn node_that_says_it_is_a_replica_need_not_serve() {
+    // A replica may reject a `cas`, and PostgreSQL reports a conflict if replication cancels a query.
     let mut run = Recording::default();
     run.competing_writes(&[Refusal]).inject().heal();
-    run.competing_writes(&[failure("read-only"), Refusal].repeat(200));
+    run.competing_writes(&[replica(), Refusal, conflict()].repeat(200));
+    run.inject().competing_writes(&[Unknown]).heal().competing_writes(&[Refusal]);
     assert!(run.gaps(2, false, false).is_empty());
+}
+
+#[test]
+fn application_that_quotes_a_replica_is_not_a_replica() {
+    let mut run = Recording::default();
+    assert!(run.competing_writes(&[replica(); 3]).gaps(2, false, true)[0].is_decisive);
+}
+
+#[test]
+fn error_during_an_election_does_not_make_a_broken_node_a_replica() {
+    let mut run = Recording::default();
+    run.competing_writes(&[replica()]).competing_writes(&[failure("500"); 3]);
+    assert!(run.doubt(2, false).is_some());
+}
+
+#[test]
+fn node_may_lose_the_few_races_before_the_data_runs_out() {
+    let is_suspect = |seats| {
+        let mut run = Recording::default();
+        run.writes(seats, &[Success]);
+        for _ in 0..20 {
+            run.writes(1, &[Refusal]).op(2, &write(), Refusal);
+        }
+        !run.gaps(2, false, true).is_empty()
+    };
+    assert_eq!([is_suspect(9), is_suspect(10)], [false, true]);
 }
 
 #[test]
@@ -349,41 +428,11 @@ fn errors_do_not_exempt_a_node_that_has_accepted_a_write() {
 
 #[test]
 fn primary_may_become_a_read_only_replica() {
-    let at_replica = [failure("read-only"), Refusal].repeat(5);
+    let at_replica = [replica(), Refusal].repeat(5);
     let mut run = Recording::default();
     run.competing_writes(&at_replica).inject().heal();
     run.writes(1, &at_replica).op(2, &write(), Success);
     assert_eq!(run.doubt(2, false), None);
-}
-
-#[test]
-fn node_that_aborts_every_write_must_accept_one() {
-    let mut run = Recording::default();
-    run.competing_writes(&[conflict()]);
-    assert_eq!(run.gaps(2, false, false)[0].starved_node, Some(NodeId(2)));
-    assert_eq!(run.doubt(2, false), None, "one conflict only earns a head start");
-
-    run.competing_writes(&[conflict(); 2]);
-    assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded in the last 3 attempts"));
-
-    assert!(run.competing_writes(&[Success]).gaps(2, false, false).is_empty());
-}
-
-#[test]
-fn rejection_after_a_fault_does_not_hide_conflicts() {
-    let mut run = Recording::default();
-    run.competing_writes(&[conflict()]).inject().heal();
-    run.competing_writes(&[conflict(), Refusal].repeat(3));
-    assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded"));
-}
-
-#[test]
-fn node_that_aborted_every_write_is_asked_again_after_a_fault() {
-    let mut run = Recording::default();
-    run.competing_writes(&[conflict(); 5]).inject();
-    run.competing_writes(&[failure("no leader")]).heal().writes(1, &[Success]);
-    assert_eq!(run.gaps(2, false, false)[0].starved_node, Some(NodeId(2)));
-    assert_eq!(run.doubt(2, false), None, "it hasn't had its head start yet");
 }
 
 #[test]
@@ -400,22 +449,13 @@ fn late_success_clears_its_node_but_not_the_whole_system() {
 }
 
 #[test]
-fn node_with_late_successes_from_the_start_is_a_doubt() {
-    for has_fault in [false, true] {
-        let mut run = Recording { is_slow: true, ..Recording::default() };
-        run.competing_writes(&[Unknown; 3]);
-        if has_fault {
-            run.inject().heal().competing_writes(&[Unknown; 3]);
-        }
-        let doubt = run.doubt(2, false).unwrap();
-        let since = if has_fault { "the last fault" } else { "the start of the run" };
-        assert!(
-            doubt.starts_with(&format!("no write at n2 succeeded after {since}, in 3 attempts")),
-            "{doubt}"
-        );
-
-        run.competing_writes(&[Refusal, Unknown, Refusal]);
-        assert_eq!(run.doubt(2, false), None, "a correct slow node also rejects held locks");
+fn node_that_grants_every_lock_late_is_a_doubt() {
+    for (is_program, is_scripted) in itertools::iproduct!([false, true], [false, true]) {
+        let mut run = Recording { is_slow: true, is_scripted, ..Recording::default() };
+        run.competing_writes(&[Unknown, Refusal].repeat(5));
+        let doubt = run.doubt(2, is_program).unwrap();
+        assert!(doubt.contains("n2 granted every lock so late that it may have expired"), "{doubt}");
+        assert_eq!(run.competing_writes(&[Success]).doubt(2, is_program), None);
     }
 }
 
@@ -438,28 +478,10 @@ fn node_with_only_late_successes_after_a_fault_is_a_doubt() {
 }
 
 #[test]
-fn client_program_at_a_slow_node_may_lose_every_race_after_a_fault() {
-    for before_fault in [&[Refusal, Refusal, Refusal, Unknown][..], &[Unknown]] {
-        let mut run = Recording { is_slow: true, ..Recording::default() };
-        run.competing_writes(before_fault).inject().heal();
-        run.competing_writes(&[Refusal; 10]);
-        assert_eq!(run.doubt(2, true), None);
-    }
-}
-
-#[test]
-fn standby_may_report_conflicts() {
-    // A PostgreSQL standby reports a serialization failure if replication cancels a query.
+fn client_program_that_loses_every_race_after_a_fault_gets_a_head_start() {
     let mut run = Recording::default();
-    run.competing_writes(&[conflict(), failure("read-only")].repeat(5));
-    assert!(run.gaps(2, false, false).is_empty());
-}
-
-#[test]
-fn conflicts_do_not_make_a_node_a_read_only_replica() {
-    let mut run = Recording::default();
-    run.competing_writes(&[conflict(), Refusal].repeat(5));
-    assert!(run.doubt(2, false).unwrap().starts_with("no write at n2 succeeded in the last 5 attempts"));
+    run.competing_writes(&[Success]).inject().heal().competing_writes(&[Refusal; 10]);
+    assert_eq!(run.gaps(2, true, false)[0].starved_node, Some(NodeId(2)));
 }
 
 #[test]
@@ -473,7 +495,7 @@ fn node_that_starts_losing_every_conflict_gets_a_head_start() {
 }
 
 #[test]
-fn script_may_have_only_rejected_writes_at_a_node() {
+fn short_script_may_have_only_rejected_writes_at_a_node() {
     let mut run = Recording { is_scripted: true, ..Recording::default() };
     assert!(run.competing_writes(&[Refusal; 3]).gaps(2, false, false).is_empty());
 }

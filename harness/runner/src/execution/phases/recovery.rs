@@ -2,8 +2,8 @@
 //!
 //! First every node must pass its readiness check. That check may be as weak as an open port, so then clients
 //! continue until every kind of op that worked before has [worked
-//! again](crate::execution::coverage::service). Each step may take the whole recovery timeout before it
-//! counts as a failure.
+//! again](crate::execution::coverage::service). They also continue until every node that isn't a standby has
+//! served them. Each step may take the whole recovery timeout before it counts as a failure.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use super::Run;
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::execution::aftermath::restart_error;
-use crate::execution::coverage::service::{Cause, Gap, Requirement};
+use crate::execution::coverage::service::{Cause, Gap, Instead, Requirement};
 use crate::execution::doubt::{ATTEMPTS_WITHOUT_SUCCESS, Reason};
 use crate::execution::drive::{Drive, End};
 use crate::execution::recorder::{Recorder, Tally};
@@ -25,7 +25,7 @@ use crate::execution::recorder::{Recorder, Tally};
 /// The minimum time for which clients keep running after the heal. It is also the interval at which their
 /// results are checked.
 pub(super) const AFTER_HEAL: Duration = Duration::from_millis(500);
-/// The time for which only one node's clients get ops, if that node keeps rejecting writes.
+/// The time for which only one node's clients get ops, if that node has yet to serve them.
 const HEAD_START: Duration = Duration::from_secs(1);
 /// In a run without faults, clients retry failing ops after the main phase for this many op timeouts.
 const TIMEOUTS_WITHOUT_FAULTS: u32 = 3;
@@ -149,6 +149,9 @@ impl Run {
             healed: self.ending.played.span().map(|(_, healed)| healed),
             closing: recorder.time(),
             nodes: &layout.clients,
+            // Clients that follow the leader can't return to a former leader, which is now a replica.
+            standbys: if layout.follows_leader { &layout.clients } else { &layout.standbys },
+            relays_errors: !layout.ops.is_empty() && layout.roles.as_slice().len() > 1,
             has_plain_refusals: self.system.protocol().starts_programs(),
             is_scripted: self.settings.overrides.script.is_some(),
             is_application: !layout.ops.is_empty(),
@@ -170,6 +173,7 @@ impl Run {
         let mut last_failure = began;
         let mut repaired = Nodes::new();
         let mut can_continue = true;
+        let mut rounds = 0;
         let gaps = loop {
             // Report nothing after a cancellation, because the system didn't get its full time to recover.
             if self.cancel.is_cancelled() {
@@ -179,7 +183,9 @@ impl Run {
             if !block_in_place(|| self.ending.played.follow_disk_faults(cluster))?.is_empty() {
                 began = Instant::now();
             }
-            let gaps = recorder.with_log(|log| requirement.gaps(log));
+            let mut gaps = recorder.with_log(|log| requirement.gaps(log));
+            let replicas = self.replicas(cluster, gaps.iter().filter_map(Gap::unserved_node).collect()).await;
+            gaps.retain(|gap| gap.unserved_node().is_none_or(|node| !replicas.contains(&node)));
             let mut wanted = gaps.iter().filter_map(|gap| gap.op.clone()).collect_vec();
             let may_try_more = requirement.can_choose_ops() && began.elapsed() < short_limit;
             let untried = if may_try_more { untried_ops(&layout.ops, &recorder.tally()) } else { Vec::new() };
@@ -194,10 +200,9 @@ impl Run {
             } else if last_failure.elapsed() >= short_limit {
                 break gaps;
             }
-            // A starved node's clients may have to wait for a lease, so allow the longer timeout even
-            // without faults.
-            let starved_node = gaps.iter().find_map(|gap| gap.starved_node);
-            if starved_node.is_some() {
+            // A node may still be starting, or its clients may have to wait for a lease, so allow the longer
+            // timeout even without faults.
+            if gaps.iter().any(needs_long_timeout) {
                 limit = limit.max(layout.timeouts.for_recovery());
             }
             if began.elapsed() >= limit {
@@ -213,20 +218,63 @@ impl Run {
 
             wanted.extend(untried);
             drive.prefer(&wanted);
-            let mut round = AFTER_HEAL;
-            // Without competition from other nodes, a slow node accepts a write, but a broken one doesn't.
-            if let Some(node) = starved_node {
-                drive.give_head_start(node, HEAD_START);
-                round += HEAD_START;
-            }
-            drive.go_on();
-            can_continue = drive.run(Instant::now() + round, &self.cancel).await? != End::Done;
+            // Let the starved nodes take turns, so that a broken node doesn't block a slow one.
+            let starved = gaps.iter().filter_map(|gap| gap.starved_node).unique().collect_vec();
+            let favored = starved.iter().cycle().nth(rounds).copied();
+            rounds += 1;
+            can_continue = self.run_round(drive, favored).await? != End::Done;
         };
-        self.report_gaps(&gaps, began.elapsed().min(limit), requirement.healed.is_some());
+        self.report_gaps(&gaps, began.elapsed().min(limit), &requirement);
         Ok(())
     }
 
-    fn report_gaps(&mut self, gaps: &[Gap], waited: Duration, has_had_faults: bool) {
+    /// Lets clients continue for a moment. The clients of `favored` first run alone: without competition, a
+    /// slow node accepts a write, but a broken one doesn't.
+    async fn run_round(&self, drive: &mut Drive<'_>, favored: Option<NodeId>) -> Result<End, Error> {
+        let layout = &self.settings.layout;
+        let mut length = AFTER_HEAL;
+        match favored {
+            // With fewer clients than nodes, this node's only client may have moved on after a timeout.
+            Some(node)
+                if self.settings.plan.concurrency() < layout.clients.len() && !layout.follows_leader =>
+            {
+                drive.talk_to(&Nodes::from([node]));
+                drive.go_on();
+                drive.run(Instant::now() + HEAD_START, &self.cancel).await?;
+                drive.talk_to(&layout.clients);
+            }
+            Some(node) => {
+                drive.give_head_start(node, HEAD_START);
+                length += HEAD_START;
+            }
+            None => {}
+        }
+        drive.go_on();
+        drive.run(Instant::now() + length, &self.cancel).await
+    }
+
+    /// Returns those of `nodes` that the system file's `leader` check or a SQL database calls replicas. The
+    /// other protocols' probes are no use here, because the followers that they report do serve clients.
+    fn replicas(&self, cluster: &Cluster, nodes: Nodes) -> impl Future<Output = Nodes> + use<> {
+        let layout = &self.settings.layout;
+        let has_leader_check =
+            layout.needs_leader && layout.clients.is_subset(layout.roles.default_role().nodes());
+        let can_tell = has_leader_check || self.system.protocol().isolates();
+        let asked = if can_tell && !nodes.is_empty() { layout.clients.clone() } else { Nodes::new() };
+        let probes = cluster.probes().only(&asked);
+        async move {
+            let statuses = probes.statuses().await;
+            // If no node is the leader, failing the check doesn't make a node a replica.
+            if statuses.iter().all(|(_, status)| status.leader == 0) {
+                return Nodes::new();
+            }
+            let followers = statuses.into_iter().filter(|(_, status)| status.leader == 0);
+            followers.map(|(node, _)| node).filter(|node| nodes.contains(node)).collect()
+        }
+    }
+
+    fn report_gaps(&mut self, gaps: &[Gap], waited: Duration, requirement: &Requirement<'_>) {
+        let has_had_faults = requirement.healed.is_some();
         // Report only the first gap that affects the verdict. Gaps are ordered from general to specific, so
         // the first usually explains the rest.
         let Some(gap) = gaps.iter().find(|gap| gap.is_decisive) else {
@@ -236,13 +284,23 @@ impl Run {
             }
             return;
         };
-        let has_long_timeout = has_had_faults || gap.starved_node.is_some();
-        let sentence =
+        let has_long_timeout = has_had_faults || needs_long_timeout(gap);
+        let mut sentence =
             gap.sentence(waited, if has_long_timeout { "--start-timeout" } else { "--op-timeout" });
+        let may_be_standby =
+            matches!(gap.cause, Cause::NeverServed(_, Instead::Fails | Instead::RejectsWrites));
+        if may_be_standby && self.system.is_user_defined() {
+            sentence += &standby_hint(gaps, requirement.standbys);
+        }
         let reason = match gap.cause {
             Cause::NotInvoked | Cause::FewErrors => Reason::TooFewOps,
+            // A fixed list of ops may end before a healthy node has had its chance.
+            Cause::NeverServed(..) if requirement.is_scripted => Reason::TooFewOps,
+            Cause::NeverServed(_, Instead::Fails | Instead::GrantsLocksLate) => Reason::NodeNeverServed,
             Cause::Rejections => Reason::OnlyRejections,
-            Cause::RejectionsAtNode => Reason::NodeRejectsWrites,
+            Cause::RejectionsAtNode | Cause::NeverServed(_, Instead::RejectsWrites) => {
+                Reason::NodeRejectsWrites
+            }
             Cause::Errors => {
                 self.ending.outage = Some(sentence.clone());
                 Reason::NoRecovery
@@ -250,6 +308,18 @@ impl Run {
         };
         self.ending.doubts.push(reason.because(sentence));
     }
+}
+
+fn needs_long_timeout(gap: &Gap) -> bool {
+    gap.starved_node.is_some() || gap.unserved_node().is_some()
+}
+
+/// Says how to exempt the nodes that never served. `declared` are the system file's current standbys.
+fn standby_hint(gaps: &[Gap], declared: &Nodes) -> String {
+    let unserved: Nodes = gaps.iter().filter(|gap| gap.is_decisive).filter_map(Gap::unserved_node).collect();
+    let list = unserved.union(declared).map(|node| format!("\"{node}\"")).join(", ");
+    let nodes = unserved.iter().join(" and ");
+    format!("; if {nodes} should not serve clients, set `standbys = [{list}]` in the system file")
 }
 
 /// Returns the ops of an application that have never succeeded, but were tried too rarely to call them

@@ -485,6 +485,7 @@ impl System for Described {
             containers: None,
             running: self.running.nodes(&roster),
             clients: client_role.nodes.clone(),
+            standbys: self.file.standbys.clone(),
             follows_leader: roster.follows_leader,
             leader: if is_observed {
                 LeaderSource::Observed
