@@ -9,7 +9,7 @@ use itertools::Itertools as _;
 
 use crate::aim::Aim;
 use crate::fault::Fault;
-use crate::fault::at_request::Sweep;
+use crate::fault::at_request::{RequestFault, Sweep};
 use crate::fault::kind::{Kind, Kinds, UnknownFault};
 use crate::fault::spec::KindSpec;
 use crate::ids::{Link, NodeId, Nodes};
@@ -230,6 +230,11 @@ impl Faults {
     /// True if faults are injected at every request, as with `--nemesis requests`.
     pub fn sweeps_requests(&self) -> bool {
         !self.sweeps.is_empty()
+    }
+
+    /// Returns the kinds of fault that were named for every request, as in `--nemesis lose-response`.
+    pub fn named_request_faults(&self) -> impl Iterator<Item = RequestFault> {
+        self.sweeps.iter().filter_map(|sweep| sweep.fault)
     }
 
     /// True if any fault is triggered by a request, so that the traffic between roles must be parsed.

@@ -148,15 +148,14 @@ pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool 
     // If none of those roles syncs, a sync by another role proves nothing: they may have moved their data and
     // left only a log. Skip this while the failure rate is measured, because the unfixed system may not sync.
     let accepts_any_role = saved.damaged_roles.is_empty() || saved.rate.is_none();
-    if synced.iter().any(|node| accepts_any_role || saved.damaged_roles.contains(&node_target(*node, run))) {
+    let is_relevant =
+        |node: &NodeId| accepts_any_role || saved.damaged_roles.contains(&node_target(*node, run));
+    if synced.iter().any(is_relevant) {
         return false;
     }
-    // Report no bypass if a power failure took effect and the finding is not a data loss. Such a bug can be
-    // fixed without syncing: for example, a crash on a damaged file is fixed by discarding the file.
-    let is_data_loss =
-        saved.name.is_empty() || ["history", "invariant"].iter().any(|kind| saved.name.starts_with(kind));
-    if !is_data_loss && run.faults.iter().any(|fault| fault.kind == power && fault.took_effect == Some(true))
-    {
+    // Report no bypass if a power failure lost something and the finding is not a data loss. Such a bug can
+    // be fixed without syncing: for example, a crash on a damaged file is fixed by discarding the file.
+    if !is_data_loss(saved) && !run.details.damaged_nodes.is_empty() {
         return false;
     }
     // If power failures lost nothing in the original failed run either, the node may simply be stateless.
@@ -164,12 +163,9 @@ pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool 
     if !saved.faults.iter().any(|kind| kind == power) {
         return run.nodes.len() == 1;
     }
-    let was_restored_by_replica = |fault: &RecordedFault| {
-        let roles = target_names(&fault.targets, run);
-        let mut survivors = run.nodes.iter().filter(|node| !fault.targets.nodes.contains(&node.name));
-        fault.took_effect == Some(true) && survivors.any(|node| roles.contains(&node.role))
-    };
-    !run.faults.iter().filter(|fault| fault.kind == power).any(was_restored_by_replica)
+    // Otherwise, a replica must have restored the lost data. The run itself has already checked that.
+    let has_effect = run.faults.iter().any(|fault| fault.kind == power && fault.took_effect == Some(true));
+    !has_effect || run.details.nodes_without_data.iter().any(is_relevant)
 }
 
 /// Returns the limit of a recheck of a finding with power failures. The harness can't tell a node's data from
@@ -274,8 +270,12 @@ pub(crate) mod tests {
 
     #[test]
     fn surviving_a_power_failure_needs_a_sync_or_a_replica() {
-        let bypasses = |name, roles, has_synced: bool| {
+        let bypasses = |name, roles: &[&str], has_synced: bool| {
             let mut run = run(roles, &[("power", 1)]);
+            run.details.damaged_nodes.insert(NodeId(1));
+            if !has_synced && !roles.iter().all_equal() {
+                run.details.nodes_without_data.insert(NodeId(1));
+            }
             run.details.synced_nodes = Some(has_synced.then_some(NodeId(1)).into_iter().collect());
             bypasses_faulty_disk(&finding_of(name, &run), &run)
         };
@@ -290,6 +290,7 @@ pub(crate) mod tests {
         let mut run = run(&["db", "queue", "api"], &[("power", 1), ("power", 2), ("power", 3)]);
         run.details.synced_nodes = Some(synced.iter().copied().map(NodeId).collect());
         run.details.damaged_nodes = damaged.iter().copied().map(NodeId).collect();
+        run.details.nodes_without_data = (1..=3).filter(|node| !synced.contains(node)).map(NodeId).collect();
         run
     }
 

@@ -63,6 +63,7 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     }
     let (bin, mut overrides) = overrides(&args)?;
     overrides.script.clone_from(&case.ops);
+    overrides.retries.clone_from(&case.retries);
     overrides.earlier_requests.clone_from(&case.earlier_requests);
     overrides.catch_up_time = Duration::from_secs(case.catch_up_s.unwrap_or_default().into());
     let place = Capabilities::of(&overrides);
@@ -92,6 +93,9 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
 
     // Decide which faults to inject. An explicit schedule replaces the randomly generated faults.
     let nemesis = with_upgrade(&args, case.schedule.is_some())?;
+    let is_sampled = case.chosen.common.nemesis.is_none() && case.generated.common.nemesis.is_some();
+    overrides.has_optional_kinds = nemesis.is_all() || is_sampled;
+    overrides.fault_entries.clone_from(&nemesis.entries);
     let common = &args.common;
     let nodes = common.nodes(MOST_NODES)?;
     let (generated, left_out) = faults(&nemesis, &*system, &layout, place)?;
@@ -228,6 +232,7 @@ fn overrides(args: &RunFlags) -> Result<(Option<PathBuf>, Overrides), Refusal> {
     overrides.is_virtual = args.virtual_time;
     overrides.fails_on_crash = args.fail_on_crash;
     overrides.keeps_time_limit = args.common.is_limited();
+    overrides.may_retry_faults = !args.common.is_limited();
 
     overrides.mounts_disks = args.disk == Some(DiskArg::Faulty);
     overrides.loses_startup_writes = args.lose_startup_writes;

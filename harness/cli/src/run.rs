@@ -3,6 +3,7 @@
 mod describe;
 mod executor;
 mod finished;
+mod interval;
 pub(crate) mod series;
 mod trial;
 pub(crate) mod virtual_time;
@@ -38,6 +39,9 @@ pub(crate) fn run(args: &RunArgs, argv: Vec<String>, password: Option<Password>)
     let password = case.take_password(password);
     if case.flags().seed.is_none() {
         case = case.with_seed(rand::random::<u32>().into());
+    }
+    if args.replay.is_none() {
+        interval::fit_to_time_limit(&mut case)?;
     }
     let keep = args.keep.unwrap_or(KeepArg::UnlessValid);
     let job = Job { is_trial: args.check, argv, ..Job::new(case, args.destination.out.clone(), keep) };

@@ -163,6 +163,20 @@ impl Coverage {
         *roles.entry(role.to_owned()).or_default() += times;
     }
 
+    /// Takes back one fault of this kind, which has turned out to have had no effect.
+    pub fn remove_fault(&mut self, kind: &str) {
+        if let Some(times) = self.faults.get_mut(kind) {
+            *times = times.saturating_sub(1);
+        }
+    }
+
+    /// Takes back all faults of this kind on `role`.
+    pub fn clear_role_faults(&mut self, role: &str, kind: &str) {
+        if let Some(times) = self.faults_by_role.get_mut(kind).and_then(|roles| roles.get_mut(role)) {
+            *times = 0;
+        }
+    }
+
     /// Adds to a workload's run count. Pass 0 to record only that a search could have chosen the workload.
     pub fn add_workload(&mut self, name: &str, runs: u64) {
         *self.workloads.entry(name.to_owned()).or_default() += runs;

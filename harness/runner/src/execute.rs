@@ -122,6 +122,11 @@ async fn start(
         // Add any overtime, such as waits for failovers, to the time limit of the replay commands. The
         // recorded schedule includes those waits.
         requested.time_limit += Duration::from_secs_f64(outcome.recorder.overtime().as_secs_f64().ceil());
+        let mut settings = settings.clone();
+        // A run in virtual time is deterministic, so its replay makes the same retries anyway.
+        if !is_in_machine {
+            outcome.ending.played.retries.save_in_case(&mut settings, &folder);
+        }
         let Commands { check, same_faults, repeat } = Commands::of_run(&requested, &settings, folder.path());
         conclude(
             outcome,

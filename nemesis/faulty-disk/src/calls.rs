@@ -58,6 +58,9 @@ pub(crate) fn read(state: &mut State, inode: Inode, offset: u64, size: u64) -> V
     if state.flips.iter().any(|flip| flip.is_within(inode, &(offset..offset + size))) {
         state.counts.flipped_reads += 1;
     }
+    if state.marked.contains(&inode) {
+        state.counts.marked_reads += 1;
+    }
     state.files.node(inode).content().read(offset, size)
 }
 

@@ -66,6 +66,8 @@ pub struct Counts {
     pub dropped: u64,
     /// The number of reads that returned a flipped bit.
     pub flipped_reads: u64,
+    /// The number of reads from [marked files](Disk::mark_changed_files).
+    pub marked_reads: u64,
 }
 
 /// An in-memory disk that is mounted over a directory. It outlives the programs that use it, so unsynced data
@@ -176,6 +178,15 @@ impl Disk {
         state.settled = state.now();
     }
 
+    /// Marks the files that have changed since the end of startup, so that reads from them are counted. A
+    /// file loses its mark when it is emptied, as when a start script generates it again.
+    pub fn mark_changed_files(&self) {
+        let mut state = self.shared.lock();
+        let changed = state.files.files().filter(|(_, node)| node.modified >= state.settled);
+        let marked = changed.map(|(inode, _)| inode).collect();
+        state.marked = marked;
+    }
+
     /// Returns the files that were written during startup and never synced, but have become durable anyway. A
     /// power failure can't expose their missing syncs.
     pub fn spared_startup_files(&self) -> Vec<String> {
@@ -250,8 +261,8 @@ impl Disk {
         self.shared.change(|state| state.faults.is_stuck = is_stuck);
     }
 
-    /// Sets whether the disk is full. On a full disk, no file can be created, and a write or `fallocate` fails
-    /// if it needs a new block.
+    /// Sets whether the disk is full. On a full disk, no file can be created, and a write or `fallocate`
+    /// fails if it needs a new block.
     pub fn set_full(&self, is_full: bool) {
         self.shared.lock().faults.is_full = is_full;
     }

@@ -3,7 +3,7 @@
 //! A sync is applied to the model only when its reply is sent. So the data is still unsynced if the power
 //! fails during the sync, and a program never sees a sync complete early.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -73,6 +73,8 @@ pub(crate) struct State {
     /// The time of the last call to `Disk::end_startup` or `Disk::settle`. Bit flips prefer files that were
     /// modified since then.
     pub(crate) settled: Duration,
+    /// The files that `Disk::mark_changed_files` has marked, except for those that were emptied since.
+    pub(crate) marked: BTreeSet<Inode>,
     /// The internal error that broke the file system, if any.
     pub(crate) failure: Option<String>,
     /// Whether a call has failed because the files had reached the capacity.
@@ -131,6 +133,7 @@ impl Shared {
             lookups: BTreeMap::new(),
             startup: Startup::default(),
             settled: Duration::ZERO,
+            marked: BTreeSet::new(),
             failure: None,
             has_overflowed: false,
             is_closed: false,
@@ -261,6 +264,9 @@ impl State {
         self.flips.retain(|flip| !flip.is_overwritten_by(op));
         self.files.apply(op, now);
 
+        if let Op::Resize(inode, 0) = op {
+            self.marked.remove(inode);
+        }
         if let Op::Write(_, _, data) | Op::Store(_, _, data) = op {
             self.counts.written += data.len() as u64;
             self.written_since_housekeeping += data.len() as u64;

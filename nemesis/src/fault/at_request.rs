@@ -62,7 +62,7 @@ impl RequestFault {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Sweep {
     /// The fault to inject, or `None` for every kind of request fault.
-    fault: Option<RequestFault>,
+    pub(crate) fault: Option<RequestFault>,
     /// The role whose outgoing requests are targeted, or `None` for all roles.
     sender: Option<String>,
 }

@@ -9,6 +9,7 @@
 //! would have lasted, the step is skipped and reported, so that the run doesn't appear to have tested it. A
 //! step with a [`Moment`] also waits for that moment, for as long as its end time allows.
 
+mod extension;
 mod injection;
 mod replay;
 mod requests;
@@ -132,6 +133,14 @@ pub(crate) struct Planned {
     settled: Option<u64>,
 }
 
+impl Planned {
+    fn new(step: AnyStep, index: usize, seed: u64) -> Planned {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        rng.set_stream(FIRST_STEP_STREAM + index as u64);
+        Planned { step, rng, started: false, settled: None }
+    }
+}
+
 /// A fault that has begun.
 #[derive(Clone, Debug)]
 pub(crate) struct Applied {
@@ -205,11 +214,7 @@ impl Nemesis {
         let horizon = schedule.until.map_or(limit, |until| until.min(limit));
         let drawn = schedule.random.into_iter().flat_map(|random| random.draw(seed, nodes, horizon));
         let steps = schedule.steps.into_iter().chain(drawn.map(AnyStep::from));
-        let planned = steps.enumerate().map(|(index, step)| {
-            let mut rng = ChaCha8Rng::seed_from_u64(seed);
-            rng.set_stream(FIRST_STEP_STREAM + index as u64);
-            Planned { step, rng, started: false, settled: None }
-        });
+        let planned = steps.enumerate().map(|(index, step)| Planned::new(step, index, seed));
         let mut nemesis = Nemesis {
             roles,
             leaders: BTreeMap::new(),
@@ -387,9 +392,7 @@ impl Nemesis {
 
     /// Ends the schedule, and returns the faults that must still be healed.
     pub fn finish(&mut self, now: Time) -> Vec<AnyFault> {
-        self.timed.clear();
-        self.watched.clear();
-        self.due.clear();
+        self.abandon_waiting_steps();
         let mut broken = Vec::new();
         while !self.active.is_empty() {
             broken.push(self.heal(0, now));

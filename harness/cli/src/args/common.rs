@@ -72,7 +72,8 @@ pub(crate) struct Common {
     #[arg(long, value_name = "NAME")]
     pub(crate) bug: Vec<String>,
 
-    /// Make the verdict unknown if a requested kind of fault had no effect
+    /// Make the verdict unknown if any requested kind of fault had no effect; `run` already does so for the
+    /// kinds that --nemesis names
     #[arg(long)]
     pub(crate) strict: bool,
 }

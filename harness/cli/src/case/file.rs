@@ -1,5 +1,6 @@
 //! Reads and writes `case.json`.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
@@ -40,6 +41,8 @@ struct CaseFile {
     /// True if the isolation level to check depends on the database.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     level_of_database: bool,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    retries: BTreeMap<String, usize>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     ops: Option<Vec<ScriptedOp>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -94,6 +97,7 @@ impl Case {
             level_of_database: self.has_ambiguous_level() && !self.has_old_level,
             password_variable: case.password_variable,
             schedule: case.schedule,
+            retries: case.retries,
             ops: case.ops,
             catch_up_s: case.catch_up_s,
             checksum: case.checksum,
@@ -156,6 +160,7 @@ impl Case {
         case.generated.check_limits()?;
         case.has_old_chain = case.flags().chain.is_some() && !file.recovery_crashes;
         case.has_old_level = case.has_ambiguous_level() && !file.level_of_database;
+        case.retries = file.retries;
         let CaseFile { password_variable, schedule, ops, catch_up_s, checksum, environment, .. } = file;
         Ok(Case { schedule, ops, catch_up_s, checksum, environment, password_variable, ..case })
     }

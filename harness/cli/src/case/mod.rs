@@ -16,6 +16,7 @@ pub(crate) mod report;
 mod roles;
 mod secrets;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use frontend::exit::Refusal;
@@ -49,6 +50,10 @@ pub(crate) struct Case {
     /// database. A replay checks that level too, so that the finding doesn't seem to be fixed.
     #[serde(default)]
     pub(crate) has_old_level: bool,
+    /// How often the original run retried each kind of fault that had no effect. A replay repeats these
+    /// retries.
+    #[serde(default)]
+    pub(crate) retries: BTreeMap<String, usize>,
     /// The only operations to execute, instead of those that the workload generates.
     pub(crate) ops: Option<Vec<ScriptedOp>>,
     /// The seconds to add to the deadline of each `eventually` invariant. `harness recheck` sets this when it
@@ -114,6 +119,7 @@ impl Case {
         }
         if flags.common.nemesis.is_some() {
             self.schedule = None;
+            self.retries.clear();
         }
         if let Some(path) = &flags.common.schedule {
             let text = history::read_text(path);
@@ -140,6 +146,7 @@ impl Case {
     /// chosen to fit those faults.
     pub(crate) fn clear_faults(&mut self) {
         self.has_old_chain = false;
+        self.retries.clear();
         self.schedule = None;
         for flags in [&mut self.chosen, &mut self.generated] {
             flags.common.nemesis = None;

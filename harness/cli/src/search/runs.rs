@@ -185,6 +185,13 @@ impl<'a> Search<'a> {
             case = longer;
             response = run(&case)?;
         }
+        self.unsupported.require_listed_workload(
+            &case,
+            &mut response.ended,
+            self.mix,
+            self.launcher,
+            &must_stop,
+        );
         if let Some(real) = real_time::case_for_rerun(&case, &response.ended) {
             let ended =
                 self.launcher.run(Job::new(real.clone(), folder.join("real-time"), self.keep), &must_stop)?;

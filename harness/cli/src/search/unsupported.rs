@@ -5,11 +5,14 @@
 //! operation never succeeds in a run, either the workload doesn't work there, or the faults have exposed a
 //! bug. A short trial without faults tells the two apart. Likewise, a system file may accept `--nodes 1`
 //! although its server needs a peer.
+//!
+//! A workload that the system file's `vary` lists is never skipped. If it doesn't work, the search is
+//! *unknown*.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use engine::{Kind, Outcome, Verdict};
+use engine::{Finding, Kind, Outcome, Verdict};
 use frontend::Board;
 
 use super::mix::Mix;
@@ -29,6 +32,8 @@ type Trial = Arc<OnceLock<Option<String>>>;
 #[derive(Default)]
 pub(super) struct Unsupported {
     workloads: Mutex<BTreeMap<String, Trial>>,
+    /// The trials of the workloads that the system file lists.
+    listed_workloads: Mutex<BTreeMap<String, Trial>>,
     /// The reason why the system doesn't work on a single node.
     single_node: OnceLock<String>,
 }
@@ -87,7 +92,7 @@ impl Unsupported {
         must_stop: &dyn Fn() -> bool,
     ) -> bool {
         let Some(workload) = &case.generated.common.workload else { return false };
-        if mix.lists_workloads() || symptom(ended).is_none() {
+        if mix.lists_workload(workload) || symptom(ended).is_none() {
             return false;
         }
         let trial = Arc::clone(self.trials().entry(workload.clone()).or_default());
@@ -99,6 +104,54 @@ impl Unsupported {
             Some(reason)
         });
         reason.is_some()
+    }
+
+    /// Makes a run undecided if it has no result because a workload that the system file lists doesn't work.
+    /// The run would otherwise be inconclusive, and a search tolerates a few such runs. May execute trial
+    /// runs.
+    pub(super) fn require_listed_workload(
+        &self,
+        case: &Case,
+        ended: &mut Ended,
+        mix: &Mix,
+        launcher: &Launcher,
+        must_stop: &dyn Fn() -> bool,
+    ) {
+        let Some(workload) = &case.generated.common.workload else { return };
+        let is_tolerated = match &*ended {
+            Ended::Outcome(outcome) => outcome.findings().all(|finding| finding.kind == Kind::Inconclusive),
+            // An error on an external cluster ends the search anyway.
+            _ => !mix.has_running_nodes(),
+        };
+        if !is_tolerated || !mix.lists_workload(workload) || outage(ended).is_none() {
+            return;
+        }
+
+        let mut trials = self.listed_workloads.lock().unwrap_or_else(PoisonError::into_inner);
+        let trial = Arc::clone(trials.entry(workload.clone()).or_default());
+        drop(trials);
+        let reason = trial.get_or_init(|| {
+            // Keep the settings, because `vary` may list them together with the workload that needs them.
+            let mut trial = workload_trial(case, mix);
+            trial.generated.settings.clone_from(&case.generated.settings);
+            compare(trial, mix.plain_case(), outage, launcher, must_stop)
+        });
+        let Some(reason) = reason else { return };
+
+        let sentence = format!("the workload {workload} fails even without faults: {reason}");
+        let mut finding =
+            Finding::new(Kind::Undecided, format!("the workload {workload} does not work"), sentence);
+        let mut synopsis = finding.synopsis();
+        synopsis.hint = Some("fix the workload, or remove it from `vary` in the system file".to_owned());
+        finding.synopsis = Some(synopsis);
+        if let Ended::Outcome(outcome) = ended {
+            outcome.set_findings([finding]);
+        } else {
+            let mut outcome = Outcome::default();
+            outcome.seed = case.flags().seed.unwrap_or_default();
+            outcome.set_findings([finding]);
+            *ended = Ended::Outcome(Box::new(outcome));
+        }
     }
 
     /// Returns a note for each skipped workload, keyed by its name, and a note if single-node runs are
@@ -127,10 +180,15 @@ impl Unsupported {
 /// Runs the case's workload briefly without faults, and returns the reason if the system doesn't support it.
 /// Returns `None` if in doubt, so that the original failure is still reported.
 fn try_workload(case: &Case, mix: &Mix, launcher: &Launcher, must_stop: &dyn Fn() -> bool) -> Option<String> {
+    compare(workload_trial(case, mix), mix.plain_case(), symptom, launcher, must_stop)
+}
+
+/// Returns a case with the workload of `case`, but without its faults and other sampled choices.
+fn workload_trial(case: &Case, mix: &Mix) -> Case {
     let mut trial = mix.plain_case();
     trial.generated.common.workload.clone_from(&case.generated.common.workload);
     trial.generated.workload_flags.clone_from(&case.generated.workload_flags);
-    compare(trial, mix.plain_case(), symptom, launcher, must_stop)
+    trial
 }
 
 /// Returns the reason why a case works on the default number of nodes, but not on its single node.
@@ -238,8 +296,6 @@ fn may_be_unsupported(outcome: &Outcome) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use engine::Finding;
-
     use super::*;
 
     #[test]

@@ -24,6 +24,12 @@ pub(crate) enum Reason {
     FaultUntested,
     /// A schedule step never fired because no request matched its trigger, although other steps did fire.
     StepNeverFired,
+    /// A kind of fault that the user named had no effect, although other faults did.
+    KindUntested,
+    /// A schedule step that waits for a call or an output line never fired, or had no effect.
+    StepUntested,
+    /// A requested disk fault only hit nodes that keep no data on the faulty disk.
+    DiskBypassed,
     /// The clients didn't execute the operations that could show a violation.
     TooFewOps,
     /// The faults erased all copies of the data, so no result after that counts.
@@ -86,11 +92,13 @@ impl Reason {
         use Kind::{Inconclusive, Undecided};
         match self {
             Reason::Interrupted => (Inconclusive, "interrupted"),
-            Reason::FaultUntested => (Inconclusive, "a requested fault was not tested"),
-            Reason::StepNeverFired => (Inconclusive, "a step never fired"),
+            Reason::FaultUntested | Reason::KindUntested | Reason::DiskBypassed => {
+                (Inconclusive, "a requested fault was not tested")
+            }
+            Reason::StepNeverFired | Reason::StepUntested => (Inconclusive, "a step never fired"),
             Reason::TooFewOps => (Inconclusive, "the run proves too little"),
             Reason::LossAllowed => (Inconclusive, "the faults erased all copies of the data"),
-            Reason::ElectionCutShort => (Inconclusive, "the run ended during an election"),
+            Reason::ElectionCutShort => (Undecided, "the run ended during an election"),
             Reason::NoFailover => (Undecided, "no failover happened"),
             Reason::MembershipStuck => (Undecided, "a membership change did not finish"),
             Reason::NodeKeepsFailing => (Undecided, "a supervised node keeps failing"),
@@ -123,13 +131,22 @@ impl Reason {
             Reason::StepNeverFired => {
                 "compare the step with `requests` in results.json, or raise --time-limit"
             }
+            Reason::KindUntested => {
+                "raise --time-limit, or remove the fault from --nemesis if it can't affect this system"
+            }
+            Reason::StepUntested => "check the step's `on` key, or give it more time with --time-limit",
+            Reason::DiskBypassed => {
+                "keep the nodes' data in {data}; for nodes that store nothing, use `kill` instead"
+            }
             Reason::TooFewOps => {
                 "raise --time-limit or --rate; `harness run --check` shows which operations work"
             }
             Reason::LossAllowed => {
                 "add nodes, or choose faults that leave a copy of the data, such as partition"
             }
-            Reason::ElectionCutShort => "raise --time-limit to see whether the election finishes",
+            Reason::ElectionCutShort => {
+                "raise --time-limit (in a search, --for) to see whether the election finishes"
+            }
             Reason::NoFailover => {
                 "if the system needs longer to elect a leader, raise --failover-timeout, and --time-limit if you set it"
             }

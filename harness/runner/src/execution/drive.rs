@@ -157,7 +157,7 @@ impl<'a> Drive<'a> {
             if ends_with_schedule && let Some(healed) = recorder.schedule_end() {
                 return healed + FAULT_OVERLAP;
             }
-            if recorder.is_injecting() {
+            if recorder.is_injecting() || recorder.is_open_ended() {
                 after_injection = Instant::now() + FAULT_OVERLAP;
             }
             after_injection.max(deadline + recorder.overtime())

@@ -4,6 +4,7 @@
 mod aftermath;
 mod any_history;
 mod coverage;
+mod disk_use;
 pub(crate) mod doubt;
 pub mod drive;
 mod effects;
@@ -25,6 +26,7 @@ pub mod progress;
 mod rare_operations;
 mod read_round;
 pub mod recorder;
+pub(crate) mod required_faults;
 mod resources;
 mod run_info;
 mod schedule;

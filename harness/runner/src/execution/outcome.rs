@@ -10,6 +10,7 @@ use super::findings::{Failings, Program, Sent};
 use super::invariants::QueryRecord;
 use super::play::Played;
 use super::recorder::Recorder;
+use crate::cluster::disks::DiskUse;
 use crate::cluster::failures::NodeFailure;
 use crate::cluster::leaders::{LeaderChange, Observations};
 
@@ -53,6 +54,10 @@ pub(crate) struct Ending {
     pub(crate) nodes_without_service: nemesis::Nodes,
     /// The nodes that synced before their first power failure, or `None` if no node lost power.
     pub(crate) synced_nodes: Option<nemesis::Nodes>,
+    /// How each node has used its faulty disk, if it has one.
+    pub(crate) disk_uses: BTreeMap<nemesis::NodeId, DiskUse>,
+    /// The nodes that were shown to keep no data on their faulty disks. Empty if the run has a finding.
+    pub(crate) nodes_without_data: nemesis::Nodes,
     /// The nodes that crashed or failed to restart.
     pub(crate) node_failures: Vec<NodeFailure>,
     /// A node that doesn't start after a power failure. Unlike other failures of nodes, it always makes the
@@ -85,4 +90,12 @@ pub(crate) struct Ending {
     pub(crate) startup: Duration,
     /// The time from the last heal until all nodes were ready, if they all recovered.
     pub(crate) recovery: Option<Duration>,
+}
+
+impl Ending {
+    /// True if the run lasted until its end, and no node crashed, stayed down or diverged.
+    pub(super) fn has_healthy_nodes(&self) -> bool {
+        let has_failure = !self.node_failures.is_empty() || self.failed_recovery.is_some();
+        !self.interrupted && !has_failure && self.outage.is_none() && self.failings.disagreement.is_none()
+    }
 }

@@ -7,8 +7,9 @@
 mod heals;
 mod maintenance;
 mod requests;
+mod retries;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -22,6 +23,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+pub(super) use self::retries::Retries;
 use crate::cluster::Cluster;
 use crate::cluster::disks::{PowerLoss, Repair};
 use crate::cluster::probe::Leadership;
@@ -34,6 +36,7 @@ use crate::execution::moments::{self, Moments};
 use crate::execution::own_faults::OwnFaults;
 use crate::execution::progress::Progress;
 use crate::execution::recorder::{ClientState, Recorder};
+use crate::execution::required_faults::Injection;
 use crate::execution::stalled_election::{ElectionWatch, Observation};
 use crate::folder::Folder;
 
@@ -126,6 +129,11 @@ pub struct Played {
     pub(crate) own: OwnFaults,
     pub(crate) maintenance: maintenance::Maintenance,
     pub(crate) requests: requests::RequestFaults,
+    pub(crate) retries: Retries,
+    /// The step that injected each fault, except for faults at requests.
+    pub(crate) injections: Vec<Injection>,
+    /// The kinds of disk fault that hit nodes whose data isn't on the faulty disk.
+    pub(crate) bypassed_kinds: BTreeSet<&'static str>,
     /// A message for each step whose trigger, such as a file operation or an output line, didn't occur.
     pub(crate) missed_moments: Vec<String>,
     /// The fault kinds of the steps whose trigger never occurred.
@@ -146,10 +154,11 @@ impl Played {
     pub(super) fn new(
         failovers: Failovers,
         elections: ElectionWatch,
+        retries: Retries,
         other_leaders: Vec<(String, watch::Receiver<Leadership>)>,
         ends_at_crash: bool,
     ) -> Played {
-        Played { failovers, elections, other_leaders, ends_at_crash, ..Played::default() }
+        Played { failovers, elections, retries, other_leaders, ends_at_crash, ..Played::default() }
     }
 
     /// Handles the [late effects](aftermath) of disk faults, and returns the nodes that it has restarted.
@@ -306,9 +315,12 @@ impl Player {
                 self.report("an election has stalled, so the remaining faults are skipped");
                 break;
             }
+            self.follow_required_faults(played);
             let seen = self.seen();
             match self.next_turn(&seen, played, runtime) {
                 Turn::Inject(fault) => {
+                    let step = self.nemesis.latest_step().expect("a step has begun");
+                    let requested = self.recorder.time();
                     match fault.built_in() {
                         Some(built_in) => self.inject(built_in.clone(), None, played)?,
                         None if let Some(command) = fault.command() => {
@@ -317,6 +329,7 @@ impl Player {
                         }
                         None => self.inject_own(&fault, played)?,
                     }
+                    played.injections.push(Injection { step, period: requested..=self.recorder.time() });
                     played.note_overlaps();
                     // Use the count of leader changes from before the injection, because a successor may have
                     // been elected while it was in progress.
@@ -347,6 +360,7 @@ impl Player {
                     runtime.block_on(pause(played.next_check(until), stop));
                 }
                 _ if played.is_healing() => runtime.block_on(pause(Instant::now() + heals::POLL, stop)),
+                _ if let Some(candidate) = played.retries.next() => self.retry(candidate, played),
                 // The schedule is done.
                 _ => {
                     self.recorder.note_last_heal();
@@ -367,12 +381,17 @@ impl Player {
         self.disarm_requests()?;
         self.note_missed_requests(played);
         played.missed_moments.extend(moments.missed());
-        for ((start, aim), step) in self.nemesis.waiting_aims().zip(self.nemesis.describe_waiting()) {
-            played.skip(&aim, format!("{step} {start}: not injected, the run had ended"));
-        }
+        self.skip_waiting_steps(played);
         self.heal_all(played, cancel)?;
         played.faults.sort_by_key(|fault| fault.began);
         Ok(())
+    }
+
+    /// Reports the steps that haven't begun as skipped.
+    fn skip_waiting_steps(&self, played: &mut Played) {
+        for ((start, aim), step) in self.nemesis.waiting_aims().zip(self.nemesis.describe_waiting()) {
+            played.skip(&aim, format!("{step} {start}: not injected, the run had ended"));
+        }
     }
 
     /// Tells the nemesis about the state of the run, and returns its decision.

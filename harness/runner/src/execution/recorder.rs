@@ -89,6 +89,8 @@ pub struct Recorder {
     injects: AtomicBool,
     /// How much later than planned the run ends, in nanoseconds.
     overtime: AtomicU64,
+    /// Whether the clients must keep running past the time limit, because a fault may need a retry.
+    is_open_ended: AtomicBool,
     /// When the last fault of the schedule was healed.
     schedule_end: OnceLock<Instant>,
 }
@@ -176,6 +178,7 @@ impl Recorder {
             secrets: Arc::default(),
             inner: Mutex::new(inner),
             injects: AtomicBool::new(false),
+            is_open_ended: AtomicBool::new(false),
             schedule_end: OnceLock::new(),
             overtime: AtomicU64::new(0),
         }
@@ -214,6 +217,16 @@ impl Recorder {
     /// Extends the run by `more`.
     pub(crate) fn add_overtime(&self, more: Duration) {
         self.overtime.fetch_add(Time::default().after(more).0, Ordering::Relaxed);
+    }
+
+    /// Sets whether the clients must keep running past the time limit.
+    pub(crate) fn set_open_ended(&self, is_open_ended: bool) {
+        self.is_open_ended.store(is_open_ended, Ordering::Release);
+    }
+
+    /// True if the clients must keep running past the time limit.
+    pub(crate) fn is_open_ended(&self) -> bool {
+        self.is_open_ended.load(Ordering::Acquire)
     }
 
     /// Notes that the schedule has no further fault.

@@ -21,12 +21,8 @@ const READ_LEASE: &str = "read-lease";
 
 /// Creates the nemesis for a run that ends at `limit`.
 pub(super) fn nemesis_of(settings: &Settings, system: &dyn System, limit: Time) -> Nemesis {
-    let Settings { plan, overrides, layout, faults, .. } = settings;
-    let mut schedule = schedule_of(plan, faults, system, layout, limit);
-    if overrides.upgrade_to.is_some() && faults.schedule().is_none() {
-        schedule = with_rolling_restarts(schedule, &layout.clients);
-    }
-    faults.aim(&mut schedule.steps);
+    let Settings { plan, layout, faults, .. } = settings;
+    let mut schedule = aimed_schedule(settings, faults, system, limit);
     // In a generated chain of faults, let faults on the leader last long enough to expose a stalled election.
     // Skip this if the user has set a failover timeout.
     if faults.chain().is_some()
@@ -36,6 +32,27 @@ pub(super) fn nemesis_of(settings: &Settings, system: &dyn System, limit: Time) 
         outlast_elections(&mut schedule.steps, timeout);
     }
     Nemesis::playing(schedule, layout.roles.clone(), plan.seed, limit).with_waits_for(faults.style())
+}
+
+/// Generates steps for retrying faults, with at least `rounds` steps for each kind and target. The first
+/// round has the form of each fault that is most likely to have an effect. The steps of a chain wouldn't do,
+/// because they depend on each other and can be very short.
+pub(super) fn spare_steps(settings: &Settings, system: &dyn System, rounds: usize) -> Vec<AnyStep> {
+    let faults = settings.faults.clone().in_chain(None);
+    let round = time_for_faults(system, &faults, settings.plan.rhythm).saturating_mul(faults.rounds());
+    let limit = Time::default().after(round.saturating_mul(u32::try_from(rounds).unwrap_or(u32::MAX)));
+    aimed_schedule(settings, &faults, system, limit).steps
+}
+
+/// Builds the fault schedule, and aims its steps at the targets that the user has requested.
+fn aimed_schedule(settings: &Settings, faults: &Faults, system: &dyn System, limit: Time) -> AnySchedule {
+    let Settings { plan, overrides, layout, .. } = settings;
+    let mut schedule = schedule_of(plan, faults, system, layout, limit);
+    if overrides.upgrade_to.is_some() && faults.schedule().is_none() {
+        schedule = with_rolling_restarts(schedule, &layout.clients);
+    }
+    faults.aim(&mut schedule.steps);
+    schedule
 }
 
 /// Builds the fault schedule for a run that ends at `limit`.

@@ -106,6 +106,7 @@ pub(crate) fn conclude(
         coverage_notes,
         nodes_without_service: ending.nodes_without_service,
         synced_nodes: ending.synced_nodes,
+        nodes_without_data: ending.nodes_without_data,
         damaged_nodes: played.power_losses.iter().map(|loss| loss.node).collect(),
         figures: Figures { check_seconds: checked.took.as_secs_f64(), ..figures },
         startup_s: ending.startup.as_secs_f64(),

@@ -24,6 +24,7 @@ use crate::execution::findings::{Check, Untested};
 use crate::execution::outcome::Ending;
 use crate::execution::play::{untested, without_effect};
 use crate::execution::recorder::{Recorder, Tally};
+use crate::execution::required_faults::RequiredFault;
 use crate::logs::{Growth, LogReport};
 use crate::settings::Settings;
 use crate::settings::layout::Layout;
@@ -310,6 +311,30 @@ impl Facts<'_> {
         [played.own.untested(&own), untested(built_in.as_slice(), played)].concat()
     }
 
+    /// Returns the reasons why the run hasn't tested the requested faults.
+    fn fault_doubts(&self, untested: &[Untested]) -> Vec<Doubt> {
+        let Facts { settings, ending: Ending { played, .. }, .. } = *self;
+        if !settings.has_faults() {
+            return Vec::new();
+        }
+        if let Some(why) = played.requests.doubt().or_else(|| without_effect(played)) {
+            let is_bypassed = !played.bypassed_kinds.is_empty();
+            let reason = if is_bypassed { Reason::DiskBypassed } else { Reason::FaultUntested };
+            return vec![reason.because(why)];
+        }
+
+        let required = RequiredFault::all(settings);
+        let mut doubts = required.iter().filter_map(|fault| fault.doubt(played)).collect_vec();
+        if settings.plan.strict {
+            let is_optional =
+                |kind: &&Untested| !required.contains(&RequiredFault::Kind(kind.fault.to_owned()));
+            for kind in untested.iter().filter(is_optional) {
+                doubts.push(Reason::FaultUntested.because(format!("requested but not tested: {kind}")));
+            }
+        }
+        doubts
+    }
+
     /// Returns the reasons why the run is inconclusive even if the checkers find no violation, for example
     /// that no fault had an effect.
     fn doubts(&self, untested: &[Untested], has_contradiction: bool) -> Vec<Doubt> {
@@ -317,15 +342,12 @@ impl Facts<'_> {
         let mut doubts = ending.doubts.clone();
         if self.has_all_faults() {
             doubts.extend(ending.played.requests.missed_step_doubt());
+            doubts.extend(self.fault_doubts(untested));
         }
         let mut add = |reason: Reason, sentences: &mut dyn Iterator<Item = String>| {
             doubts.extend(sentences.map(|sentence| reason.because(sentence)));
         };
         if self.has_all_faults() {
-            if settings.has_faults() {
-                let why = ending.played.requests.doubt().or_else(|| without_effect(&ending.played));
-                add(Reason::FaultUntested, &mut why.into_iter());
-            }
             // Ignore the last missing failover if the run stopped waiting for it because the machine ran
             // short of memory or disk space.
             let failovers = &ending.played.failovers;
@@ -340,12 +362,6 @@ impl Facts<'_> {
         add(Reason::HarnessFailed, &mut ending.suspected_hang.iter().cloned());
         add(Reason::OpNeverSucceeded, &mut never_acknowledged(self.tally).into_iter());
         add(Reason::OutputUnsearched, &mut unsearched_for_findings(self.logs, &settings.layout).into_iter());
-        if settings.plan.strict {
-            add(
-                Reason::FaultUntested,
-                &mut untested.iter().map(|fault| format!("requested but not tested: {fault}")),
-            );
-        }
         if has_contradiction {
             return doubts;
         }

@@ -55,6 +55,8 @@ pub struct Observed {
     pub synced_nodes: Option<Nodes>,
     #[serde(skip_serializing_if = "Nodes::is_empty")]
     pub damaged_nodes: Nodes,
+    #[serde(skip_serializing_if = "Nodes::is_empty")]
+    pub nodes_without_data: Nodes,
     pub figures: Figures,
     pub writes: Writes,
     pub startup_s: f64,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use history::Key;
-use nemesis::{Faults, Targets};
+use nemesis::{FaultEntry, Faults, Targets};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use system_file::Timeouts;
@@ -34,6 +34,15 @@ pub struct Overrides {
     /// The faults and their targets, which replace the plan's faults. The plan must still list the built-in
     /// kinds, because `System` implementations read them from there.
     pub faults: Option<Faults>,
+    /// True if the user didn't name the kinds of fault, as with `--nemesis all`. It is then enough that one
+    /// of them takes effect.
+    pub has_optional_kinds: bool,
+    /// The entries of `--nemesis`. Each target that they name must be hit by a fault that takes effect.
+    pub fault_entries: Vec<FaultEntry>,
+    /// If true, the run is extended to retry the required faults that haven't taken effect.
+    pub may_retry_faults: bool,
+    /// How often the run that is being replayed has retried each kind of fault.
+    pub retries: BTreeMap<String, usize>,
     /// The request faults that earlier runs have injected. `--nemesis requests` prefers faults that are not
     /// in this table.
     pub earlier_requests: engine::RequestTable,

@@ -315,7 +315,7 @@ async fn kinds_of_fault_without_time_are_reported_as_untested() {
     let rhythm = Rhythm { calm: millis(300), on: millis(1500), off: LONG };
     let short = Plan { nemesis: Kinds::of([Kind::Pause, Kind::Kill]), rhythm, ..plan(&out) };
     let report = go_until(short, has_ops_and_effective_fault).await;
-    assert_valid(&report);
+    assert_eq!(report.verdict, "unknown");
     let results = fs::read_to_string(report.folder.join("results.json")).unwrap();
     let results: Value = serde_json::from_str(&results).unwrap();
     assert_eq!(results["untested"].as_array().unwrap().len(), 1);

@@ -343,9 +343,9 @@ impl Mix {
         self.fixed_flags.get(flag).is_some()
     }
 
-    /// True if the system file lists the workloads to try, so that each of them must work.
-    pub(super) fn lists_workloads(&self) -> bool {
-        self.system.variations().iter().flat_map(Variation::settings).any(|(name, _)| name == "workload")
+    /// True if the system file's `vary` lists this workload, so that it must work.
+    pub(super) fn lists_workload(&self, workload: &str) -> bool {
+        self.varied_values(dimension::WORKLOAD).any(|(_, listed)| listed == workload)
     }
 
     /// True if runs can get this fault on the nodes of the default role, whose leader the harness observes.

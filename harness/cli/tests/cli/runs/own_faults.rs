@@ -7,6 +7,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
+use super::attempts::repeat_until;
 use super::processes::becomes_true;
 use super::running::heal;
 use super::{check_again, command, decide, has_namespaces, is_installed, run, survives, test_dir};
@@ -69,16 +70,16 @@ fn end(harness: Child, signal: Signal) -> (Option<i32>, String) {
 fn fault_counts_only_with_evidence() {
     let Some(dir) = system(&[], "") else { return };
     let flags = "--system system.toml --nemesis mark,pretend --interval 0.5,0.5 --time-limit 4.5";
-    // `pretend` has no effect, but the run is still valid: without `--strict`, only one kind of fault has to
-    // take effect.
-    let run = decide(&mut command(dir.path(), flags));
-    run.assert_verdict("valid");
+    let run =
+        repeat_until(&mut command(dir.path(), flags), |run| run.ineffective_faults(&["mark"]).is_empty());
+    run.assert_verdict("unknown");
+    assert!(run.reason().contains("the fault `pretend` had no effect"), "{run}");
     let texts: Vec<&str> = run.faults().iter().map(|fault| fault["text"].as_str().unwrap()).collect();
     assert!(texts.iter().any(|text| text.ends_with("mark n1; took effect: `effect` says: n1")), "{run}");
     assert_eq!(run.report["untested"][0]["fault"], "pretend", "{run}");
     assert!(!run.to_string().contains("transfer") && !is_marked(&dir), "{run}");
     assert!(!dir.path().join("latest/cleanup.json").exists());
-    check_again(&dir, 0);
+    assert!(check_again(&dir, 2).contains("The history alone is valid"));
 }
 
 #[test]
@@ -97,6 +98,31 @@ fn faults_that_do_nothing_make_the_run_unknown() {
     let idle = run(&dir, "--system system.toml --nemesis pretend,nothing --interval 0.5,0.5 --time-limit 4");
     idle.assert_verdict("unknown");
     assert!(idle.faults().len() >= 2 && idle.reason().contains("none had an effect"), "{idle}");
+}
+
+/// A fault whose `effect` command succeeds only if the file `ready` exists. Its heal creates that file, so
+/// the first injection has no effect.
+const LATE_FAULT: &str = r#"
+[fault.late]
+begin = ["touch", "active"]
+heal = ["sh", "-c", "rm -f active; touch ready"]
+effect = ["ls", "active", "ready"]
+"#;
+
+#[test]
+#[ignore = "night: real run"]
+fn fault_without_effect_is_retried_and_the_retry_is_replayed() {
+    let Some(dir) = system(&[], "") else { return };
+    fs::write(dir.path().join("system.toml"), format!("{NODE}{LATE_FAULT}")).unwrap();
+    // The default time limit has room for only one fault of this length.
+    let retried = run(&dir, "--system system.toml --nemesis late --interval 15,1");
+    retried.assert_verdict("valid");
+    assert_eq!(retried.faults().len(), 2, "{retried}");
+
+    // The first fault of the replay has an effect, because `ready` exists now.
+    let replay = run(&dir, "--replay latest/case.json");
+    replay.assert_verdict("valid");
+    assert_eq!(replay.faults().len(), 2, "{replay}");
 }
 
 const ENDLESS_MARK: &str = "lasting = '500s'\nfault = 'mark'";

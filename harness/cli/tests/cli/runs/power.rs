@@ -5,9 +5,10 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
+use super::attempts::repeat_until;
 use super::{
-    Run, decided, detects, evidence, has_fuse, has_namespaces, has_postgres, is_installed, run, survives,
-    test_dir, test_dir_with_step,
+    Run, command, decided, detects, evidence, has_fuse, has_namespaces, has_postgres, is_installed, run,
+    survives, test_dir, test_dir_with_step,
 };
 
 /// Flags that test the manual's example server. That server syncs its file and renames it, but doesn't sync
@@ -122,6 +123,8 @@ fn step_begins_at_a_line_or_says_that_none_came() {
     let ticks = "(while sleep 0.2; do echo a tick here; done) & true";
     let dir = wrapped(ticks, &format!("{}\n[[step]]\n{}", kill_at("tick"), kill_at("tock")));
     let run = run(&dir, WRAPPED);
+    run.assert_verdict("unknown");
+    assert!(run.reason().contains("step 2 (on line 2 with `tock`) was never injected"), "{run}");
     assert_eq!(run.faults().len(), 1, "{run}");
     assert!(run.report["skipped"].to_string().contains("step 2 waited for line 2 with `tock`"), "{run}");
     assert!(!run.report["skipped"].to_string().contains("its end time had already passed"), "{run}");
@@ -154,7 +157,31 @@ fn power_names_its_files_and_a_node_that_never_syncs() {
     let step = format!("on = {{ write = 'debug.log' }}\n{}", POWER_FAILS.replace("200ms", "2s"));
     let run = run(&wrapped(logs, &step), WRAPPED);
     assert!(run.report["faults"][0]["because"].to_string().contains("`debug.log` on n1"), "{run}");
-    assert!(run.report["notes"].to_string().contains("n1 never synced"), "{run}");
+    run.assert_verdict("unknown");
+    assert!(run.reason().contains("n1 never synced"), "{run}");
+}
+
+#[test]
+fn power_failure_that_only_hits_a_synced_log_does_not_count() {
+    if !has_fuse() {
+        return;
+    }
+    let logs = r#"log="$HARNESS_DATA/log"; (while sleep 0.02; do echo tick >>"$log"; sync "$log"; done) &"#;
+    let step = "at = '1s'\non = { sync = 'log', nth = 2 }\nlasting = '200ms'\nfault = 'power'\nnodes = 'all'";
+    let dir = wrapped(&format!("{logs} HARNESS_DATA=."), step);
+    let flags = WRAPPED.replace("limit 8", "limit 4");
+    let is_explained = |run: &Run| run.reason().contains("n1 read nothing back from {data}");
+    let run = repeat_until(&mut command(dir.path(), &flags), is_explained);
+    run.assert_verdict("unknown");
+    assert!(is_explained(&run), "{run}");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn run_without_a_time_limit_waits_longer_for_a_line() {
+    let late = "(sleep 35; echo at last) & true";
+    let dir = wrapped(late, "on = { output = 'at last' }\nlasting = '200ms'\nfault = 'kill'\nnodes = 'all'");
+    survives(&dir, "--system system.toml --schedule schedule.toml --rate 20", &["kill"]);
 }
 
 #[test]

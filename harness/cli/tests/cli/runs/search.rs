@@ -51,6 +51,20 @@ fn one_valid_run_is_too_few() {
 }
 
 #[test]
+#[ignore = "night: real run"]
+fn listed_workload_that_does_not_work_makes_the_search_unknown() {
+    let system = r#"protocol = "command"
+start = ["sh", "-c", '[ $HARNESS_WORKLOAD != set ] && exec python3 examples/own-system/server.py {port} {data}/values.json']
+client = ["python3", "examples/own-system/client.py", "{host}", "{port}"]
+nodes = 1
+vary = [{ workload = "set" }]
+"#;
+    let search = harness(&test_dir(&[("system.toml", system)]), &format!("{SHORT} --seeds 0..6 --rate 100"));
+    search.assert_verdict("unknown");
+    assert!(search.report.to_string().contains("the workload set fails even without faults"), "{search}");
+}
+
+#[test]
 fn wrong_input_is_rejected_before_any_run() {
     let dir =
         test_dir(&[("system.toml", &format!("vary = [{{ nodes = [1, 99] }}]{SYSTEM}")), ("node.sh", NODE)]);

@@ -12,6 +12,7 @@ mod power;
 mod recovery;
 mod startup;
 pub(crate) mod traced;
+mod usage;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,6 +22,7 @@ use nemesis::{Activity, Capability, DiskCounts, Kind, NodeId, Nodes, Trouble};
 
 pub(crate) use self::power::PowerLoss;
 pub(crate) use self::recovery::{FailedRecovery, Repair};
+pub(crate) use self::usage::DiskUse;
 use super::Cluster;
 use crate::cluster::interface::system::System;
 use crate::cluster::places::Capabilities;

@@ -20,6 +20,7 @@ use super::backing::Backing;
 use super::power::PowerLoss;
 use super::recovery::{Recovery, Repair};
 use super::traced::{DiskRequest, TracedDisk};
+use super::usage::UsageCounts;
 use crate::cluster::addresses::Endpoints;
 
 /// The ID of the random number stream for disk faults. It differs from the streams that generate the fault
@@ -53,7 +54,7 @@ pub(crate) struct NodeDisk {
     /// The active disk faults, each with the counters at its start.
     troubles: Vec<(Trouble, Counts)>,
     /// The counters at the start of the node's current process.
-    at_start: Counts,
+    pub(super) at_start: Counts,
     /// The sync count at the end of the latest fault that caused errors.
     syncs_at_last_error: u64,
     /// The location of the most recent injected bit flip.
@@ -62,6 +63,7 @@ pub(crate) struct NodeDisk {
     pub(super) startup_syncs: u64,
     /// The sync count at the first power failure, minus `startup_syncs`.
     pub(super) syncs_before_power_failure: Option<u64>,
+    pub(super) usage: UsageCounts,
     pub(super) power_failures: u32,
     /// The files that lost bytes in the latest power failure, largest loss first. Cleared once reported.
     pub(super) damaged_files: Vec<String>,
@@ -107,6 +109,7 @@ impl MountedDisks {
             flip: None,
             startup_syncs: 0,
             syncs_before_power_failure: None,
+            usage: UsageCounts::default(),
             power_failures: 0,
             damaged_files: Vec::new(),
             spared_files: Vec::new(),
@@ -131,6 +134,7 @@ impl MountedDisks {
     pub(crate) fn launch(&mut self, node: NodeId, mut launch: Launch) -> Launch {
         let Some(own) = self.nodes.get_mut(&node) else { return launch };
         own.at_start = own.disk.counts();
+        own.note_start();
         // Tell start scripts about the faulty disk, so that they can sync the files they create only when it
         // matters.
         launch.environment.push(("HARNESS_FAULTY_DISK".into(), Some("yes".into())));
@@ -180,20 +184,6 @@ impl MountedDisks {
         let has_lost_power = self.nodes.values().any(|own| own.power_failures > 0);
         let synced = self.nodes.iter().filter(|(_, own)| own.syncs_before_power_failure > Some(0));
         has_lost_power.then(|| synced.map(|(node, _)| *node).collect())
-    }
-
-    /// Returns a warning about nodes that lost power but never synced. They may keep their data outside the
-    /// faulty disk, where a power failure has no effect.
-    pub(crate) fn note_on_syncs(&self) -> Option<String> {
-        let unsynced =
-            self.nodes.iter().filter(|(_, own)| own.power_failures > 0 && own.disk.counts().syncs == 0);
-        let nodes = unsynced.map(|(node, _)| node).join(" ");
-        (!nodes.is_empty()).then(|| {
-            format!(
-                "{nodes} never synced anything in {{data}}; a power failure loses no data outside that \
-                 directory"
-            )
-        })
     }
 
     /// Reports a problem with a faulty disk itself: its file system failed, or another program changed the
@@ -325,6 +315,8 @@ impl NodeDisk {
         if let Some(disk) = self.disk.mounted() {
             disk.erase();
         }
+        // The new member has nothing to read back.
+        self.usage.bytes_without_data = Some(self.disk.counts().written);
         self.flip = None;
         self.recovery = None;
     }

@@ -21,6 +21,8 @@ impl MountedDisks {
                 own.disk.settle();
                 own.startup_syncs = own.disk.counts().syncs;
             }
+            own.usage.syncs_when_ready = Some(own.startup_syncs);
+            own.usage.bytes_without_data = own.disk.mounted().map(|disk| disk.counts().written);
         }
     }
 

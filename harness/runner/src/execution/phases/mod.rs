@@ -3,7 +3,7 @@
 //! 1. Start the nodes, role by role, and wait until they serve.
 //! 2. Create what clients need, such as tables. The history's clock starts afterwards.
 //! 3. Wait for client programs to complete their first op. The fault schedule's clock starts afterwards.
-//! 4. Run clients and faults until the time limit, plus any time spent waiting for failovers.
+//! 4. Run clients and faults until the time limit, plus any time spent on failovers and retried faults.
 //! 5. Heal all faults, and wait until all nodes serve.
 //! 6. Retry each kind of op until it succeeds, to show that the system has recovered.
 //! 7. Wait until all nodes hold the same data.
@@ -50,6 +50,7 @@ use crate::cluster::places::{Capabilities, Obstacle};
 use crate::cluster::probe::Leadership;
 use crate::error::Error;
 use crate::execution::coverage;
+use crate::execution::disk_use::discount_bypassed_disks;
 use crate::execution::doubt::{Doubt, Reason};
 use crate::execution::drive::{Drive, End};
 use crate::execution::failover::{Failovers, Waiting};
@@ -58,7 +59,7 @@ use crate::execution::invariants::Evaluation;
 use crate::execution::online_check::OnlineCheck;
 use crate::execution::ops::{Ops, ops_of};
 use crate::execution::outcome::{Ending, Outcome};
-use crate::execution::play::{Played, Player, Recovery};
+use crate::execution::play::{Played, Player, Recovery, Retries};
 use crate::execution::progress::{Live, Phase, Progress};
 use crate::execution::recorder::Recorder;
 use crate::execution::resources::shortage;
@@ -157,6 +158,11 @@ impl Run {
         }
         self.ending.sent =
             explain_contradiction(&mut checked.checks, self.system.protocol(), &self.settings.plan);
+
+        let is_invalid = checked.checks.iter().any(|check| matches!(check.verdict, Verdict::Invalid { .. }));
+        if !is_invalid && recorder.violations().is_empty() && self.ending.has_healthy_nodes() {
+            discount_bypassed_disks(&mut self.ending, &self.settings.layout.roles);
+        }
 
         // Record an interruption that arrived during the cleanup or the check. Both still ran to completion,
         // but an interrupted run is never valid.
@@ -321,7 +327,7 @@ impl Run {
         self.ending.notes.extend(self.ending.played.maintenance.errors().into_values());
         self.ending.notes.extend(cluster.supervised_restarts());
         self.ending.upgrades = cluster.upgrades(&record.versions).await;
-        self.ending.notes.extend(cluster.mounted.note_on_syncs());
+        self.ending.disk_uses = cluster.mounted.uses();
         self.ending.coverage_notes.extend(cluster.limits());
         let loses_startup_writes = self.settings.overrides.loses_startup_writes;
         self.ending.coverage_notes.extend(cluster.mounted.note_on_startup_files(loses_startup_writes));
@@ -433,8 +439,14 @@ impl Run {
         let stopped = stop.clone();
         let voters = self.settings.layout.roles.default_role().nodes().clone();
         let elections = ElectionWatch::new(election_timeout(&self.settings, &*self.system), voters, limit);
-        let played =
-            Played::new(self.failovers(), elections, observer.other_roles.clone(), self.ends_at_crash());
+        let retries = Retries::new(&self.settings, &*self.system, limit);
+        let played = Played::new(
+            self.failovers(),
+            elections,
+            retries,
+            observer.other_roles.clone(),
+            self.ends_at_crash(),
+        );
         let play = move || player.play_with(played, &runtime, &stopped, &cancel);
         let mut nemesis = tokio::task::spawn_blocking(play);
 

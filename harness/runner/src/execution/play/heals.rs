@@ -109,6 +109,7 @@ impl Player {
             let fault = &heal.active.fault;
             let finished = self.cluster.finish_heal(fault, &mut heal.evidence);
             finished.map_err(|source| failed(fault, fault.kind().heal_name(), source))?;
+            self.cluster.mounted.note_ready(&fault.nodes());
             self.recorder.fault_ended();
             heal.met.ops = ops_since(&heal.active, self.recorder.client_state(&fault.nodes()));
             self.record_heal(heal, played)?;

@@ -19,6 +19,7 @@ use crate::execution::findings::{FaultReport, Standing};
 use crate::execution::invariants::{FinalState, QueryRecord};
 use crate::execution::outcome::Ending;
 use crate::execution::recorder::{Counts, Recorder, Tally};
+use crate::execution::required_faults::Injection;
 use crate::logs::Follower;
 use crate::released::results::Results;
 use crate::report::judgment::never_acknowledged;
@@ -252,7 +253,7 @@ fn each_doubt_makes_a_run_unknown_and_says_whether_it_is_suspicious() {
     };
     let doubt = || "the doubt".to_owned();
     assert_eq!(kind_of(&|run| run.checked.unproven = Some(doubt())), Inconclusive);
-    assert_eq!(kind_of(&|run| run.ending.played.elections.cut_short = Some(doubt())), Inconclusive);
+    assert_eq!(kind_of(&|run| run.ending.played.elections.cut_short = Some(doubt())), Undecided);
     assert_eq!(kind_of(&|run| run.ending.played.faults[0].took_effect = false), Inconclusive);
     assert_eq!(kind_of(&|run| run.ending.doubts.push(Reason::NoAgreement.because(doubt()))), Undecided);
     assert_eq!(kind_of(&|run| run.ending.played.failovers.missing.push(doubt())), Undecided);
@@ -353,12 +354,64 @@ fn run_without_an_effective_fault_is_unknown() {
 }
 
 #[test]
-fn untested_kind_of_fault_decides_only_if_strict() {
-    let both = Kinds::of([Kind::Kill, Kind::Pause]);
-    let report = results_after(|run| run.plan.nemesis = both.clone()).report;
+fn each_named_kind_of_fault_must_take_effect() {
+    let both = || Kinds::of([Kind::Kill, Kind::Pause]);
+    assert_verdict("unknown", "the fault `pause` was never injected", |run| run.plan.nemesis = both());
+    assert_verdict("unknown", "the fault `pause` had no effect (nobody noticed)", |run| {
+        run.plan.nemesis = both();
+        let mut pause = run.ending.played.faults[0].clone();
+        pause.fault = Fault::Pause { nodes: nemesis::cluster(1) };
+        pause.set_effect(nemesis::Effect::NotObserved("nobody noticed".to_owned()));
+        run.ending.played.faults.push(pause);
+    });
+}
+
+#[test]
+fn each_named_target_must_be_hit() {
+    let cut = |run: &mut Scenario, list: &str| {
+        run.plan.nemesis = Kinds::of([Kind::Partition]);
+        run.overrides.fault_entries = list.parse::<nemesis::FaultList>().unwrap().entries;
+        let grudge = nemesis::Grudge::Links(["n1->n2".parse().unwrap()].into());
+        run.ending.played.faults[0].fault = Fault::Partition { grudge, sever: nemesis::Sever::Hold };
+    };
+    assert_verdict("valid", "", |run| cut(run, "partition:n1->n2,partition:node"));
+    assert_verdict("unknown", "`partition:n1->n3` was never injected", |run| {
+        cut(run, "partition:n1->n2,partition:n1->n3");
+    });
+}
+
+#[test]
+fn on_step_must_take_effect_even_if_a_timed_step_of_its_kind_did() {
+    let with_step = |run: &mut Scenario, on: &str| {
+        let kill = "[[step]]\nlasting = '1s'\nfault = 'kill'\nnodes = 'all'\n";
+        let text = format!("{kill}at = '1s'\n{kill}at = '5s'\n{on}");
+        let roles = nemesis::Roles::single(nemesis::cluster(3));
+        run.overrides.faults = Some(nemesis::AnySchedule::parse(&text, &roles).unwrap().into());
+    };
+    let fire = |run: &mut Scenario, took_effect| {
+        with_step(run, "on = { output = 'snapshot' }");
+        let played = &mut run.ending.played;
+        played.faults.push(FaultReport { began: Time::seconds(6), took_effect, ..played.faults[0].clone() });
+        played.injections.push(Injection { step: 1, period: Time::seconds(6)..=Time::seconds(7) });
+    };
+    assert_verdict("valid", "", |run| with_step(run, ""));
+    assert_verdict("unknown", "step 2 (on line 1 with `snapshot`) was never injected", |run| {
+        with_step(run, "on = { output = 'snapshot' }");
+    });
+    assert_verdict("unknown", "had no effect", |run| fire(run, false));
+    assert_verdict("valid", "", |run| fire(run, true));
+}
+
+#[test]
+fn optional_kind_of_fault_decides_only_if_strict() {
+    let optional = |run: &mut Scenario| {
+        run.plan.nemesis = Kinds::of([Kind::Kill, Kind::Pause]);
+        run.overrides.has_optional_kinds = true;
+    };
+    let report = results_after(optional).report;
     assert_eq!((report.verdict, report.untested[0].fault), ("valid", "pause"));
     assert_verdict("unknown", "requested but not tested: pause", |run| {
-        run.plan.nemesis = both;
+        optional(run);
         run.plan.strict = true;
     });
 }

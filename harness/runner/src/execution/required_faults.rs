@@ -1,0 +1,208 @@
+//! Decides whether a run has tested the faults that the user explicitly asked for.
+//!
+//! Each kind of fault that is named in `--nemesis` must take effect, on each target that is named with it. So
+//! must each step of a schedule that waits for a call or an output line (an `on` step). Otherwise, the
+//! verdict is *unknown*. For `--nemesis all`, for timed steps and for the faults that a search samples, it is
+//! enough that any fault takes effect. Steps that wait for a request have their own rule, in
+//! `play::requests`.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use engine::Targets;
+use itertools::Itertools as _;
+use nemesis::{AnyStep, Fault, FaultEntry, Faults, Kind, Link, Moment, Nodes, Roles, Time};
+
+use super::doubt::{Doubt, Reason};
+use super::play::Played;
+use crate::settings::Settings;
+
+/// A fault that must take effect for the run to be valid.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum RequiredFault {
+    /// A kind of fault, by its name in `--nemesis`.
+    Kind(String),
+    /// An entry such as `kill:db`, if `--nemesis` has several entries for its kind.
+    Entry { entry: FaultEntry, target: Target },
+    /// The `on` step with this index in the schedule.
+    Step { index: usize, moment: Moment },
+}
+
+/// The role or the links that an entry of `--nemesis` names.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Target {
+    Role(Nodes),
+    Links(BTreeSet<Link>),
+}
+
+impl Target {
+    /// Returns `None` if the entry has no target, or if it leaves the choice to the harness, as `all-roles`
+    /// does.
+    fn of(entry: &FaultEntry, roles: &Roles) -> Option<Target> {
+        if let Some(name) = entry.role() {
+            return Some(Target::Role(roles.get(name)?.nodes().clone()));
+        }
+        let alone = Faults::resolve(&vec![entry.clone()].into(), roles, &Kind::ALL).ok()?;
+        alone.links(entry.kind()?).map(Target::Links)
+    }
+
+    /// True if a fault on these nodes hits the target. `built_in` is `None` for a custom fault.
+    fn is_hit_by(&self, nodes: &Nodes, built_in: Option<&Fault>) -> bool {
+        match self {
+            Target::Role(own) => !own.is_disjoint(nodes),
+            Target::Links(links) => built_in.is_some_and(|fault| Targets::from(fault).links == *links),
+        }
+    }
+}
+
+/// Links a fault to the step of the schedule that injected it.
+pub(crate) struct Injection {
+    pub(crate) step: usize,
+    /// The period that the injection took. No other fault began during it.
+    pub(crate) period: RangeInclusive<Time>,
+}
+
+/// The parts of a built-in or custom fault's report that decide whether it counts.
+struct Attempt<'a> {
+    name: &'a str,
+    nodes: Nodes,
+    built_in: Option<&'a Fault>,
+    began: Time,
+    took_effect: bool,
+    because: &'a str,
+}
+
+fn attempts(played: &Played) -> impl Iterator<Item = Attempt<'_>> {
+    let built_in = played.faults.iter().map(|report| Attempt {
+        name: report.fault.kind().name(),
+        nodes: report.fault.nodes(),
+        built_in: Some(&report.fault),
+        began: report.began,
+        took_effect: report.took_effect,
+        because: &report.because,
+    });
+    let own = played.own.reports.iter().map(|report| Attempt {
+        name: &report.fault,
+        nodes: report.nodes.clone(),
+        built_in: None,
+        began: report.began,
+        took_effect: report.took_effect,
+        because: &report.because,
+    });
+    built_in.chain(own)
+}
+
+impl RequiredFault {
+    /// Returns the faults that a run with these settings must test.
+    pub(crate) fn all(settings: &Settings) -> Vec<RequiredFault> {
+        let faults = &settings.faults;
+        if let Some(schedule) = faults.schedule() {
+            let steps = schedule.steps.iter().enumerate().filter_map(|(index, step)| {
+                let moment = step.moment.clone()?;
+                let is_required = !moment.is_at_request() && moment.max_wait.is_none();
+                is_required.then_some(RequiredFault::Step { index, moment })
+            });
+            return steps.collect();
+        }
+        if settings.overrides.has_optional_kinds {
+            return Vec::new();
+        }
+        let kinds = faults.kinds();
+        let mut names = faults.own();
+        names.extend(kinds.as_slice().iter().map(|kind| kind.name()));
+        for fault in faults.named_request_faults() {
+            names.push(fault.name());
+        }
+
+        let mut required = Vec::new();
+        for name in names.into_iter().unique() {
+            required.push(RequiredFault::Kind(name.to_owned()));
+            let entries =
+                settings.overrides.fault_entries.iter().filter(|entry| entry.name == name).collect_vec();
+            if entries.len() > 1 {
+                required.extend(entries.into_iter().filter_map(|entry| {
+                    let target = Target::of(entry, &settings.layout.roles)?;
+                    Some(RequiredFault::Entry { entry: entry.clone(), target })
+                }));
+            }
+        }
+        required
+    }
+
+    /// Returns the fault as it is written in `--nemesis`, or `None` for a step of a schedule.
+    pub(crate) fn name(&self) -> Option<String> {
+        match self {
+            RequiredFault::Kind(name) => Some(name.clone()),
+            RequiredFault::Entry { entry, .. } => Some(entry.to_string()),
+            RequiredFault::Step { .. } => None,
+        }
+    }
+
+    /// True if this step, which has this position in its schedule, injects the fault.
+    pub(crate) fn is_injected_by(&self, step: &AnyStep, position: usize, roles: &Roles) -> bool {
+        match self {
+            RequiredFault::Kind(name) => step.aim.name() == name,
+            RequiredFault::Entry { entry, target } => step.example_fault(roles).is_some_and(|fault| {
+                fault.name() == entry.name && target.is_hit_by(&fault.nodes(), fault.built_in())
+            }),
+            RequiredFault::Step { index, .. } => *index == position,
+        }
+    }
+
+    fn includes(&self, attempt: &Attempt<'_>, played: &Played) -> bool {
+        match self {
+            RequiredFault::Kind(name) => attempt.name == name,
+            RequiredFault::Entry { entry, target } => {
+                attempt.name == entry.name && target.is_hit_by(&attempt.nodes, attempt.built_in)
+            }
+            RequiredFault::Step { index, .. } => played
+                .injections
+                .iter()
+                .any(|injection| injection.step == *index && injection.period.contains(&attempt.began)),
+        }
+    }
+
+    /// True if the fault has taken effect.
+    pub(crate) fn is_tested(&self, played: &Played) -> bool {
+        // The harness samples how much a power failure loses, and sometimes that is nothing. Such a power
+        // failure still tests its step if another one has shown that the nodes have data to lose.
+        let power = Kind::Power.name();
+        let can_lose_data = matches!(self, RequiredFault::Step { .. })
+            && attempts(played).any(|attempt| attempt.name == power && attempt.took_effect);
+        let counts = |attempt: &Attempt<'_>| attempt.took_effect || (attempt.name == power && can_lose_data);
+        attempts(played).any(|attempt| counts(&attempt) && self.includes(&attempt, played))
+    }
+
+    /// Returns the reason for an *unknown* verdict if the fault has not taken effect.
+    pub(crate) fn doubt(&self, played: &Played) -> Option<Doubt> {
+        if self.is_tested(played) {
+            return None;
+        }
+        let own_attempts = attempts(played).filter(|attempt| self.includes(attempt, played));
+        let reasons = own_attempts.map(|attempt| attempt.because).unique().join("; ");
+        let sentence = if reasons.is_empty() {
+            format!("{self} was never injected")
+        } else {
+            format!("{self} had no effect ({reasons})")
+        };
+        let reason = match self {
+            RequiredFault::Kind(name) | RequiredFault::Entry { entry: FaultEntry { name, .. }, .. } => {
+                let is_bypassed = played.bypassed_kinds.contains(name.as_str());
+                if is_bypassed { Reason::DiskBypassed } else { Reason::KindUntested }
+            }
+            RequiredFault::Step { .. } => Reason::StepUntested,
+        };
+        Some(reason.because(sentence))
+    }
+}
+
+impl fmt::Display for RequiredFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RequiredFault::Kind(name) => write!(f, "the fault `{name}`"),
+            RequiredFault::Entry { entry, .. } => write!(f, "the fault `{entry}`"),
+            RequiredFault::Step { index, moment } => write!(f, "step {} (on {moment})", index + 1),
+        }
+    }
+}
