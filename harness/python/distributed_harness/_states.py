@@ -1,9 +1,10 @@
 """Keeps the states of a model as Python's objects. The harness gets only a name for each.
 
 A search ends in time only if equal states have one name, and is right only if states with one name behave alike. A
-step can look at the order of a dict, so at first that order is part of a state. But concurrent ops fill a dict in
-exponentially many orders. Once a search has met too many, dicts with the same items count as equal, as they do for
-`==`. From then on, each step is also tried on other orders, and a step that they change ends the search.
+step can look at the order of a dict, so that order is part of a state. But concurrent ops fill a dict in exponentially
+many orders, so the user may declare that the order is irrelevant. Once a search has met too many orders, dicts with the
+same items then count as equal, as they do for `==`. From then on, each step is also tried on two other orders, and a
+step that they change ends the search.
 """
 
 from __future__ import annotations
@@ -109,9 +110,14 @@ class States:
         self._size = 0
 
     @property
+    def _reorderings(self) -> int:
+        """The number of states that differ from an earlier one only in the order of dicts."""
+        return len(self._names) - len(self._names_in_any_order)
+
+    @property
     def merges(self) -> bool:
         """Whether a name also stands for the same dicts in other orders."""
-        return self._may_merge and len(self._names) - len(self._names_in_any_order) >= MAX_REORDERINGS
+        return self._may_merge and self._reorderings >= MAX_REORDERINGS
 
     def name_of(self, state: object) -> str:
         """The report shows this name."""
@@ -124,7 +130,10 @@ class States:
 
         self._size += shape.size
         if self._size > MAX_VALUES:
-            raise MemoryError(f"the states have more than {MAX_VALUES} values; check each key by itself")
+            hint = "check each key by itself"
+            if not self._may_merge and self._reorderings >= MAX_REORDERINGS:
+                hint = "if the order of dicts doesn't matter to `step`, pass keep_dict_order=False"
+            raise MemoryError(f"the states have more than {MAX_VALUES} values; {hint}")
         name = repr(state)[:NAME_LENGTH]
         if name in self._states:
             name = f"{name} #{len(self._states)}"

@@ -114,16 +114,16 @@ def check_invariant(invariant: Callable[[list[Op]], object]) -> None:
 
 
 def serve_model(
-    first: Any, step: Callable[[Any, str, Any], tuple[Any, Any]], *, keep_dict_order: bool = False
+    first: Any, step: Callable[[Any, str, Any], tuple[Any, Any]], *, keep_dict_order: bool = True
 ) -> None:
     """Serves a model. `step(state, f, value)` returns the next state and the result that the op must have.
 
     A state is any object that `copy.deepcopy` can copy, and `step` may change the one that it gets. The result `...`
     allows any answer. Other results must be JSON, where a tuple counts as a list.
 
-    Concurrent ops fill a dict in many orders, and the search tries each. After 5,000 such states, it takes dicts with
-    the same items as one state, and gives up if it notices a step that looks at their order. `keep_dict_order`
-    prevents that, so the search may take exponential time.
+    Concurrent ops fill a dict in many orders, and the search tries each, which may take exponential time. If `step`
+    never depends on the order of a dict, pass `keep_dict_order=False`. After 5,000 such states, the search then treats
+    dicts with the same items as one state.
     """
     # Clients do not need it, and are started again after each timeout.
     from ._states import Shape, States
@@ -145,10 +145,7 @@ def serve_model(
         for reordered in states.other_orders(line["state"]):
             one, other = (Shape.of(found, is_ordered=False) for found in (outcome, follow(reordered, line)))
             if one.key != other.key:
-                sys.exit(
-                    f"`{line['f']}` depends on the order of a dict, and the search has met too many orders: check each "
-                    "key by itself, or pass keep_dict_order=True"
-                )
+                sys.exit(f"`{line['f']}` depends on the order of a dict, so remove keep_dict_order=False")
         if outcome is None:
             return {"impossible": True}
         state, result = outcome

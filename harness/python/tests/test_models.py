@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 from pathlib import Path
 
-from distributed_harness import Impossible, read_history, serve_model
+from distributed_harness import Impossible, _states, read_history, serve_model
 
 HISTORIES = 300 if os.environ.get("HARNESS_NIGHT") else 12
 FREE = object()
@@ -54,6 +54,10 @@ def is_first(items, f, value):
     if f == "put":
         return {**items, value: None}, None
     return ({}, None) if f == "clear" else (items, next(iter(items), None) == value)
+
+
+def keys(items, f, value):
+    return ({**items, value: None}, None) if f == "put" else (items, list(items))
 
 
 def broken(state, f, value):
@@ -211,6 +215,13 @@ class ModelTest(unittest.TestCase):
         histories = [in_turn(*earlier, *later, ("get", "b", answer)) for answer in (True, False)]
         self.assertEqual(self.check("is-first", histories), ["valid", "invalid"])
 
+    def test_orders_of_a_dict_are_never_merged_by_default(self):
+        """The program lowers the number of orders after which they could be merged to zero."""
+        puts = [{"f": "put", "value": item, "begin": 0, "end": 1, "result": None} for item in "abc"]
+        read = {"f": "keys", "value": None, "begin": 2, "end": 3, "result": list("cab")}
+        history = lines_of([{**op, "type": "ok"} for op in [*puts, read]])
+        self.assertEqual(self.check("keys eager", [history]), ["valid"])
+
     def test_failure_of_a_model_names_its_place(self):
         line = broken.__code__.co_firstlineno + 2
         reports = self.reports("broken", [in_turn((f, 1, None)) for f in ("raise", "set", "no-pair")])
@@ -219,12 +230,12 @@ class ModelTest(unittest.TestCase):
             self.assertIn(words, report["reason"])
 
     @unittest.skipUnless(os.environ.get("HARNESS_NIGHT"), "night: takes long")
-    def test_too_many_orders_of_one_dict_are_merged(self):
+    def test_too_many_orders_of_one_dict_are_merged_on_request(self):
         """Twelve rounds of four concurrent bookings have 24^12 orders."""
         seats = [*range(48), 0]
         ops = [{"f": "put", "value": seat, "begin": n // 4, "end": n // 4 + 0.5} for n, seat in enumerate(seats)]
         ops = [{**op, "type": "ok", "result": None} for op in ops]
-        self.assertEqual(self.check("seats", [lines_of(ops)]), ["invalid"])
+        self.assertEqual(self.check("seats merged", [lines_of(ops)]), ["invalid"])
 
         # A merged state cannot tell whether the keys can have this order.
         ops[-1] = {**ops[-1], "f": "keys", "value": None, "result": [seat ^ 2 for seat in range(48)]}
@@ -253,7 +264,12 @@ class ModelTest(unittest.TestCase):
 if sys.argv[1:] == ["broken"]:
     serve_model(0, broken)
 elif sys.argv[1:] == ["keys"]:
-    serve_model({}, lambda items, f, value: ({**items, value: None}, None) if f == "put" else (items, list(items)))
+    serve_model({}, keys, keep_dict_order=False)
+elif sys.argv[1:] == ["seats", "merged"]:
+    serve_model({}, seats, keep_dict_order=False)
+elif sys.argv[1:] == ["keys", "eager"]:
+    _states.MAX_REORDERINGS = 0
+    serve_model({}, keys)
 elif sys.argv[1:] and sys.argv[1] in MODELS:
     first, step = MODELS[sys.argv[1]]
     serve_model(first(), step)
