@@ -31,6 +31,9 @@ pub(crate) const TIME_DECREASES: &str = "time-decreases?";
 /// The markers that format conversion adds to a line to record problems with its original timestamp.
 pub(crate) const TIME_MARKERS: [&str; 4] = [GUESSED_SECONDS, UNTIMED, AFTER_UNTIMED, TIME_DECREASES];
 
+/// In a converted history, marks a read of `nil` that may mean either no value or no response.
+pub(crate) const AMBIGUOUS: &str = "ambiguous?";
+
 /// Returns the canonical modifier name for `field`, or `None` if it is not a modifier. Supported modifiers
 /// may omit the question mark and use underscores, as in `seek_to_beginning`.
 pub(crate) fn named(field: &str) -> Option<&str> {

@@ -28,7 +28,9 @@ use crate::formats::line::NotALine;
 use crate::formats::reading::{CasErrors, NilReads, Reading};
 use crate::json::{Actor, RawLine, Type, misspelt_field};
 use crate::keys::Keys;
-use crate::modifiers::{self, AFTER_UNTIMED, GUESSED_SECONDS, TIME_DECREASES, TIME_MARKERS, UNTIMED};
+use crate::modifiers::{
+    self, AFTER_UNTIMED, AMBIGUOUS, GUESSED_SECONDS, TIME_DECREASES, TIME_MARKERS, UNTIMED,
+};
 use crate::names::{Key, Moment, NodeId, Process};
 use crate::observation::{Kind, Line, NemesisOp, Observation, Outcome};
 use crate::ops::plain::Plain;
@@ -60,8 +62,8 @@ pub struct Reader<R, O> {
     takes_impossible_answers: bool,
     impossible_answer: Option<Attempt<Plain, Answered>>,
     has_ambiguous_lines: bool,
-    /// True if a read of nil or a failed compare-and-set was treated as a `fail`, which checkers ignore.
-    has_skipped_ambiguous_lines: bool,
+    /// The kinds of ambiguous line that were treated as a `fail`, which checkers ignore.
+    skipped: BTreeSet<&'static str>,
     cas_errors: CasErrors,
     nil_reads: NilReads,
     lock_labels: LockLabels,
@@ -166,7 +168,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
             takes_impossible_answers: false,
             impossible_answer: None,
             has_ambiguous_lines: false,
-            has_skipped_ambiguous_lines: false,
+            skipped: BTreeSet::new(),
             nil_reads: NilReads::default(),
             cas_errors: CasErrors::default(),
             lock_labels: LockLabels::default(),
@@ -182,6 +184,21 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
     #[must_use]
     pub fn by(self, reading: Reading) -> Reader<R, O> {
         Reader { records: self.records.by(reading), ..self }
+    }
+
+    /// Yields a register's reads of `nil` as successful, even if the [`Reading`] ignores them. The caller can
+    /// then check both interpretations, because [`Reader::is_at_ambiguous_read`] identifies these reads. A
+    /// [copy](Reader::for_copying) of the history stays ambiguous.
+    #[must_use]
+    pub fn keeping_nil_reads(mut self) -> Reader<R, O> {
+        self.nil_reads.keeps_all = true;
+        self
+    }
+
+    /// True if the last line is a read of `nil` that is only successful because of
+    /// [`Reader::keeping_nil_reads`].
+    pub fn is_at_ambiguous_read(&self) -> bool {
+        self.nil_reads.has_kept_last
     }
 
     /// Sets the unit of the file's timestamps, instead of inferring it.
@@ -277,10 +294,10 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
     /// Returns notes for the user about assumptions that the reader made and that can affect the verdict.
     pub fn remarks(&self) -> Vec<String> {
         let mut remarks = self.cas_errors.remarks();
-        if self.has_skipped_ambiguous_lines {
-            let remark = "reads of nil and failed compare-and-sets are ignored, as in Knossos; if they are real \
-                 results, add --semantics literal";
-            remarks.push(remark.to_owned());
+        for lines in &self.skipped {
+            remarks.push(format!(
+                "{lines} are ignored, as in Knossos; if they are real results, add --semantics literal"
+            ));
         }
         if self.lock_labels.differ() {
             remarks.push(
@@ -385,7 +402,10 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         }
         let (index, time) = (raw.index, raw.time);
         let line = match raw.process {
-            Actor::Nemesis => nemesis(raw.clone()),
+            Actor::Nemesis => {
+                self.nil_reads.has_kept_last = false;
+                nemesis(raw.clone())
+            }
             Actor::Client(process) => {
                 self.prepare(raw)?;
                 Line::Client(if raw.kind == Type::Invoke {
@@ -442,9 +462,14 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
 
     /// Normalizes a client line and checks its fields, before it is decoded as an invocation or completion.
     fn prepare(&mut self, raw: &mut RawLine) -> Result<(), Flaw> {
-        self.nil_reads.restore::<O>(raw);
+        self.nil_reads.interpret::<O>(raw, self.records.reading);
+        if self.nil_reads.has_kept_last && self.extras.is_some() {
+            raw.extras.modifiers.push(AMBIGUOUS.to_owned());
+        }
         self.has_ambiguous_lines |= raw.is_ambiguous;
-        self.has_skipped_ambiguous_lines |= raw.is_ambiguous && raw.kind == Type::Fail;
+        if raw.is_ambiguous && raw.kind == Type::Fail {
+            self.skipped.insert(if raw.f == "read" { "reads of nil" } else { "failed compare-and-sets" });
+        }
         if self.records.infers_cas_mismatches() {
             self.cas_errors.add(raw);
         }

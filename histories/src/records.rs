@@ -30,7 +30,8 @@ use crate::reader::Flaw;
 pub(crate) struct Records<R> {
     from: Source<R>,
     format: Format,
-    reading: Option<Reading>,
+    /// The interpretation of ambiguous lines, if it overrides the format's default.
+    pub(crate) reading: Option<Reading>,
     /// The fast-path step parser, if the ops are transactions.
     pub(crate) parser: Option<StepParser>,
     /// The number of the last line read, from 1.

@@ -3,6 +3,7 @@
 mod found;
 mod guesses;
 mod initial_hint;
+mod nil_reads;
 mod online;
 mod packed;
 mod report;
@@ -188,7 +189,11 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
             let of_run = source.run.as_ref().and_then(|run| run.isolation);
             let level = args.isolation.unwrap_or_else(|| of_run.unwrap_or(Isolation::Serializable).into());
             let check = Check::new(level).starting_from(initial.of_transactions()?);
-            let checked = context.check_transactions(&check, source)?;
+            let is_untimed = source.is_untimed();
+            let mut checked = context.check_transactions(&check, source)?;
+            if is_untimed && checked.found.effective_verdict() == engine::Verdict::Valid {
+                checked.found.unproven = guesses::missing_real_time(level);
+            }
             Ok(Checked { level: Some(level), ..checked })
         }
     }
@@ -323,11 +328,13 @@ impl Context<'_> {
         let errors = tempfile::NamedTempFile::new().map_err(Refusal::broken)?;
         let model = runner::model_of(command, errors.path(), self.budget.time);
         let model = model.map_err(|error| Refusal::wrong(format_args!("--model-program: {error}")))?;
-        self.report(model.name(), source, |source, run| {
+        self.report(model.name(), source.keeping_nil_reads(), |source, run| {
             // Load the whole file even with `--online`, because `calls_of` needs it to infer which field
             // holds each op's result.
-            let Loaded { path, history, lines, remarks } =
+            let Loaded { path, history, lines, mut remarks } =
                 load::<Plain>(model.name(), self.args, source, |_| true)?;
+            // Only the user's model knows what `nil` means.
+            remarks.ambiguous_reads.clear();
             let loaded = Loaded { path, history: application::calls_of(history), lines, remarks };
             Ok(check_whole(&model, self.args, loaded, run, self.budget)?.with_unused_online_note(self.args))
         })

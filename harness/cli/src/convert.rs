@@ -41,15 +41,20 @@ pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, Refusal> {
             Err(Refusal::broken(format_args!("standard output: {error}")))
         }
         _ => {
-            let torn = reader.torn();
-            let torn = torn.map(|torn| {
-                format!("line {} is incomplete and was skipped ({} bytes)", torn.line, torn.bytes)
-            });
-            for note in source::notes(&reader).into_iter().chain(torn) {
+            let mut gap = None;
+            if let Some(torn) = reader.torn() {
+                gap =
+                    Some(format!("line {} is incomplete and was skipped ({} bytes)", torn.line, torn.bytes));
+            } else if reader.unended() {
+                gap = Some("the last line may be cut off: if it is complete, add its newline".to_owned());
+            }
+            // The output doesn't show that the input was cut off, so the exit code has to.
+            let exit = if gap.is_some() { Exit::Unknown } else { Exit::Valid };
+            for note in source::notes(&reader).into_iter().chain(gap) {
                 // Ignore errors on stderr, because the converted history has already been written.
                 let _ = writeln!(io::stderr(), "harness: {}: {note}", printable(&path.display().to_string()));
             }
-            Ok(Exit::Valid)
+            Ok(exit)
         }
     }
 }
@@ -84,6 +89,11 @@ fn operations(
     let mut pairing = Pairing::default();
     while let Some(line) = reader.next() {
         let mut line = line.map_err(ConvertError::Read)?;
+        if reader.is_at_ambiguous_read() {
+            let why = "a read of nil is ambiguous, which Porcupine's JSON cannot represent; pass --semantics \
+                literal to keep such reads, or --semantics knossos to omit them";
+            return Err(ConvertError::Unrepresentable(why.to_owned()));
+        }
         // Porcupine's format can only store extra fields inside an op's input and output.
         let merged = reader.take_extras().merge_into(&mut line);
         merged.map_err(|why| {

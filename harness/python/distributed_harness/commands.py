@@ -140,7 +140,8 @@ class Harness:
         [file] = report["files"]
         page = Path(str(flags["html"])).absolute() if flags.get("html") else None
         # The reason comes from the checker, from the run, or from a limit of the search.
-        reasons = [file.get("witness", {}).get("sentence"), file.get("run", {}).get("reason"), file.get("reason")]
+        violation = file.get("witness", {}).get("sentence") if verdict == "invalid" else None
+        reasons = [violation, file.get("run", {}).get("reason"), file.get("reason")]
         return Result(verdict, next(filter(None, reasons), file.get("why")), page, None, file)
 
     def crash(self, program: Sequence[PathLike], *, check: str, **flags: Unpack[CrashFlags]) -> Result:

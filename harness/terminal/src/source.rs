@@ -41,6 +41,10 @@ pub struct Source {
     pub format: Format,
     /// How ambiguous lines are interpreted.
     pub reading: Reading,
+    /// The interpretation that the user asked for, if any.
+    chosen_reading: Option<Reading>,
+    /// True if a reader [keeps](Reader::keeping_nil_reads) the reads of `nil` that `reading` ignores.
+    keeps_nil_reads: bool,
     /// The run that recorded the history, if any.
     pub run: Option<RunRecord>,
     /// True if the history was [merged](Source::together) from several files.
@@ -260,13 +264,15 @@ impl Source {
             }
         };
         let usual = opening.reading().unwrap_or(format.reading());
-        let reading = reading.chosen().unwrap_or(usual);
+        let chosen_reading = reading.chosen();
         Ok(Source {
             path,
             opening,
             inference,
             format,
-            reading,
+            reading: chosen_reading.unwrap_or(usual),
+            chosen_reading,
+            keeps_nil_reads: chosen_reading.is_none(),
             run,
             is_joined: false,
             unit: None,
@@ -279,6 +285,17 @@ impl Source {
     #[must_use]
     pub fn in_unit(self, unit: Option<TimeUnit>) -> Source {
         Source { unit, ..self }
+    }
+
+    /// Keeps every read of `nil`, even if the user asked to ignore such reads.
+    #[must_use]
+    pub fn keeping_nil_reads(self) -> Source {
+        Source { keeps_nil_reads: true, ..self }
+    }
+
+    /// True if a read of `nil` is ambiguous in this format, and the user hasn't said what it means.
+    pub fn has_ambiguous_nil(&self) -> bool {
+        self.chosen_reading.is_none() && self.reading == Reading::Knossos
     }
 
     /// Selects an eventually consistent model for a set or counter history that has final reads, or that
@@ -359,8 +376,10 @@ impl Source {
         self.remarks.clone()
     }
 
-    /// Reads the whole history with ops of type `O`.
-    pub fn read<O: Operation>(self, chosen: Model) -> Result<History<O, O::Ret>, Refusal> {
+    /// Reads the whole history with ops of type `O`, as the format's own checker would. In EDN, that ignores
+    /// reads of `nil`, so use the result only to compare checkers.
+    pub fn read<O: Operation>(mut self, chosen: Model) -> Result<History<O, O::Ret>, Refusal> {
+        self.keeps_nil_reads = false;
         let (path, format) = (self.path.clone(), self.format);
         self.reader()
             .ahead()
@@ -370,7 +389,13 @@ impl Source {
 
     /// Returns a reader that parses the history line by line, with ops of type `O`.
     pub fn reader<O: Operation>(self) -> Reader<impl BufRead, O> {
-        let reader = self.opening.into_reader(self.format).by(self.reading);
+        let mut reader = self.opening.into_reader(self.format);
+        if let Some(reading) = self.chosen_reading {
+            reader = reader.by(reading);
+        }
+        if self.keeps_nil_reads {
+            reader = reader.keeping_nil_reads();
+        }
         if let Some(unit) = self.unit { reader.in_unit(unit) } else { reader }
     }
 }

@@ -44,6 +44,7 @@ use crate::formats::edn::fields::Fields;
 use crate::formats::line::{LineFields, NotALine, client};
 use crate::formats::reading::{self, Reading};
 use crate::json::{Actor, RawLine, Type};
+use crate::modifiers::AMBIGUOUS;
 use crate::names::{Key, NodeId, Process};
 use crate::ops::txn;
 use crate::times::Written;
@@ -420,7 +421,8 @@ fn write(raw: &RawLine, value: Edn) -> Vec<u8> {
         (value, None)
     };
     let failed_otherwise = raw.kind == Type::Fail && raw.f == "cas";
-    let absent = raw.kind == Type::Ok && raw.f == "read" && raw.value.is_null();
+    let is_ambiguous = raw.extras.modifiers.iter().any(|name| name == AMBIGUOUS);
+    let absent = raw.kind == Type::Ok && raw.f == "read" && raw.value.is_null() && !is_ambiguous;
     let process = match raw.process {
         Actor::Client(process) => Edn::Integer(process.0.into()),
         Actor::Nemesis => Edn::Keyword("nemesis".to_owned()),
@@ -446,7 +448,9 @@ fn write(raw: &RawLine, value: Edn) -> Vec<u8> {
         ("error", raw.error.clone().map(Edn::Text)),
         ("node", raw.node.map(|node| Edn::Text(node.name().as_ref().to_owned()))),
     ];
-    let extras = raw.extras.fields().map(|(name, value)| (name, Some(Edn::from_json(&value))));
+    // A read of `nil` without `:absent` is ambiguous already, so it needs no marker.
+    let extras = raw.extras.fields().filter(|(name, _)| !(*name == AMBIGUOUS && raw.f == "read"));
+    let extras = extras.map(|(name, value)| (name, Some(Edn::from_json(&value))));
     let all = fields.into_iter().chain(extras);
     let pairs = all.filter_map(|(name, datum)| Some((Edn::keyword_or_text(name), datum?)));
     let mut line = Edn::Map(pairs.collect()).to_string().into_bytes();

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::formats::line::LineFields;
 use crate::json::{RawLine, Type, shortened};
+use crate::modifiers::AMBIGUOUS;
 use crate::ops::{Answered, Asked, Operation};
 
 /// The interpretation of failed compare-and-sets and reads of `nil`.
@@ -93,33 +94,47 @@ pub(crate) fn read_nil(found: LineFields, reading: Reading) -> LineFields {
     let found = LineFields { is_ambiguous: true, ..found };
     match reading {
         Reading::Literal => found,
-        Reading::Knossos => LineFields {
-            kind: Type::Fail,
-            error: Some("read nil, which may stand for any value".to_owned()),
-            ..found
-        },
+        Reading::Knossos => LineFields { kind: Type::Fail, error: Some(IGNORED_NIL.to_owned()), ..found },
     }
 }
 
-/// Turns reads of `nil` back into successful reads if the model is not a register.
+/// The reason that a read of `nil` gets when it is ignored.
+const IGNORED_NIL: &str = "read nil, which may stand for any value";
+
+/// Decides which of the reads of `nil` that [`Reading::Knossos`] marked as failed are successful after all.
 ///
-/// [`Reading::Knossos`] marks all such reads as failed, but Knossos ignores them only for registers. For a
-/// set or counter, `nil` may mean that the data was lost.
+/// Knossos ignores such reads only for registers. For a set or counter, `nil` may mean that the data was
+/// lost. For a register, the caller may ask to see the reads, in order to check both interpretations.
 #[derive(Debug, Default)]
 pub(crate) struct NilReads {
     /// True once the history has an op other than `read`, `write`, `cas` or `txn`. A model that accepts
     /// `write` isn't necessarily a register, because some models accept any op.
     has_other_ops: bool,
+    /// True if a register's reads of `nil` are kept instead of ignored.
+    pub(crate) keeps_all: bool,
+    /// True if the last line is such a kept read.
+    pub(crate) has_kept_last: bool,
 }
 
 impl NilReads {
-    pub(crate) fn restore<O: Operation>(&mut self, raw: &mut RawLine) {
+    /// Interprets a client line. `chosen` is the reading that the user asked for, if any.
+    pub(crate) fn interpret<O: Operation>(&mut self, raw: &mut RawLine, chosen: Option<Reading>) {
+        self.has_kept_last = false;
         self.has_other_ops = self.has_other_ops || !matches!(&*raw.f, "read" | "write" | "cas" | "txn");
-        if !raw.is_ambiguous || raw.f != "read" || O::TXN.is_some() {
+        if raw.f != "read" {
+            return;
+        }
+        apply_marker(raw, chosen);
+        if !raw.is_ambiguous || O::TXN.is_some() {
             return;
         }
         let op = |f: &str, value| O::read_ask(&Asked { f: f.to_owned(), value });
         if !self.has_other_ops && op("write", 0.into()).is_ok() {
+            if self.keeps_all && raw.kind == Type::Fail {
+                self.has_kept_last = true;
+                raw.kind = Type::Ok;
+                raw.error = None;
+            }
             return;
         }
         raw.is_ambiguous = false;
@@ -136,6 +151,20 @@ impl NilReads {
             .into_iter()
             .find(is_accepted)
             .unwrap_or_default();
+    }
+}
+
+/// Makes a read that a conversion marked as ambiguous look as it did in the original format.
+fn apply_marker(raw: &mut RawLine, chosen: Option<Reading>) {
+    if raw.kind != Type::Ok || !raw.value.is_null() {
+        return;
+    }
+    let Some(marker) = raw.extras.modifiers.iter().position(|name| name == AMBIGUOUS) else { return };
+    raw.extras.modifiers.remove(marker);
+    raw.is_ambiguous = true;
+    if chosen != Some(Reading::Literal) {
+        raw.kind = Type::Fail;
+        raw.error = Some(IGNORED_NIL.to_owned());
     }
 }
 

@@ -111,7 +111,8 @@ impl CheckArgs {
 /// Convert a history to another format, and write it to standard output.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Exit code: 0 written, 254 wrong arguments or an unreadable history, 255 the harness itself failed.
+    after_help = "Exit code: 0 written, 2 written but the input seems cut off, 254 wrong arguments or an unreadable
+           history, 255 the harness itself failed.
 Example:   harness convert histories/corpus/bad/stale-read.jsonl --to edn"
 )]
 pub(crate) struct ConvertArgs {

@@ -10,7 +10,7 @@ use checker::proof::unproven;
 use checker::{Assessment, Budget, By, Caveat, Checker, Diagnosis, Property, TimeUse, Verdict, Witness};
 use frontend::exit::Refusal;
 use history::{
-    Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn, Untyped,
+    Asked, Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn, Untyped,
 };
 use runner::report::html_of_stored_run;
 use terminal::source::{self, Remarks, RunRecord, Source};
@@ -18,7 +18,7 @@ use terminal::{overwrite, threads};
 
 use super::initial_hint::initial_value_hint;
 use super::online::{self, Lag};
-use super::{guesses, report, ties};
+use super::{guesses, nil_reads, report, ties};
 use crate::args::CheckArgs;
 
 /// The default for `--time-limit`.
@@ -99,8 +99,14 @@ pub(super) fn read_lines<O: Operation>(
     let mut remarks = source.remarks();
     let mut reader = source.reader::<O>().with_impossible_answers().ahead_on(threads::count());
     let mut lines = 0;
-    for line in reader.by_ref() {
-        keep(line.map_err(|error| source::unfit_ops(&path, format, model, args.model(), &error))?);
+    while let Some(line) = reader.next() {
+        let line = line.map_err(|error| source::unfit_ops(&path, format, model, args.model(), &error))?;
+        if reader.is_at_ambiguous_read()
+            && let Line::Client(read) = &line
+        {
+            remarks.ambiguous_reads.push(read.index);
+        }
+        keep(line);
         lines += 1;
     }
     remarks.add(&path, &reader)?;
@@ -128,6 +134,11 @@ pub(super) fn check_whole<O: Operation>(
     let times =
         history.attempts.iter().map(|attempt| checker.time_use(&attempt.op)).max().unwrap_or(TimeUse::None);
     guesses::require_times(checker.name(), &path, times, &remarks)?;
+    let mut with_nil_reads = None;
+    if !remarks.ambiguous_reads.is_empty() {
+        with_nil_reads = Some(history.clone());
+        nil_reads::ignore(&mut history, &remarks.ambiguous_reads);
+    }
     let unchecked = audit(checker, &path, &history)?;
     let started = Instant::now();
     // If timestamps are optional and some are missing, ignore all of them, because durations would be
@@ -141,8 +152,14 @@ pub(super) fn check_whole<O: Operation>(
         }
     };
     let as_read = (args.together && times != TimeUse::None).then(|| history.clone());
-    let mut assessment =
-        if ignores_times { assess(&mut guesses::with_times(&history, &|_| 0)) } else { assess(&mut history) };
+    let assess_as_read = |history: &mut History<O, O::Ret>| {
+        if ignores_times { assess(&mut guesses::with_times(history, &|_| 0)) } else { assess(history) }
+    };
+    let mut assessment = assess_as_read(&mut history);
+    let mut nil_doubt = None;
+    if let (Verdict::Valid { .. }, Some(mut literal)) = (&assessment.verdict, with_nil_reads) {
+        nil_doubt = nil_reads::doubt(Some(&assess_as_read(&mut literal).verdict));
+    }
     let took = started.elapsed();
     let unchecked = unchecked.or(reject_if_unsupported(assessment.caveat.clone(), checker.name(), &path)?);
 
@@ -174,7 +191,12 @@ pub(super) fn check_whole<O: Operation>(
     assessment.verdict = with_impossible_answer(assessment.verdict, &remarks);
     assessment.names = run.map_or_default(RunRecord::names);
     let verdict = &assessment.verdict;
-    let ignored_field = guesses::ignored_field(checker.name(), args, verdict, &remarks);
+    let valid = matches!(verdict, Verdict::Valid { .. });
+    let unproven = if valid {
+        nil_doubt.or_else(|| doubt_about_valid(&history, unchecked.clone(), &remarks))
+    } else {
+        doubt_about_invalid(checker.name(), args, verdict, lines, &remarks)
+    };
 
     let doubt = if ignores_times { Some("some of its lines have no time") } else { remarks.doubt };
     let has_all_times = remarks.has_times && !remarks.lacks_some_times;
@@ -200,7 +222,6 @@ pub(super) fn check_whole<O: Operation>(
     {
         notes.extend(initial_value_hint(&history.untyped(), witness));
     }
-    let valid = matches!(verdict, Verdict::Valid { .. });
     if valid && unchecked.is_none() {
         notes.extend(unanswered_writes_note(&history));
     }
@@ -211,7 +232,7 @@ pub(super) fn check_whole<O: Operation>(
     };
     let found = Findings {
         diagnosis,
-        unproven: if valid { unproven(&history).or(unchecked) } else { ignored_field },
+        unproven,
         verdict: verdict.clone(),
         ops: history.attempts.len(),
         lines,
@@ -230,6 +251,30 @@ pub(super) fn check_whole<O: Operation>(
         std::mem::forget(history);
     }
     Ok(found)
+}
+
+/// Returns why a history without a violation is inconclusive. `unchecked` is the checker's own reason.
+pub(super) fn doubt_about_valid<O: Operation>(
+    history: &History<O, O::Ret>,
+    unchecked: Option<String>,
+    remarks: &Remarks,
+) -> Option<String> {
+    match unproven(history) {
+        Some(why) if !remarks.ambiguous_reads.is_empty() => Some(nil_reads::explain_unproven(&why)),
+        why => why.or(unchecked).or_else(|| guesses::truncation(remarks)),
+    }
+}
+
+/// Returns why a violation in a history of `lines` lines may be a false alarm.
+fn doubt_about_invalid(
+    model: &str,
+    args: &CheckArgs,
+    verdict: &Verdict,
+    lines: u64,
+    remarks: &Remarks,
+) -> Option<String> {
+    guesses::ignored_field(model, args, verdict, remarks)
+        .or_else(|| guesses::unended_line(verdict, lines, remarks))
 }
 
 /// Makes the verdict invalid if the reader found an impossible response that it couldn't pass to the model.
@@ -342,8 +387,27 @@ pub(super) fn check_online<O: Operation>(
         }
     };
     let started = Instant::now();
-    let mut reader = source.reader().with_impossible_answers();
-    let watched = online::watch(checker, reader.by_ref(), budget.memory, look);
+
+    // A stream can't be read twice, so keep its lines for a second check with the reads of `nil`.
+    let is_register = O::read_ask(&Asked { f: "write".to_owned(), value: 0.into() }).is_ok();
+    let mut with_nil_reads = (is_register && source.has_ambiguous_nil()).then(Pairing::default);
+    let mut reader = source.reader::<O>().with_impossible_answers();
+    let lines = std::iter::from_fn(|| {
+        let mut next = reader.next()?;
+        if let Ok(line) = &mut next {
+            if let Some(literal) = &mut with_nil_reads {
+                literal.push(line.clone());
+            }
+            if reader.is_at_ambiguous_read()
+                && let Line::Client(read) = &*line
+            {
+                remarks.ambiguous_reads.push(read.index);
+                nil_reads::ignore_line::<O>(line);
+            }
+        }
+        Some(next)
+    });
+    let watched = online::watch(checker, lines, budget.memory, look);
     let mut watched =
         watched.map_err(|error| source::unfit_ops(&path, format, checker.name(), args.model(), &error))?;
     if let Some(refusal) = unknown {
@@ -360,8 +424,25 @@ pub(super) fn check_online<O: Operation>(
         return Err(source::refuse(&path, guesses::ask_for_unit(units)));
     }
     watched.verdict = with_impossible_answer(watched.verdict, &remarks);
-    let ignored_field = guesses::ignored_field(checker.name(), args, &watched.verdict, &remarks);
     let unchecked = audit(checker, &path, &watched.excerpt)?;
+    let model = checker.name();
+    let unproven = match &watched.verdict {
+        Verdict::Valid { .. } => {
+            let mut nil_doubt = None;
+            if !remarks.ambiguous_reads.is_empty() {
+                let budget = Budget { time: Duration::MAX, ..*budget };
+                let literal = with_nil_reads.map(|lines| checker.check(&lines.finish(), &budget));
+                nil_doubt = nil_reads::doubt(literal.as_ref());
+            }
+            nil_doubt.or_else(|| doubt_about_valid(&watched.excerpt, unchecked, &remarks))
+        }
+        // The final reads that would select the eventually consistent model are still in the pipe.
+        Verdict::Invalid { .. } if guesses::may_be_eventual(model, args) && !path.is_file() => Some(format!(
+            "a read contradicts the model {model}, but perhaps only the final reads must be up to date: choose \
+             --model {model} or eventual-{model}"
+        )),
+        verdict => doubt_about_invalid(model, args, verdict, watched.lines, &remarks),
+    };
     let mut notes = notes_with_unused_flags(args, remarks);
     notes.extend(watched.remarks);
     notes.extend(run.and_then(RunRecord::note_on_service));
@@ -371,20 +452,10 @@ pub(super) fn check_online<O: Operation>(
     if matches!(watched.verdict, Verdict::Invalid { .. }) && checker.name() != "transactions" {
         notes.push("--online keeps no earlier lines; without it, the evidence is more detailed".to_owned());
     }
-    let model = checker.name();
-    if matches!(watched.verdict, Verdict::Invalid { .. })
-        && guesses::may_be_eventual(model, args)
-        && !path.is_file()
-    {
-        notes.push(format!(
-            "if only the final reads, which are yet to come, must be fresh: --model eventual-{model}"
-        ));
-    }
-    let valid = matches!(watched.verdict, Verdict::Valid { .. });
     Ok(Findings {
         verdict: watched.verdict,
         diagnosis: None,
-        unproven: if valid { unproven(&watched.excerpt).or(unchecked) } else { ignored_field },
+        unproven,
         ops: watched.ops,
         lines: watched.lines,
         torn: reader.torn().is_some(),

@@ -1,5 +1,5 @@
-//! Prevents a verdict from depending on a guessed time unit, or on a field of the history that the model
-//! ignores.
+//! Prevents a verdict from depending on a guess: on a time unit, on a field of the history that the model
+//! ignores, or on the part of a file that is missing.
 
 use std::path::Path;
 
@@ -7,6 +7,7 @@ use checker::{Assessment, TimeUse, Verdict};
 use frontend::exit::Refusal;
 use history::{FINAL_READ, History, Operation, TimeUnit, printable};
 use terminal::source::{self, Model, Remarks};
+use transactions::Level;
 
 use super::found::the_model;
 use crate::args::CheckArgs;
@@ -48,6 +49,32 @@ pub(super) fn ignored_field(
         printable(name),
         the_model(model)
     ))
+}
+
+/// Returns why a history without a violation is inconclusive, if a file was cut off.
+pub(super) fn truncation(remarks: &Remarks) -> Option<String> {
+    let why = "the last line is incomplete or a closing bracket is missing, so the file may be cut off: copy \
+        the whole file, or repair its end if the recorder was killed";
+    remarks.is_truncated.then(|| why.to_owned())
+}
+
+/// Returns a message if a violation may be a false alarm, because it needs the last of `lines` lines, whose
+/// value may be cut off.
+pub(super) fn unended_line(verdict: &Verdict, lines: u64, remarks: &Remarks) -> Option<String> {
+    let Verdict::Invalid { witness } = verdict else { return None };
+    let why = "the only violation is in the last line, which has no newline and may be cut off: if the line is \
+        complete, add the newline";
+    (remarks.is_unended && witness.prefix_ends + 1 >= lines).then(|| why.to_owned())
+}
+
+/// Returns why a history without real-time order can't prove `level`, if that level depends on real time.
+pub(super) fn missing_real_time(level: Level) -> Option<String> {
+    let weaker = match level.name() {
+        "strict-serializable" => "strong-session-serializable",
+        "strong-snapshot-isolation" => "strong-session-snapshot-isolation",
+        _ => return None,
+    };
+    Some(format!("{level} depends on when transactions began: record that, or pass --isolation {weaker}"))
 }
 
 /// Rejects unreliable timestamps if the model needs elapsed time.

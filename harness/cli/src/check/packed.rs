@@ -4,14 +4,14 @@
 use std::ops::ControlFlow;
 use std::time::Instant;
 
-use checker::proof::{Excerpt, unproven};
+use checker::proof::Excerpt;
 use checker::{Budget, Checker as _};
 use frontend::exit::Refusal;
 use history::{History, Txn};
 use terminal::source::Source;
 use transactions::{Check, Packed};
 
-use super::found::{Findings, Loaded, notes_with_unused_flags, read_lines};
+use super::found::{Findings, Loaded, doubt_about_valid, notes_with_unused_flags, read_lines};
 use crate::args::CheckArgs;
 
 /// Returns `Break` with the findings if the packed history can be proven valid, and otherwise `Continue` with
@@ -41,7 +41,7 @@ pub(super) fn prove_or_load(
     Ok(ControlFlow::Break(Findings {
         diagnosis: None,
         verdict,
-        unproven: unproven(&excerpt.finish()),
+        unproven: doubt_about_valid(&excerpt.finish(), None, &remarks),
         ops: packed.transactions(),
         lines,
         torn: torn.is_some(),

@@ -7,7 +7,7 @@ use strum::{IntoStaticStr, VariantArray};
 /// How to interpret a line where its format is ambiguous.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SemanticsArg {
-    /// `literal` for `jepsen-log`, `knossos` for `edn`; other formats are not ambiguous
+    /// `literal` for Jepsen's logs of 2014; otherwise `knossos`, but unknown if a read of nil decides
     Auto,
     /// A failed compare-and-set found another value, and a read of nil found no value
     Literal,

@@ -14,12 +14,19 @@ const MAX_LISTED_FIELDS: usize = 8;
 
 /// Caveats about a history's verdict, and the options that affected how its files were read.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts about a file")]
 pub struct Remarks {
     /// Notes to show to the user.
     pub notes: Vec<String>,
     /// True if the meaning of any line depends on the `--semantics` flag.
     pub has_ambiguous_lines: bool,
+    /// The indexes of the lines at which a read returned `nil` that may mean either no value or no response,
+    /// in ascending order. The history has these reads as successful.
+    pub ambiguous_reads: Vec<u64>,
+    /// True if a file ends in the middle of a line, which was skipped.
+    pub is_truncated: bool,
+    /// True if the last line was used although it [may be incomplete](Reader::unended).
+    pub is_unended: bool,
     /// True if any timestamp in the history was used.
     pub has_times: bool,
     /// True if some lines have a timestamp and others don't.
@@ -46,10 +53,8 @@ impl Remarks {
         reader: &Reader<R, O>,
     ) -> Result<(), Refusal> {
         self.notes.extend(remarks(path, reader)?);
-        if reader.torn().is_some() {
-            let note = "the last line is incomplete: if the file was cut off there, the rest is not checked";
-            self.notes.push(note.to_owned());
-        }
+        self.is_truncated |= reader.torn().is_some();
+        self.is_unended |= reader.unended();
         self.has_ambiguous_lines |= reader.has_ambiguous_lines();
         self.unread_modifiers.extend(reader.unread_modifiers().map(|(name, index)| (name.to_owned(), index)));
         self.impossible_answer = self.impossible_answer.take().or(reader.impossible_answer().cloned());
@@ -87,11 +92,6 @@ pub fn notes<R: BufRead, O: Operation>(reader: &Reader<R, O>) -> Vec<String> {
         reader.unknown_fields().chain(modifiers).take(MAX_LISTED_FIELDS).map(printable).collect();
     if !unknown.is_empty() {
         notes.push(format!("unknown fields were ignored: {}", unknown.join(", ")));
-    }
-    if reader.unended() {
-        let note = "the last line has no trailing newline: if the file was cut off there, its answer may be \
-             incomplete";
-        notes.push(note.to_owned());
     }
     notes
 }

@@ -49,7 +49,8 @@ impl Source {
         let mut remarks = Remarks::default();
         let mut guessed: Option<(_, &PathBuf)> = None;
         for (file, path) in paths.iter().enumerate() {
-            let source = Source::open(path, format, semantics)?.in_unit(unit);
+            // Leave it to the reader of the merged history to interpret the reads of `nil`.
+            let source = Source::open(path, format, semantics)?.in_unit(unit).keeping_nil_reads();
             source.require_real_time("joined with other files")?;
             let format = source.format;
             let mut reader = source.reader::<Plain>().in_any_order().for_copying().ahead();

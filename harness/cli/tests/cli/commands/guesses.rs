@@ -229,7 +229,7 @@ fn lease_says_what_it_needs() {
 
 #[test]
 fn unknown_verdict_says_what_was_not_counted() {
-    assert_checks(&edn(&["0 write 1 -> 1", "1 read nil -> nil"]), "", 2, "add --semantics literal");
+    assert_checks(&edn(&["0 write 1 -> 1", "1 read nil -> nil"]), "", 2, "reads of nil are ignored");
     let history = String::from_utf8(edn(&["0 write 1 -> 1", "1 read nil -> 1"])).unwrap();
     assert_checks(history.replacen(":ok", ":info", 1).as_bytes(), "", 2, "the results contradict nothing");
 }

@@ -29,8 +29,7 @@ fn semantics_of_nil_and_failed_cas_can_be_chosen() {
     let path = dir.path().join("history.edn");
     let path = path.to_str().unwrap();
     let write = "[{:process 0 :type :invoke :f :write :value 1} {:process 0 :type :ok :f :write :value 1}";
-    // Under Knossos's semantics, a read of `nil` may have returned anything. That leaves nothing to check in
-    // the first history (exit code 2).
+    // By default, the first history is unknown (exit code 2), because it depends on the read of `nil`.
     for (doubtful, expected) in [
         (":read :value nil} {:process 0 :type :ok :f :read :value nil", 2),
         (":cas :value [1 2]} {:process 0 :type :fail :f :cas :value [1 2]", 0),
@@ -128,10 +127,11 @@ fn files_without_real_time_keep_only_their_sessions() {
         let other = text.replace("READER", "1");
         let same = text.replace("READER", "0");
         assert_says(
-            with_file("check --isolation strict-serializable", &other),
+            with_file("check --isolation strong-session-serializable", &other),
             0,
             "real time is not checked",
         );
+        assert_says(with_file("check --isolation strict-serializable", &other), 2, "depends on when");
         for level in
             ["strong-session-snapshot-isolation", "strong-session-serializable", "strict-serializable"]
         {
@@ -200,9 +200,37 @@ fn joining_and_converting_say_what_they_leave_out() {
     let start = r#"{"process":0,"type":"invoke","f":"write","value":1,"time":1,"shard":2}"#;
     let text = format!("{start}\n{}\n{{\"process\":", start.replace("invoke", "ok"));
     for command in ["check --together", "convert --to edn"] {
-        assert_says(with_file(command, &text), 0, "unknown fields were ignored: shard");
-        assert_says(with_file(command, &text), 0, "is incomplete");
+        assert_says(with_file(command, &text), 2, "unknown fields were ignored: shard");
+        assert_says(with_file(command, &text), 2, "is incomplete");
     }
+}
+
+#[test]
+fn file_that_is_cut_off_is_unknown() {
+    let ops = "0\t:invoke\t:write\t12\n0\t:ok\t:write\t12\n0\t:invoke\t:read\tnil\n0\t:ok\t:read\t";
+    let txn = "{:type :invoke :value [[:append 8 1]]}\n{:type :ok :value [[:append 8 1]]}\n{:type :inv";
+    for command in ["check", "check --online"] {
+        assert_says(with_file(command, format!("{ops}12")), 0, "verdict: valid");
+        assert_says(with_file(command, format!("{ops}1")), 2, "no newline");
+        assert_says(with_file(command, format!("{ops}1\n")), 1, "verdict: invalid");
+        assert_says(with_file(command, txn), 2, "line is incomplete");
+    }
+}
+
+#[test]
+fn read_of_nil_stays_ambiguous_when_converted() {
+    let ops = [("write", "4", "4"), ("read", "nil", "4"), ("read", "nil", "nil")];
+    let wiped = ops.map(|(f, argument, result)| {
+        format!("{{:type :invoke :f :{f} :value {argument}}}\n{{:type :ok :f :{f} :value {result}}}\n")
+    });
+    let wiped = wiped.concat();
+    for format in ["jsonl", "edn"] {
+        let (_, copy) = with_file(&format!("convert --to {format}"), &wiped);
+        for (flags, code) in [("auto", 2), ("auto --online", 2), ("literal", 1), ("knossos", 0)] {
+            assert_says(with_file(&format!("check --semantics {flags}"), &copy), code, "verdict: ");
+        }
+    }
+    assert_says(with_file("convert --to porcupine-json", &wiped), 254, "--semantics knossos");
 }
 
 #[test]
@@ -361,7 +389,8 @@ fn shared_histories_have_the_expected_verdicts() {
         let path = path.to_str().unwrap();
         let (code, out, err) = output(&["check", path]);
         let expected = match columns[4] {
-            _ if columns[4].starts_with("invalid: G2-item-realtime") => 0,
+            // This file is serializable, but ends in the middle of a line.
+            _ if columns[0] == "elle/huge-scc.edn" => 2,
             _ if columns[2].starts_with("txn") => 1,
             // Expect unknown (exit code 2) if no op was acknowledged. The index has the verdicts of other
             // checkers, which call such a history valid.
