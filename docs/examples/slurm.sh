@@ -12,7 +12,7 @@
 [ $# -gt 0 ] || set -- sim --nemesis all --seeds 0..1000000 --threads "$SLURM_CPUS_PER_TASK"
 harness "$@" --out results
 status=$?
-# A part that was killed continues with its unfinished seeds.
+# A part that was killed continues with its unfinished seeds, unless the system has changed.
 if [ $status = 137 ] && [ "${SLURM_RESTART_COUNT:-0}" -lt 3 ]; then
     scontrol requeue "${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID"
 fi

@@ -24,6 +24,7 @@ pub mod flags;
 mod output;
 pub mod past_runs;
 pub mod recheck;
+pub mod references;
 mod released;
 mod scratch;
 pub mod series;

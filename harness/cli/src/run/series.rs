@@ -10,7 +10,7 @@ use frontend::Output;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::quote;
 use frontend::render::{self, Lines};
-use frontend::series::{Definition, Engine, Part, Series};
+use frontend::series::{Definition, Engine, Inputs, Part, Series};
 use itertools::Itertools as _;
 use runner::{Overrides, Plan, RealRun};
 use serde_json::json;
@@ -34,7 +34,8 @@ pub(super) fn run(
     output: &Output,
 ) -> Result<Exit, Refusal> {
     let Executor { settings, cancel, .. } = executor;
-    let mut series = Series::open(&plan.out, definition(executor, plan, seeds.clone()), part)?;
+    let definition = definition(executor, plan, seeds.clone());
+    let mut series = Series::open_with(&plan.out, definition, part, &|| inputs(plan, settings))?;
     series.set_command(command(executor, &seeds));
     output.print(&(describe::announce_many(plan, settings, &seeds) + &series.announcement()))?;
 
@@ -204,6 +205,41 @@ pub(crate) fn checksum_of_files(plan: &Plan, overrides: &Overrides) -> u32 {
         .map(|path| fs::read(path).unwrap_or_else(|_| path.as_os_str().as_encoded_bytes().into()));
     let contents = contents.chain([overrides.requested_faults(plan).fingerprint().into_bytes()]);
     contents.fold(0, |sum, content| crc32c::crc32c_append(sum, &content))
+}
+
+/// Returns the files, programs and container images that the system consists of.
+pub(crate) fn inputs(plan: &Plan, Settings { overrides, layout, .. }: &Settings) -> Result<Inputs, Refusal> {
+    let mut inputs = Inputs::default();
+    if layout.has_running_nodes() {
+        inputs.add_external_system();
+    }
+    if runner::system::is_file(&plan.system) {
+        inputs.add_system_file(Path::new(&plan.system));
+    }
+    for program in plan.bin.iter().chain(overrides.role_programs.values()).chain(&overrides.upgrade_to) {
+        inputs.add_program(program);
+    }
+    for file in plan.settings.values().map(Path::new).filter(|path| path.is_file()) {
+        inputs.add_file(file);
+    }
+    for (path, is_private) in layout.compose_paths() {
+        // A private directory holds data, which runs may change.
+        if path.is_file() || !is_private {
+            inputs.add_tree(&path);
+        }
+    }
+
+    let system = runner::system::find_with(&plan.system, overrides).map_err(Refusal::wrong)?;
+    if layout.has_containers() {
+        system.prepare(plan).map_err(Refusal::broken)?.into_values().for_each(|image| inputs.add_id(image));
+    } else {
+        system
+            .programs(plan)
+            .map_err(Refusal::wrong)?
+            .iter()
+            .for_each(|program| inputs.add_installed(program));
+    }
+    Ok(inputs)
 }
 
 #[cfg(test)]

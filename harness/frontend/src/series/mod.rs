@@ -3,7 +3,7 @@
 //!
 //! `--part` splits a series across processes or machines. Each [`Part`] works out which seeds to run from its
 //! part number, so parts never need to communicate. A part saves its totals as it goes, and can resume after
-//! being killed. `harness merge` then combines the parts.
+//! being killed if its [`Inputs`] are unchanged. `harness merge` then combines the parts.
 //!
 //! A series without `--part` is treated as part 1/1, except that it saves no progress and may stop early. The
 //! same code computes the verdict for an unsplit series, a single part and `harness merge`, so their verdicts
@@ -11,6 +11,7 @@
 
 mod doubts;
 mod finding;
+mod inputs;
 mod merge;
 mod page;
 mod part;
@@ -29,6 +30,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use engine::{Example, Folder, Outcome, Totals, run_seeds, stamp};
 
+pub use self::inputs::Inputs;
 pub use self::merge::{MergeArgs, merge};
 use self::part::length;
 pub use self::part::{Part, PartArgs};
@@ -89,20 +91,47 @@ pub struct Series {
     part_folder: Option<PartDirectory>,
     /// The time of the last save. Any time that has passed since then hasn't been added to `record` yet.
     saved: Instant,
+    /// The reason why a part dropped the results of an earlier process, if it did.
+    restart_reason: Option<&'static str>,
 }
 
 impl Series {
-    /// Starts a series. A part resumes from the totals that an earlier process saved in `out`, if there are
-    /// any.
+    /// Starts a series that tests code in the harness itself. See [`Series::open_with`].
     pub fn open(out: &Path, definition: Definition, part: Option<Part>) -> Result<Series, Refusal> {
-        let record = Record::new(definition, part.unwrap_or(Part::WHOLE));
-        let mut series = Series { record, out: out.to_owned(), part_folder: None, saved: Instant::now() };
+        Series::open_with(out, definition, part, &|| Ok(Inputs::default()))
+    }
+
+    /// Starts a series. An interrupted part resumes from the totals that it saved in `out`, unless its inputs
+    /// have changed. `inputs` is only called for a part.
+    pub fn open_with(
+        out: &Path,
+        definition: Definition,
+        part: Option<Part>,
+        inputs: &dyn Fn() -> Result<Inputs, Refusal>,
+    ) -> Result<Series, Refusal> {
+        let mut series = Series {
+            record: Record::new(definition, part.unwrap_or(Part::WHOLE)),
+            out: out.to_owned(),
+            part_folder: None,
+            saved: Instant::now(),
+            restart_reason: None,
+        };
         if let Some(part) = part {
             let folder = PartDirectory::open(out, part)?;
-            series.record = folder.resume(series.record)?;
+            let inputs = inputs()?;
+            series.record.inputs = inputs.local_checksum();
+            series.record.definition.scripts = inputs.portable_checksum();
+            let (record, restart_reason) = folder.resume(series.record)?;
+            series.record = record;
+            series.restart_reason = restart_reason;
+            series.restart_clock();
             series.out.clone_from(&folder.path);
             series.part_folder = Some(folder);
             series.save()?;
+            // Replace the earlier verdict now, in case this process is killed.
+            if restart_reason.is_some() {
+                series.saved_summary();
+            }
         }
         Ok(series)
     }
@@ -151,9 +180,10 @@ impl Series {
         if !self.is_part() {
             return String::new();
         }
-        let earlier = match self.totals().runs {
-            0 => String::new(),
-            runs => format!("; {} finished earlier, in {}", count(runs, "run"), self.out.display()),
+        let earlier = match (self.restart_reason, self.totals().runs) {
+            (Some(reason), _) => format!("; starting over, because {reason}"),
+            (None, 0) => String::new(),
+            (None, runs) => format!("; {} finished earlier, in {}", count(runs, "run"), self.out.display()),
         };
         format!("part {}: seeds {:?}{earlier}\n", self.record.part, self.record.seeds())
     }
@@ -337,7 +367,11 @@ impl Series {
 
     /// Prints the results of a part, writes the CI report files, and returns the exit status. If `ended` is
     /// an error, the report files include that error.
-    pub fn conclude_part(self, ended: Result<(), Refusal>, output: &Output) -> Result<Exit, Refusal> {
+    pub fn conclude_part(mut self, mut ended: Result<(), Refusal>, output: &Output) -> Result<Exit, Refusal> {
+        if ended.is_ok() && !is_interrupted() && self.unfinished().is_empty() {
+            self.record.is_concluded = true;
+            ended = self.save();
+        }
         let mut summary = self.saved_summary();
         if let Err(error) = ended {
             return output.report(&summary.title(), summary.cases(), Err(error));

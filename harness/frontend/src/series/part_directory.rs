@@ -2,10 +2,16 @@
 //!
 //! The part's record holds the number of finished seeds together with their totals, and is replaced
 //! atomically. No matter when a part is killed, each seed is therefore either counted once or run again.
+//!
+//! Saved results are reused only to complete an interrupted part of unchanged code. Otherwise they would be
+//! reported as results of the current code, so the part starts over.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use engine::{Folder, stamp};
 
 use super::part::Part;
 use super::record::{FILE, Record};
@@ -22,7 +28,7 @@ impl PartDirectory {
         check_part_count(out, part)?;
         let path = out.join(format!("part-{}-of-{}", part.number, part.count));
         let failed = |error: io::Error| Refusal::wrong(format_args!("--out: {}: {error}", path.display()));
-        engine::Folder::create_output(out).map_err(|error| failed(error.source))?;
+        Folder::create_output(out).map_err(|error| failed(error.source))?;
         let path = fs::create_dir_all(&path).and_then(|()| path.canonicalize()).map_err(failed)?;
         let lock = File::create(path.join("lock")).map_err(failed)?;
 
@@ -37,16 +43,22 @@ impl PartDirectory {
         Ok(PartDirectory { path, _lock: lock })
     }
 
-    /// Returns the record that an earlier process saved, or `new` if there is none. Fails if the saved record
-    /// is unreadable or belongs to a different series or part.
-    pub(super) fn resume(&self, new: Record) -> Result<Record, Refusal> {
+    /// Returns the record of an interrupted earlier process that tested the same code, and otherwise `new`.
+    /// If earlier results are dropped, also returns the reason. Fails if the saved record is unreadable or
+    /// belongs to a different series or part.
+    pub(super) fn resume(&self, new: Record) -> Result<(Record, Option<&'static str>), Refusal> {
         let why = match Record::read(&self.path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(new),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok((new, None)),
             Err(error) => format!("has a {FILE} that cannot be read ({error})"),
             Ok(old) if old.part != new.part => format!("has the results of part {}", old.part),
-            Ok(old) => match old.mismatch(&new) {
-                Some(other) => format!("has the results of {other}"),
-                None => return Ok(old),
+            Ok(old) => match (old.mismatch_of_flags(&new), reason_to_start_over(&old, &new)) {
+                (Some(other), _) => format!("has the results of {other}"),
+                (None, None) => return Ok((old, None)),
+                (None, reason) => {
+                    let failed = |error| Refusal::broken(format_args!("{}: {error}", self.path.display()));
+                    self.archive_reports().map_err(failed)?;
+                    return Ok((new, reason));
+                }
             },
         };
         Err(Refusal::wrong(format_args!(
@@ -55,9 +67,38 @@ impl PartDirectory {
         )))
     }
 
+    /// Moves the earlier bug reports into a subdirectory, because their names will be used again. Run
+    /// directories stay, because their names are unique and `harness heal` may need them.
+    fn archive_reports(&self) -> io::Result<()> {
+        let archive = self.path.join(format!("earlier-{}", stamp(SystemTime::now())));
+        for entry in fs::read_dir(&self.path)?.collect::<io::Result<Vec<_>>>()? {
+            let name = entry.file_name();
+            if name.to_string_lossy().starts_with("finding-") {
+                fs::create_dir_all(&archive)?;
+                fs::rename(entry.path(), archive.join(name))?;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn save(&self, record: &Record) -> Result<(), Refusal> {
         let failed = |error| Refusal::broken(format_args!("{}: {error}", self.path.join(FILE).display()));
         record.write(&self.path).map_err(failed)
+    }
+}
+
+/// Returns why the results in `old` say nothing about the code that `new` tests, if that is so.
+fn reason_to_start_over(old: &Record, new: &Record) -> Option<&'static str> {
+    if old.is_finished() {
+        Some("it had finished")
+    } else if old.version != new.version {
+        Some("the harness has changed")
+    } else if old.inputs.is_none() || new.inputs.is_none() {
+        Some("the system may have changed")
+    } else if old.inputs != new.inputs || old.definition != new.definition {
+        Some("the system's files have changed")
+    } else {
+        None
     }
 }
 

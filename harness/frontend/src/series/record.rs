@@ -24,6 +24,9 @@ const UNLIMITED_SEEDS: u64 = 1_000_000_000;
 pub struct Definition {
     pub(crate) command: String,
     files: u32,
+    /// The checksum of the system's scripts, if it has any. Earlier releases wrote none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) scripts: Option<u32>,
     pub(crate) seeds: Range<u64>,
     // The parameters of the verdict `Rule`. Earlier releases wrote only `enough_runs`.
     enough_runs: u64,
@@ -50,6 +53,7 @@ impl Definition {
         Definition {
             command,
             files,
+            scripts: None,
             seeds,
             enough_runs,
             faults_are_optional: !requires_faults,
@@ -116,6 +120,13 @@ pub(crate) struct Record {
     /// The runs that the HTML report lists. Earlier releases wrote none.
     #[serde(default)]
     pub(super) listed_runs: Vec<ListedRun>,
+    /// The checksum of everything that the runs depend on, on the part's own machine. A part without one is
+    /// never resumed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) inputs: Option<u32>,
+    /// True once the part has run all its seeds, reduced its failures and reported its results.
+    #[serde(default)]
+    pub(super) is_concluded: bool,
 }
 
 impl Record {
@@ -129,6 +140,8 @@ impl Record {
             totals: Totals::default(),
             repeat: None,
             listed_runs: Vec::new(),
+            inputs: None,
+            is_concluded: false,
         }
     }
 
@@ -178,8 +191,24 @@ impl Record {
         self.definition.budget_millis.map(|budget| Duration::from_millis(budget.saturating_sub(self.millis)))
     }
 
+    /// True if the part has no seed left to run and no failure left to reduce.
+    pub(super) fn is_finished(&self) -> bool {
+        self.is_concluded || (self.unfinished().is_empty() && self.totals.failures.is_empty())
+    }
+
     /// Why two records can't be merged, such as `a different version (2, not 1)`.
     pub(crate) fn mismatch(&self, other: &Record) -> Option<String> {
+        if self.version != other.version {
+            return Some(format!("a different version ({}, not {})", self.version, other.version));
+        }
+        self.mismatch_of_flags(other).or_else(|| {
+            (self.definition != other.definition)
+                .then(|| "a different series (its schedule, system file or program differs)".to_owned())
+        })
+    }
+
+    /// Describes how the commands of two records differ, if they do.
+    pub(super) fn mismatch_of_flags(&self, other: &Record) -> Option<String> {
         let flags = |record: &Record| {
             let Definition { command, seeds, .. } = &record.definition;
             let all = format!("{command} --seeds {seeds:?} --part N/{}", record.part.count);
@@ -191,15 +220,8 @@ impl Record {
             let flags = these.iter().filter(|flag| !those.contains(flag)).join(" ");
             (!flags.is_empty()).then(|| format!("{word} `{flags}`"))
         };
-        if self.version != other.version {
-            Some(format!("a different version ({}, not {})", self.version, other.version))
-        } else if own != others {
-            let both = [only(&own, &others, "with"), only(&others, &own, "without")];
-            Some(format!("a different series ({})", both.iter().flatten().join(", ")))
-        } else {
-            (self.definition != other.definition)
-                .then(|| "a different series (its schedule, system file or program differs)".to_owned())
-        }
+        let both = [only(&own, &others, "with"), only(&others, &own, "without")];
+        (own != others).then(|| format!("a different series ({})", both.iter().flatten().join(", ")))
     }
 }
 

@@ -138,6 +138,52 @@ fn part_resumes_at_the_seed_of_an_error() {
 }
 
 #[test]
+fn only_an_interrupted_part_of_unchanged_code_resumes() {
+    let open = |out: &Path, image: &str| {
+        let inputs = || {
+            let mut inputs = Inputs::default();
+            inputs.add_id(image.to_owned());
+            if image == "external" {
+                inputs.add_external_system();
+            }
+            Ok(inputs)
+        };
+        let definition = Definition::new("test".to_owned(), 0, 0..3, Rule::default());
+        Series::open_with(out, definition, Some(Part::WHOLE), &inputs).unwrap()
+    };
+    for (runs, images, unfinished) in [
+        ("vvs", ["old", "old"], 2..3),
+        ("vvs", ["old", "new"], 0..3),
+        ("vvs", ["external", "external"], 0..3),
+        ("vvv", ["old", "old"], 0..3),
+    ] {
+        let out = tempdir().unwrap();
+        run(&mut open(out.path(), images[0]), &Recorded(runs)).unwrap();
+        assert_eq!(open(out.path(), images[1]).unfinished(), unfinished, "{runs} {images:?}");
+    }
+}
+
+#[test]
+fn concluded_part_starts_over_and_keeps_its_bug_reports() {
+    let out = tempdir().unwrap();
+    let engine = Recorded("vf");
+    let reopen = || open(out.path(), &engine, Rule::default(), Some(Part::WHOLE));
+    run(&mut reopen(), &engine).unwrap();
+
+    // The failure hasn't been reduced yet, so the part isn't finished.
+    let series = reopen();
+    assert_eq!(series.totals().runs, 2);
+    let directory = series.out().to_owned();
+    std::fs::create_dir(directory.join("finding-1")).unwrap();
+    series.conclude_part(Ok(()), &Output::default()).unwrap();
+
+    assert_eq!(reopen().totals().runs, 0);
+    assert!(!directory.join("finding-1").exists());
+    assert!(!std::fs::read_to_string(directory.join(Folder::PAGE)).unwrap().contains("&lt;signature&gt;"));
+    assert!(directory.read_dir().unwrap().any(|entry| entry.unwrap().path().join("finding-1").exists()));
+}
+
+#[test]
 fn failure_in_a_part_of_an_earlier_release_counts() {
     let out = tempdir().unwrap();
     let engine = Recorded("vvf");

@@ -23,7 +23,7 @@ use frontend::exit::{Exit, Refusal};
 use frontend::flags::count;
 use frontend::formats::TestCase;
 use frontend::render::{self, Lines};
-use frontend::series::{Definition, Series, Summary};
+use frontend::series::{Definition, Inputs, Series, Summary};
 use maelstrom_core::Verdict;
 use serde_json::{Value, json};
 
@@ -71,7 +71,13 @@ fn open(trials: &Trials<'_>) -> Result<Series, Refusal> {
     // readable.
     let files = fs::read(&test.program.path).map_or(0, |program| crc32c::crc32c(&program));
     let definition = Definition::new(test.origin.series_name(), files, seeds.range.clone(), seeds.rule);
-    let mut series = Series::open(&test.out, definition, seeds.part)?;
+    let inputs = || {
+        let mut inputs = Inputs::default();
+        inputs.add_program(&test.program.path);
+        test.program.arguments.iter().for_each(|argument| inputs.add_argument(argument));
+        Ok(inputs)
+    };
+    let mut series = Series::open_with(&test.out, definition, seeds.part, &inputs)?;
     series.set_command(test.origin.with_seeds(Some(format!("{:?}", seeds.range))).command());
     test.output.print(&(trials.announcement() + &series.announcement()))?;
     Ok(series)

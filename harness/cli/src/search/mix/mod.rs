@@ -424,6 +424,11 @@ impl Mix {
         requested_faults(&self.settings, &self.plan).into_iter().chain(self.required_sweep_faults()).collect()
     }
 
+    /// Returns the files that must be unchanged for a part to resume.
+    pub(super) fn inputs(&self) -> Result<frontend::series::Inputs, Refusal> {
+        crate::run::series::inputs(&self.plan, &self.settings)
+    }
+
     /// Returns the settings that all parts of a split search must share.
     pub(super) fn definition(
         &self,

@@ -216,6 +216,11 @@ pub trait System: Send + Sync {
         Ok(BTreeMap::new())
     }
 
+    /// Returns the third-party programs that the nodes of a run execute.
+    fn programs(&self, _plan: &Plan) -> Result<Vec<PathBuf>, Error> {
+        Ok(Vec::new())
+    }
+
     /// Returns the roles and nodes of a cluster with these settings. `nodes` is the number of nodes that
     /// clients connect to, or `None` for the default.
     fn layout(&self, nodes: Option<u16>, _settings: &BTreeMap<String, String>) -> Result<Layout, Error> {

@@ -589,6 +589,12 @@ impl System for Described {
         commands::start(start, role, &launcher, passed_on)
     }
 
+    fn programs(&self, plan: &Plan) -> Result<Vec<PathBuf>, Error> {
+        let roster = self.roster_of(plan)?;
+        let path = installed::SearchPath::with(&roster.path);
+        Ok(roster.roles.iter().filter_map(|role| role.program(&path)).collect())
+    }
+
     fn program(&self, launch: &Launch) -> PathBuf {
         let variable = launch.environment.iter().find(|(name, _)| name == "HARNESS_PROGRAM");
         variable.and_then(|(_, value)| value.clone()).map_or_else(|| launch.program.clone(), PathBuf::from)
