@@ -49,8 +49,10 @@ pub struct Settings {
     pub max_writes_per_key: u64,
     /// The message limit at which the run stops. The default depends on the number of ops.
     pub max_messages: Option<u64>,
-    /// True if our additional checks, beyond Maelstrom's own, also affect the verdict (`--strict`).
+    /// True if malformed messages, dead threads and unanswered final reads make the run invalid (`--strict`).
     pub strict: bool,
+    /// False if the violations of safety that Maelstrom misses are ignored (`--maelstrom-rules`).
+    pub needs_safety: bool,
     /// Whether each kind of op must succeed once.
     pub needs_successes: bool,
     /// True if each kind of op must still be served at the end of the run. Clients continue past the time
@@ -92,6 +94,7 @@ impl Settings {
             max_writes_per_key: 16,
             max_messages: None,
             strict: false,
+            needs_safety: true,
             needs_successes: true,
             needs_progress: false,
             awaits_recovery: true,

@@ -202,10 +202,15 @@ fn generated_case_ends_soon_after_its_first_violation() {
 }
 
 #[test]
-fn only_the_last_read_counts_unless_the_rules_are_strict() {
-    // The cut makes n0 miss n1's values. Only the strict rules notice, because the last read goes to n2.
+fn only_the_last_read_counts_by_maelstroms_rules() {
+    // The cut makes n0 miss n1's values. Maelstrom's rules don't notice, because the last read goes to n2.
     let script = with_fault(Fault::Cut { links: vec![(NodeId(1), NodeId(0))] });
-    let (_, results) = play(&settings(1, &[]), &script, false);
+    let mut settings = settings(1, &[]);
+    let (_, results) = play(&settings, &script, false);
+    assert!(results.verdict.reason().unwrap().contains("read at n0"), "{:?}", results.verdict);
+
+    settings.needs_safety = false;
+    let (_, results) = play(&settings, &script, false);
     assert_eq!(results.verdict.word(), "valid");
     assert!(results.stricter[0].sentence.contains("read at n0"), "{:?}", results.stricter);
 }

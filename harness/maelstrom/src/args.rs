@@ -172,9 +172,14 @@ pub(crate) struct CommonArgs {
     #[arg(value_name = "ARGUMENTS")]
     pub(crate) arguments: Vec<String>,
 
-    /// Also apply checks that are stricter than Maelstrom's, and require the cluster to keep making progress
+    /// Also fail on a malformed reply, an uncaught error in a thread, or a cluster that stops making progress
     #[arg(long)]
     pub(crate) strict: bool,
+
+    /// Apply only Maelstrom's own checks, which miss some wrong results
+    #[arg(long, overrides_with = "strict")]
+    #[serde(default, rename = "maelstrom-rules")]
+    pub(crate) maelstrom_rules: bool,
 
     /// Run this seed in virtual time, where it repeats exactly [default: a random seed, in real time]
     #[arg(long, value_name = "N")]
@@ -239,6 +244,7 @@ impl TestArgs {
             targets: None,
             seeds,
             is_mixed,
+            named_faults: self.nemesis.iter().filter_map(|name| name.trim().parse().ok()).collect(),
             rules: &[],
             majority: None,
         })
@@ -253,6 +259,7 @@ impl TestArgs {
         settings.seed = self.common.seed.unwrap_or_else(|| rand::random::<u32>().into());
         settings.strict = self.common.strict;
         settings.needs_progress = self.common.strict;
+        settings.needs_safety = !self.common.maelstrom_rules;
         settings.concurrency =
             concurrency(self.concurrency.as_deref().unwrap_or("1n"), settings.nodes.len())?;
         if let Some(seconds) = self.time_limit {

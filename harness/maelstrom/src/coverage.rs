@@ -1,7 +1,12 @@
 //! Computes a run's coverage: which faults took effect, and which operations succeeded during and after them.
 
 use engine::{Coverage, Fact};
-use maelstrom_core::{Fate, Fault, FaultKind, PlannedFault, Record, Script, Settings, Workload, is_write};
+use itertools::Itertools as _;
+use maelstrom_core::{
+    Fate, Fault, FaultKind, PlannedFault, Record, Results, Script, Settings, Verdict, Workload, is_write,
+};
+
+use crate::test::Test;
 
 /// The kinds of fault that need a second node.
 const BETWEEN_NODES: [FaultKind; 5] =
@@ -46,6 +51,40 @@ pub(crate) fn coverage(settings: &Settings, planned: &Script, record: &Record) -
         coverage.add(Fact::WRITE_AFTER_FAULTS, late_writes.count() as u64);
     }
     coverage
+}
+
+/// Makes a run that stands alone *unknown* if it didn't test the faults that the user asked for. In a series,
+/// another run may test them.
+pub(crate) fn require_faults(test: &Test, planned: &Script, record: &Record, results: &mut Results) {
+    // Network faults can't affect a program whose nodes never talk to each other, so it needs no such test.
+    let has_peers = has_peer_messages(&test.settings, record);
+    let is_possible = |kind: &&FaultKind| has_peers || !BETWEEN_NODES.contains(*kind);
+    let coverage = coverage(&test.settings, planned, record);
+    let is_idle = |kind: &&FaultKind| coverage.effective(&kind.to_string()) == 0;
+
+    // A seed that samples its faults uses only some of the kinds, so then any effect is enough.
+    let required = if test.settings.nemesis.iter().all(|kind| is_idle(&kind)) {
+        &test.settings.nemesis[..]
+    } else if test.is_mixed {
+        &[]
+    } else {
+        &test.named_faults[..]
+    };
+    let idle = required.iter().filter(is_possible).filter(is_idle).join(", ");
+    if !idle.is_empty() && results.verdict == Verdict::Valid {
+        let why = format!("these faults had no effect: {idle}; raise --time-limit, or run several --seeds");
+        results.verdict = Verdict::Unknown(why);
+    }
+}
+
+/// True if a node sent a message to another node.
+pub(crate) fn has_peer_messages(settings: &Settings, record: &Record) -> bool {
+    let nodes: Vec<String> = settings.nodes.iter().map(ToString::to_string).collect();
+    let is_node = |name: &str| nodes.iter().any(|node| node == name);
+    record
+        .journal
+        .messages()
+        .any(|sent| is_node(&sent.from) && is_node(&sent.dest) && *sent.from != *sent.dest)
 }
 
 /// Adds the faults that took effect to `coverage`, and returns them in script order. For message loss, delay

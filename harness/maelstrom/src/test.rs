@@ -12,13 +12,14 @@ use engine::{Folder, Verdict, stamp};
 use frontend::exit::{Exit, Refusal};
 use frontend::formats::TestCase;
 use frontend::{Output, render, signals};
-use maelstrom_core::{Choice, MILLISECOND, Record, Script, Settings};
+use maelstrom_core::{Choice, FaultKind, MILLISECOND, Record, Script, Settings};
 use maelstrom_search::Case;
 use serde::{Deserialize, Serialize};
 
 use crate::case::NodeCase;
 use crate::challenges::Targets;
 use crate::course::{RequiredProgress, Rule};
+use crate::coverage;
 use crate::live::Live;
 use crate::pipes::Pipes;
 use crate::program::Program;
@@ -50,6 +51,8 @@ pub(crate) struct Test {
     pub(crate) majority: Option<RequiredProgress>,
     /// True if the settings and the fault mix vary by seed.
     pub(crate) is_mixed: bool,
+    /// The kinds of fault that `--nemesis` names one by one, rather than as part of a group such as `all`.
+    pub(crate) named_faults: Vec<FaultKind>,
     /// The seeds to run or the case to replay. `None` for a plain real-time test.
     pub(crate) seeds: Option<Seeds>,
 }
@@ -204,6 +207,7 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refus
                 "a majority did nothing during a partition; only a run in virtual time tells slow from stuck";
             results.verdict = results.verdict.and(maelstrom_core::Verdict::Unknown(why.to_owned()));
         }
+        coverage::require_faults(&test, &planned, &record, &mut results);
         let case = Case::replaying(&case.settings, &record);
         results.remarks.extend(of_seed.drawn_settings(&case));
         if matches!(results.verdict, maelstrom_core::Verdict::Invalid(_)) && !case.ops().is_empty() {

@@ -1,11 +1,14 @@
 //! Computes the verdict of a Maelstrom run, under Maelstrom's own rules and under our stricter rules.
 //!
-//! By default, Maelstrom's rules decide the verdict: the workload's checker must pass, each kind of op must
-//! succeed at least once, and the requested availability must be met. Some incorrect programs pass these
-//! rules. Violations of our stricter rules are reported separately, and only affect the verdict with
-//! [`Settings::strict`]. With [`Settings::needs_progress`], a cluster that stops serving also fails.
+//! Under Maelstrom's rules, the workload's checker must pass, each kind of op must succeed at least once, and
+//! the requested availability must be met. Some programs that return wrong results pass these rules, so we
+//! also apply the harness's own checkers, unless [`Settings::needs_safety`] is off.
 //!
-//! We add one rule to both sets: a run that could not have revealed a violation is *unknown*, never *valid*.
+//! Mistakes that aren't wrong results, such as a malformed reply, are reported separately, and only affect
+//! the verdict with [`Settings::strict`]. With [`Settings::needs_progress`], a cluster that stops serving
+//! also fails.
+//!
+//! Under all rules, a run that could not have revealed a violation is *unknown*, never *valid*.
 
 mod conflicts;
 pub(crate) mod hints;
@@ -81,7 +84,7 @@ pub struct Results {
     pub verdict: Verdict,
     /// The verdict of the workload's checker alone, under Maelstrom's rules.
     pub workload: Verdict,
-    /// The violations that only the stricter rules found.
+    /// The violations that make the run invalid only with [`Settings::strict`].
     pub stricter: Vec<Finding>,
     /// Notes and hints from the checkers.
     pub remarks: Vec<String>,
@@ -106,7 +109,7 @@ pub struct Results {
     pub fates: Option<Fates>,
     /// The anomalies of transactions that the checks have found, each with its witness.
     pub isolation_anomalies: Vec<(Witness, IsolationAnomaly)>,
-    /// The history as the stricter rules interpret it. Only set in strict mode, for workloads whose ops they
+    /// The history as the stricter rules interpret it. Only set if they apply, for workloads whose ops they
     /// reinterpret.
     pub strict_history: Option<PlainHistory>,
 }
@@ -210,8 +213,8 @@ pub(crate) fn is_already_invalid(
     // Limit steps rather than time, so that a seed's run stops at the same point on every machine.
     let budget = Budget { steps: INTERIM_STEPS, ..Budget::default() };
     let mut results = Results::empty();
-    let strict = rules::apply(settings, history, error_codes, &budget, &mut results);
-    let verdict = if settings.strict { results.workload.and(strict) } else { results.workload };
+    let safety = rules::apply(settings, history, error_codes, &budget, &mut results);
+    let verdict = if settings.needs_safety { results.workload.and(safety) } else { results.workload };
     matches!(verdict, Verdict::Invalid(_))
 }
 
@@ -240,7 +243,7 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
         return results;
     }
 
-    let strict = rules::apply(settings, &record.history, &record.error_codes, budget, &mut results);
+    let safety = rules::apply(settings, &record.history, &record.error_codes, budget, &mut results);
     let verdicts = [
         results.workload.clone(),
         successes(settings, record, &results),
@@ -271,11 +274,19 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
         results.add(verdict);
     }
 
+    // If Maelstrom's rule already found a violation, the stricter rule would only find it again.
+    let passes_workload = !matches!(results.workload, Verdict::Invalid(_));
+    let mut strict = rules::final_reads_answered(settings.workload, &record.history);
+    if settings.strict || !settings.needs_safety {
+        strict = safety.and(strict);
+    } else if passes_workload {
+        results.add(safety);
+    }
     match &strict {
-        Verdict::Invalid(finding) if !matches!(results.workload, Verdict::Invalid(_)) => {
+        Verdict::Invalid(finding) if passes_workload => {
             results.stricter.push(finding.clone());
         }
-        Verdict::Unknown(why) if results.verdict == Verdict::Valid => {
+        Verdict::Unknown(why) if results.verdict == Verdict::Valid && !settings.strict => {
             results.remarks.push(format!("the stricter rules cannot tell: {why}"));
         }
         _ => {}

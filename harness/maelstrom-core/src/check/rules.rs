@@ -1,4 +1,4 @@
-//! The rules of each workload: Maelstrom's, and the stricter ones.
+//! The rules of each workload: Maelstrom's, and our stricter rules of safety.
 //!
 //! The stricter rules use the harness's checkers. Maelstrom's rules mostly use the same checkers, but on a
 //! filtered history that omits the responses that Maelstrom ignores.
@@ -40,15 +40,14 @@ pub(super) fn apply(
             let strict = job("eventual-set").by_workload(name, &[]);
             results.is_suspicious = strict.is_suspicious();
             results.fates = strict.assessment.fates;
-            return strict.verdict.and(final_reads_answered(history));
+            return strict.verdict;
         }
         Workload::GCounter | Workload::PnCounter => {
             let lenient = Job { view: &without_early_reads, ..job("wrong-sum") }.by_workload(name, &[]);
-            let strict = job("wrong-sum").by_workload(name, &[]);
-            (lenient, Some(Checked { verdict: strict.verdict.and(final_reads_answered(history)), ..strict }))
+            (lenient, Some(job("wrong-sum").by_workload(name, &[])))
         }
         Workload::LinKv => {
-            if settings.strict {
+            if settings.needs_safety {
                 let attempts =
                     history.attempts.iter().map(|attempt| with_errors_as_results(attempt, error_codes));
                 let attempts = attempts.map(Cow::into_owned).collect();
@@ -104,7 +103,11 @@ fn echoes(history: &PlainHistory) -> Verdict {
     wrong.map_or(Verdict::Valid, Verdict::Invalid)
 }
 
-fn final_reads_answered(history: &PlainHistory) -> Verdict {
+/// Checks that every final read of a set or a counter succeeded.
+pub(super) fn final_reads_answered(workload: Workload, history: &PlainHistory) -> Verdict {
+    if !matches!(workload, Workload::Broadcast | Workload::GSet | Workload::GCounter | Workload::PnCounter) {
+        return Verdict::Valid;
+    }
     let mut final_reads = history.attempts.iter().filter(|attempt| attempt.op.0.value == FINAL);
     let missing =
         final_reads.find_map(|read| unanswered(read, "the healed nodes must answer every final read"));

@@ -199,7 +199,7 @@ pub(crate) fn test_of_step(args: &CourseArgs, origin: &NodeCase) -> Result<Test,
     let (number, step) = find_step(args.step.as_deref().unwrap_or_default())?;
 
     let mut common = args.common.clone();
-    common.strict = true;
+    common.strict = !common.maelstrom_rules;
     if args.uses_default_seeds() {
         common.seeds.seeds = Some(step.seeds.to_owned());
     }

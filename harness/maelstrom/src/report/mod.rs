@@ -26,7 +26,7 @@ use serde::Serialize;
 
 pub(crate) use self::text::{announcement, print};
 use crate::challenges::Grade;
-use crate::coverage::coverage;
+use crate::coverage::{coverage, has_peer_messages};
 use crate::test::Test;
 
 /// The name of the nodes' working directory inside the run directory.
@@ -51,6 +51,8 @@ pub(crate) struct Report {
     /// The last log lines of the node that crashed or didn't respond.
     node_output: Vec<String>,
     strict: bool,
+    /// True if only Maelstrom's own checks decided the verdict.
+    maelstrom_rules: bool,
     /// The violations that only the `--strict` checks detect, excluding the primary one in `rule`.
     stricter: Vec<BrokenRule>,
     remarks: Vec<String>,
@@ -210,6 +212,7 @@ impl Report {
             witness: finding.and_then(|finding| finding.witness.clone()),
             node_output: finding.map_or_default(|finding| finding.output.clone()),
             strict: test.settings.strict,
+            maelstrom_rules: !test.settings.needs_safety,
             stricter: stricter.map(BrokenRule::from).collect(),
             remarks,
             targets,
@@ -254,15 +257,14 @@ pub(crate) fn stall_note(results: &Results) -> Option<String> {
 }
 
 /// Returns a note for the user if faults were requested but none had any effect.
-fn idle_faults(test: &Test, Record { journal, script, .. }: &Record) -> Option<&'static str> {
+fn idle_faults(test: &Test, record: &Record) -> Option<&'static str> {
+    let Record { journal, script, .. } = record;
     let affects_node = script.faults.iter().any(|planned| ["pause", "kill"].contains(&planned.fault.name()));
     if test.settings.nemesis.is_empty() || journal.disturbed > 0 || affects_node {
         return None;
     }
-    let nodes: Vec<String> = test.settings.nodes.iter().map(ToString::to_string).collect();
-    let is_node = |name: &str| nodes.iter().any(|node| node == name);
-    if journal.messages().any(|sent| is_node(&sent.from) && is_node(&sent.dest)) {
-        Some("no fault affected a message between nodes, so this run says nothing about faults")
+    if has_peer_messages(&test.settings, record) {
+        Some("no fault affected a message between nodes")
     } else {
         Some("the nodes sent each other no messages, which is fine: network faults can't affect them")
     }

@@ -28,9 +28,7 @@ pub(super) fn page(
     let mut remarks: Vec<String> =
         report.figures().into_iter().map(|(name, text)| format!("{name}: {text}")).collect();
     remarks.extend(report.other_findings.iter().map(|other| format!("also invalid: {}", other.sentence)));
-    remarks.extend(
-        report.stricter.iter().map(|stricter| format!("by the stricter rules: {}", stricter.sentence)),
-    );
+    remarks.extend(report.stricter.iter().map(|stricter| format!("with --strict: {}", stricter.sentence)));
     remarks.extend(report.remarks.iter().cloned());
     remarks.extend(report.record.coverage.lines());
     if let Some(first) = history.attempts.first() {

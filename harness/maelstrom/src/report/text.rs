@@ -105,12 +105,8 @@ impl Report {
         }
         let Some(reason) = &self.record.reason else {
             let ops = counted(self.ops.count, "operation");
-            let passed = if self.stricter.is_empty() {
-                format!("no violation in {ops}")
-            } else {
-                "by Maelstrom's rules, but the program is wrong; add --strict to see the evidence".to_owned()
-            };
-            return Synopsis::new(passed);
+            let rules = if self.maelstrom_rules { " of Maelstrom's rules" } else { "" };
+            return Synopsis::new(format!("no violation{rules} in {ops}"));
         };
         let mut synopsis = Synopsis::new("the run can't show whether the program is correct");
         synopsis.add_sentence(reason);

@@ -63,6 +63,8 @@ pub(crate) struct Seeds {
     pub(super) part: Option<Part>,
     pub(crate) rule: Rule,
     pub(super) replay: Option<CaseFile>,
+    /// True for a single `--seed`, whose run has to test the faults by itself.
+    pub(super) is_alone: bool,
     pub(super) shrinks: bool,
     pub(crate) is_real_time: bool,
     pub(super) threads: Option<usize>,
@@ -114,14 +116,14 @@ impl SeedArgs {
         };
         let part = if self.seeds.is_some() { self.part.part(&range)? } else { None };
         let shrinks = self.shrink || (!self.no_shrink && replay.is_none());
-        // Require faults to take effect only with `--seeds`. Other tests follow Maelstrom, which has no such
-        // requirement.
+        // A replay may have no faults left, and a single `--seed` has its own rule (see `is_alone`).
         let mut rule = Rule::default();
         rule.requires_faults = self.seeds.is_some();
         Ok(Some(Seeds {
             range,
             part,
             rule,
+            is_alone: self.seeds.is_none() && replay.is_none() && count == 1,
             replay,
             shrinks,
             is_real_time: self.real_time,
@@ -142,7 +144,16 @@ impl Seeds {
         let range = seed..seed.saturating_add(1);
         let mut rule = Rule::default();
         rule.requires_faults = false;
-        Seeds { range, part: None, rule, replay, shrinks: false, is_real_time, threads: None }
+        Seeds {
+            range,
+            part: None,
+            rule,
+            replay,
+            is_alone: false,
+            shrinks: false,
+            is_real_time,
+            threads: None,
+        }
     }
 
     pub(crate) fn is_part(&self) -> bool {

@@ -16,7 +16,7 @@ use maelstrom_core::{Ending, Entry, Record, Results, Settings, Verdict};
 use maelstrom_search::{Case, Program, Run, Subject};
 
 use super::{Seeds, save};
-use crate::coverage::coverage;
+use crate::coverage::{coverage, require_faults};
 use crate::pipes::Pipes;
 use crate::test::Test;
 use crate::{finding, report};
@@ -25,9 +25,6 @@ use crate::{finding, report};
 const OVERWHELMED: &str = "some kind of op never succeeded under the faults, but does without them";
 /// The label for a run that exceeded its budget of system calls or messages, and was stopped.
 const TOO_COSTLY: &str = "a run was cut short by its budget";
-/// The note for a run that passes Maelstrom's checks but would fail with `--strict`.
-const WRONG_PROGRAM: &str =
-    "the program is wrong, although Maelstrom would pass it; add --strict to see the evidence";
 /// The maximum number of attempts to reproduce a replayed failure before reducing it.
 const REPLAY_TRIES: u64 = 8;
 
@@ -174,6 +171,9 @@ impl Engine for Trials<'_> {
         if let Some(longer) = self.await_majorities(&case, &run)? {
             (case, run) = longer;
         }
+        if self.seeds.is_alone {
+            require_faults(&self.test.for_case(&case), &case.script, &run.record, &mut run.results);
+        }
         let mut repetition = None;
         if let Some(finding) = run.finding() {
             let again = self.run_case(&case)?;
@@ -212,10 +212,10 @@ impl Engine for Trials<'_> {
         if let Some(sentence) = report::stall_note(results) {
             outcome.notes.insert("no progress".to_owned(), sentence);
         }
-        // The run is valid by Maelstrom's rules but fails the `--strict` checks. Warn the user that the
-        // program still has a bug.
-        if results.verdict == Verdict::Valid && !results.stricter.is_empty() {
-            outcome.notes.insert("invalid with --strict".to_owned(), WRONG_PROGRAM.to_owned());
+        if let (Verdict::Valid, Some(finding)) = (&results.verdict, results.stricter.first()) {
+            outcome
+                .notes
+                .insert("invalid with --strict".to_owned(), format!("with --strict: {}", finding.sentence));
         }
         Some(outcome)
     }

@@ -94,7 +94,7 @@ fn each_checker_finds_its_planted_bug() {
 }
 
 #[test]
-fn stricter_rules_decide_only_on_request() {
+fn wrong_results_pass_only_by_maelstroms_rules() {
     let cases = [
         ("broadcast invents", "eventual-set", "which no op has added"),
         ("g-counter invents", "wrong-sum", "the adds so far give only"),
@@ -104,10 +104,10 @@ fn stricter_rules_decide_only_on_request() {
     ];
     for (node, rule, words) in cases {
         let flags = "--consistency-models read-committed";
-        let lenient = test(node, flags);
+        let lenient = test(node, &format!("{flags} --maelstrom-rules"));
         lenient.assert_verdict("valid");
         assert_eq!(lenient.report["stricter"][0]["rule"], rule);
-        assert_reason(&test(node, &format!("{flags} --strict")), rule, words);
+        assert_reason(&test(node, flags), rule, words);
     }
 }
 
@@ -119,15 +119,22 @@ fn stall_is_reported_before_a_rare_mistake() {
 }
 
 #[test]
-fn summary_warns_of_a_wrong_program_that_maelstrom_passes() {
+fn value_that_misses_one_node_is_invalid() {
     // With the bug `blind`, reads on n0 return no values. Maelstrom's rules still pass the run, because the
     // last read goes to n1.
-    for flags in [SHORT.to_owned(), SHORT.replace("--seed 1", "--seeds 1..3")] {
-        let (text, code) = printed("broadcast blind", &flags);
-        assert!(code == Some(0) && text.contains("the program is wrong"), "{text}");
-    }
-    let (text, _) = printed("echo", SHORT);
-    assert!(!text.contains("the program is wrong"), "{text}");
+    let series = SHORT.replace("--seed 1", "--seeds 1..3");
+    let (text, code) = printed("broadcast blind", &series);
+    assert_eq!(code, Some(1), "{text}");
+    let (text, code) = printed("broadcast blind", &format!("{series} --maelstrom-rules"));
+    assert!(code == Some(0) && text.contains("with --strict"), "{text}");
+}
+
+#[test]
+fn named_fault_that_never_starts_makes_the_run_unknown() {
+    // The first fault lasts until the time limit, which leaves no time for the second.
+    let run = test("unique-ids", "--no-mix --nemesis pause,kill --nemesis-interval 1000 --rate 20");
+    run.assert_verdict("unknown");
+    assert!(run.report["reason"].as_str().unwrap().starts_with("these faults had no effect"), "{run}");
 }
 
 #[test]
@@ -197,7 +204,7 @@ fn assert_crash_is_reported(flags: &str) {
     assert!(run.report["node_output"].to_string().contains("the planted crash"), "{run}");
     assert!(run.report["signature"].as_str().unwrap().starts_with("crash: KeyError in "), "{run}");
     assert_keys(&run.report, "other_findings");
-    let flags = "command workload bin arguments strict seed log-stderr log-net-send log-net-recv seeds \
+    let flags = "command workload bin arguments strict maelstrom-rules seed log-stderr log-net-send log-net-recv seeds \
                  real-time no-mix replay no-shrink shrink node-count nodes nodes-file concurrency \
                  time-limit rate latency latency-dist nemesis nemesis-interval settle topology availability \
                  consistency-models key-count max-txn-length max-writes-per-key max-messages";
