@@ -12,8 +12,8 @@ use frontend::exit::Refusal;
 use frontend::references::{has_ending, named_files, normalized};
 use runner::Classifier;
 
-use super::OWN_FILES;
 use super::secrets::Secrets;
+use super::{OWN_FILES, sql};
 use crate::case::report::{DIRECTORY_PLACEHOLDER, ReportFiles, checksum, placeholder};
 
 const MAX_FILES: usize = 200;
@@ -123,7 +123,7 @@ impl SystemFiles {
             self.private_texts.extend(text);
             return Err(MAY_HOLD_KEYS);
         }
-        if has_ending(path, "sql cql") && inserts_rows(content) {
+        if sql::is_script(path, content) && sql::has_data(content) {
             // Omit the script but still scan it for secrets, because it may set a password that also appears
             // in other files.
             self.private_texts.extend(text);
@@ -214,16 +214,6 @@ fn is_source(file: &Path) -> bool {
 fn is_data(path: &Path, text: &str) -> bool {
     let is_array = has_ending(path, "json") && text.trim_start().starts_with('[') && !is_source(path);
     is_array || has_ending(path, DATA_ENDINGS) || DUMP_MARKERS.iter().any(|marker| text.contains(marker))
-}
-
-/// True if a SQL script inserts literal rows. Function bodies between `$$` are ignored.
-fn inserts_rows(script: &str) -> bool {
-    let script = script.split("$$").step_by(2).collect::<String>().to_lowercase();
-    script.split(';').any(|statement| {
-        let words = statement.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
-        let mut rest = words.skip_while(|word| !["insert", "into", "copy"].contains(word));
-        rest.any(|word| ["values", "stdin"].contains(&word))
-    })
 }
 
 /// True if the file consists only of `NAME=value` lines, and its extension is not in `SOURCE_ENDINGS`. The

@@ -11,6 +11,7 @@ mod readme;
 mod redactions;
 mod requests;
 mod secrets;
+mod sql;
 #[cfg(test)]
 mod tests;
 
