@@ -3,6 +3,7 @@
 mod describe;
 mod executor;
 mod finished;
+mod full_disk;
 mod interval;
 pub(crate) mod series;
 mod trial;
@@ -20,6 +21,7 @@ use runner::{Password, Plan, RealRun};
 
 pub(crate) use self::executor::{Executor, Job};
 pub(crate) use self::finished::{Failure, Finished};
+pub(crate) use self::full_disk::exit_after_error;
 use crate::args::{KeepArg, RunArgs};
 use crate::case::Case;
 use crate::{run_summary, saved_findings};

@@ -32,6 +32,8 @@ pub enum Error {
         stderr: PathBuf,
         /// The first and last lines of the output.
         output: String,
+        /// The cause of the exit, as identified from the output.
+        crash: Box<engine::Crash>,
     },
     /// The `setup` command of a system file failed.
     #[error("the system's setup command failed ({how}); its output:\n{output}")]

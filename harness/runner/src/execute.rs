@@ -41,8 +41,9 @@ use crate::error::Error;
 use crate::execution::outcome::Outcome;
 use crate::execution::phases::Run;
 use crate::execution::progress::Progress;
-use crate::folder::{Folder, redact_output};
-use crate::logs::{Follower, Growth};
+use crate::execution::resources::reserve;
+use crate::folder::{Folder, PrivacyGuard, protect_files};
+use crate::logs::Growth;
 use crate::paths::is_file;
 use crate::registry;
 #[doc(hidden)]
@@ -50,6 +51,7 @@ pub use crate::released::results::{run, run_with};
 use crate::report::commands::Commands;
 use crate::report::{RealRun, conclude, write_for_startup_crash};
 use crate::settings::Settings;
+use crate::settings::layout::Layout;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 use crate::systems::{saved_file, supplied_secrets};
@@ -96,6 +98,9 @@ async fn start(
     let folder =
         if is_in_machine { begin_in_machine(&settings.plan)? } else { create_folder(SystemTime::now())? };
     let cleanup = Cleanup::new(folder.clone(), registry::client, Arc::clone(&settings.layout.secrets));
+    let privacy_guard = (!is_in_machine).then(|| PrivacyGuard::start(folder.path())).transpose();
+    let privacy_guard =
+        privacy_guard.map_err(|source| Error::Machine { what: "a helper process", source })?;
     // In virtual time, the parent process saves the case instead, so that the case file's formatting can't
     // affect the deterministic run.
     if !is_in_machine {
@@ -107,11 +112,13 @@ async fn start(
     }
     let run = Run::new(system, settings.clone(), folder.clone(), cleanup.clone(), progress, cancel);
     let whole = async {
-        let follower = follow_output(&settings, &folder)?;
         let outcome = Box::pin(run.run_phases()).await;
         let outcome =
             outcome.map_err(|error| error.redacted(&|text| settings.layout.secrets.concealed_message(text)));
-        let output = follower.finish();
+        reserve::release(&folder.file("history.jsonl"));
+        folder.write_deferred();
+        settings.layout.output.finish();
+        let output = output_of_nodes(&settings, &folder);
         let (outcome, folder) = if is_in_machine {
             let (outcome, lasting) = leave_machine(outcome, &folder, create_folder)?;
             save_system_file(&settings, &lasting)?;
@@ -147,8 +154,12 @@ async fn start(
     // Clean up after an error or a panic. A run that ended normally has already done so.
     let had_faults = cleanup.has_faults();
     let left = cleanup.finish().await;
+    settings.layout.output.finish();
     if let Some(path) = lasting_path.get() {
-        redact_output(path, &settings.layout.secrets);
+        protect_files(path, &|log| settings.layout.output.redact_other_file(log).is_ok());
+    }
+    if let Some(guard) = privacy_guard {
+        guard.dismiss();
     }
     match (ended, left) {
         (Ok(Err(Error::Fault { fault, source })), None) if had_faults => {
@@ -216,10 +227,9 @@ fn machine_failed(source: io::Error) -> Error {
     Error::Machine { what: "virtual time", source }
 }
 
-/// Starts recording when the nodes write output.
-fn follow_output(settings: &Settings, folder: &Folder) -> Result<Follower, Error> {
-    let nodes = settings.layout.roles.nodes().into_iter();
-    let files = nodes.flat_map(|node| folder.output_of(node).map(|path| Growth::new(node, path)));
-    Follower::start(files.collect())
-        .map_err(|source| Error::Machine { what: "the thread for the logs", source })
+/// Returns the standard output and standard error of each node.
+fn output_of_nodes(settings: &Settings, folder: &Folder) -> Vec<Growth> {
+    let Layout { roles, output, .. } = &settings.layout;
+    let of_node = |node| folder.output_of(node).map(|path| Growth::new(node, output.transcript(&path)));
+    roles.nodes().into_iter().flat_map(of_node).collect()
 }

@@ -7,8 +7,8 @@
 //! The modules form layers, which `docs/contributing/architecture.md` lists and a test enforces. From the
 //! bottom up:
 //!
-//! * `settings` holds the configuration of a run, [`folder`] manages its files, and `logs` handles the nodes'
-//!   output.
+//! * `capture` receives the output of programs and redacts it. `settings` holds the configuration of a run,
+//!   [`folder`] manages its files, and `logs` merges and searches the nodes' output.
 //! * [`cluster`] starts, kills and connects nodes. Faults act on the cluster through this module. It also
 //!   defines the interfaces for a [`system`] and a [`protocol`]. A protocol's client sends each operation
 //!   once, and records `fail` only if the error proves that the operation had no effect.
@@ -29,6 +29,7 @@
 
 #[cfg(feature = "bench")]
 mod benchmarks;
+mod capture;
 mod classifier;
 mod clients;
 pub mod cluster;
@@ -61,6 +62,7 @@ pub use exports::{etcd, kurrent, protocol, redis, system};
 pub use released::again;
 pub use settings::plan;
 
+pub use capture::is_disk_nearly_full;
 #[doc(hidden)]
 pub use classifier::Classifier;
 pub use cluster::leaders::LeaderChange;

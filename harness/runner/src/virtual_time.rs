@@ -26,11 +26,9 @@ use virtual_time::{Cluster, Cut, Disks, End, OneCore, Process, Program, Stopped,
 use crate::cluster::disks::damage::{Damage, choose_pattern};
 use crate::cluster::disks::traced::DiskRequest;
 use crate::cluster::places::traced::{Inspection, REQUEST, RUN_FOLDER, Request};
-use crate::folder::{copy_without_data, redact_output};
-use crate::settings::layout::Layout;
+use crate::folder::{copy_without_data, protect_files};
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::{MOST_NODES, Plan};
-use crate::systems::supplied_secrets;
 
 /// `start_afresh` advances the virtual clock to a multiple of this interval, so that the run's start time
 /// doesn't depend on earlier work.
@@ -83,13 +81,6 @@ impl Machine {
     /// Returns the directory to which the history and logs are copied if the run is aborted.
     pub fn rescue_folder(&self) -> &Path {
         &self.rescue
-    }
-
-    /// Redacts secrets in the [files of an aborted run](Machine::rescue_folder), because the run was stopped
-    /// before it could redact them.
-    pub fn redact_rescued_files(&self, plan: &Plan, layout: &Layout) {
-        supplied_secrets::learn(plan, layout);
-        redact_output(&self.rescue, &layout.secrets);
     }
 
     /// Returns a copy that saves the files of an aborted run to a different
@@ -167,6 +158,8 @@ impl Machine {
         let run = PathBuf::from_iter(RUN_FOLDER);
         if run.exists() {
             drop(copy_without_data(&run, &self.rescue));
+            // Make the files private that the run had no chance to redact.
+            protect_files(&self.rescue, &|log| log.ends_with("stdout") || log.ends_with("stderr"));
         }
     }
 
@@ -250,26 +243,6 @@ fn mirror(disks: &mut Disks, host: Ipv4Addr) -> io::Result<&mut Mirror> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-    use std::time::Duration;
-
-    use super::{Machine, Overrides, Plan};
-    use crate::settings::layout::{Layout, Ports};
-
-    #[test]
-    fn password_is_redacted_in_the_files_of_an_aborted_run() {
-        let out = tempfile::tempdir().unwrap();
-        let settings = [("db-password".to_owned(), "hush-hush-hush".to_owned())].into();
-        let plan = Plan { settings, out: out.path().to_owned(), ..Plan::default() };
-        let machine = Machine::new(&plan, &Overrides::default());
-        let node = machine.rescue_folder().join("nodes/n1");
-        fs::create_dir_all(&node).unwrap();
-        fs::write(node.join("stderr"), "rejected hush-hush-hush\n").unwrap();
-
-        machine.redact_rescued_files(&plan, &Layout::of_one_role(1, Ports::starting_at(1), Duration::ZERO));
-        assert_eq!(fs::read_to_string(node.join("stderr")).unwrap(), "rejected [redacted]\n");
-    }
-
     #[test]
     fn places_agree_with_the_tracer() {
         assert_eq!(nemesis_net::process::VIRTUAL_HOST, virtual_time::HOST_VARIABLE);

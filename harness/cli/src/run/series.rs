@@ -77,7 +77,7 @@ pub(super) fn run(
         output.print_summary(&summary.details(), &summary.terminal())?;
     }
     let exit = output.report(&describe::title(plan, settings), cases, Ok(summary.verdict().into()))?;
-    Ok(error.map_or(exit, |error| error.tell().worse(exit)))
+    Ok(error.map_or(exit, |error| super::exit_after_error(exit, error, &plan.out)))
 }
 
 /// Returns the line to print after each run of a series, such as `seed 2: invalid: stale read of k0`.

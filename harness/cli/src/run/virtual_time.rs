@@ -20,6 +20,7 @@ use std::time::Duration;
 use std::{env, fs, thread};
 
 use engine::{Finding, Folder, Kind};
+use frontend::Board;
 use frontend::exit::{Exit, Refusal};
 use frontend::render::{self, Lines};
 use itertools::{EitherOrBoth, Itertools as _};
@@ -61,7 +62,7 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     let save = |case: &Case, folder: &Folder| case.save(folder).map_err(|error| broken(error.why()));
 
     // A run that can't finish under the tracer says nothing about the system, so its verdict is unknown.
-    let (mut finished, programs) = match start_machine(executor, plan, &request, Stdio::inherit())? {
+    let (mut finished, programs) = match start_machine(executor, &request, Stdio::inherit())? {
         Ok(ended) => ended,
         Err(mut why) => {
             if let Ok(rescued) = Folder::open(request.machine.rescue_folder())
@@ -91,7 +92,7 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     // interrupted, ignore its result.
     let mut repetition = None;
     if executor.job.is_trial || !finished.record.findings.is_empty() && executor.job.repeats_failures {
-        let repeated = repeat(executor, plan, &request, &folder)?;
+        let repeated = repeat(executor, &request, &folder)?;
         if !executor.cancel.is_cancelled() {
             repetition = Some(repeated);
         }
@@ -100,11 +101,15 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     describe(&mut finished, executor, &folder, repetition.as_ref(), &environment);
     let checksum = Some(format!("{:08x}", finished.outcome.checksum));
     let case = Case { checksum, environment: Some(environment), ..case };
-    save(&case, &folder)?;
+    if let Err(error) = case.save(&folder) {
+        Board::new().line(&format!("note: the case was not saved: {}", error.why()));
+    }
 
     // Save the record again, because the traced process didn't know the checksum or the second run's result.
     finished.record.case = case.to_json().parse().map_err(broken)?;
-    finished.record.save(&folder).map_err(broken)?;
+    if let Err(error) = finished.record.save(&folder) {
+        Board::new().line(&format!("note: the results were not updated: {error}"));
+    }
     Ok(finished)
 }
 
@@ -127,12 +132,7 @@ fn broken(why: impl std::fmt::Display) -> Failure {
 }
 
 /// Starts a new tracer process to execute the request, and waits for the result.
-fn start_machine(
-    executor: &Executor,
-    plan: &Plan,
-    request: &Request,
-    progress: Stdio,
-) -> Result<Ended, Failure> {
+fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Result<Ended, Failure> {
     let mut output = tempfile::tempfile().map_err(broken)?;
     let mut command = Command::new("/proc/self/exe");
     command.arg0("harness").arg(MACHINE).env_clear().envs(variables(executor));
@@ -153,9 +153,6 @@ fn start_machine(
     while machine.try_wait().map_err(broken)?.is_none() {
         input.take_if(|_| executor.cancel.is_cancelled());
         thread::sleep(POLL_INTERVAL);
-    }
-    if request.machine.rescue_folder().exists() {
-        request.machine.redact_rescued_files(plan, &executor.settings.layout);
     }
 
     let mut text = String::new();
@@ -184,17 +181,12 @@ type Repetition = Result<(), String>;
 
 /// Runs the request again, and compares the new output files with the first run's files in `folder`. The new
 /// files are kept only if they differ.
-fn repeat(
-    executor: &Executor,
-    plan: &Plan,
-    request: &Request,
-    folder: &Folder,
-) -> Result<Repetition, Failure> {
+fn repeat(executor: &Executor, request: &Request, folder: &Folder) -> Result<Repetition, Failure> {
     let out = folder.file("second-run");
     let machine = request.machine.rescuing_to(out.clone());
     let again =
         Request { machine, job: Job { out: out.clone(), keep: KeepArg::Never, ..request.job.clone() } };
-    let second = match start_machine(executor, plan, &again, Stdio::null())? {
+    let second = match start_machine(executor, &again, Stdio::null())? {
         Ok((Finished { outcome: engine::Outcome { folder: Some(folder), .. }, .. }, _)) => folder,
         Ok((second, _)) => return Ok(Err(second.record.reason.unwrap_or_default())),
         Err(why) => return Ok(Err(format!("it did not end: {why}"))),

@@ -148,7 +148,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     };
     let exit =
         output.report(&summary.title(), summary.cases(), printed.map(|()| summary.verdict().into()))?;
-    Ok(error.map_or(exit, |error| error.tell().worse(exit)))
+    Ok(error.map_or(exit, |error| crate::run::exit_after_error(exit, error, &destination.out)))
 }
 
 /// Measures the system's speed if the search needs it, and prints the result.

@@ -18,7 +18,7 @@ use std::path::Path;
 use itertools::Itertools as _;
 use toml::{Table, Value};
 
-pub(crate) use self::rules::{is_code, is_credential_name};
+pub(crate) use self::rules::{is_code, is_credential_name, is_password_name};
 use self::syntax::Syntax;
 
 /// Collects the secrets in settings, commands and files.
@@ -129,6 +129,12 @@ impl Classifier {
         values.retain(|value| value.len() >= 4 && !rules::is_trivial(value) && !self.public.contains(value));
         values.sort_by_key(|value| std::cmp::Reverse(value.len()));
         values
+    }
+
+    /// Returns the certain secrets that [`Classifier::distinctive`] leaves out, such as `1` or `postgres`.
+    pub(crate) fn indistinctive(&self) -> Vec<String> {
+        let distinctive = self.distinctive(false);
+        self.certain.iter().filter(|value| !distinctive.contains(value)).cloned().collect()
     }
 
     /// True if `name` suggests that `value` as a whole is a secret. Doesn't look for secrets embedded in the

@@ -53,6 +53,12 @@ pub(crate) fn is_credential_name(name: &str) -> bool {
     [PASSWORD_ENDINGS, TOKEN_ENDINGS, VAGUE_ENDINGS].iter().any(|endings| ends_in(&letters, endings))
 }
 
+/// True if a field with this name holds a password, such as `db_password`.
+pub(crate) fn is_password_name(name: &str) -> bool {
+    let letters = letters(name);
+    ends_in(&letters, PASSWORD_ENDINGS) && !ends_in(&letters, PUBLIC_ENDINGS)
+}
+
 /// True if the value may be secret, judging by its name.
 pub(super) fn is_suspect(name: &str, value: &str) -> bool {
     let name = letters(name);

@@ -21,6 +21,8 @@ use nemesis_net::Launch;
 use serde::{Deserialize, Serialize};
 use system_url::{Password, UrlError, WrittenUrl};
 
+use crate::capture::Capture;
+use crate::classifier::Classifier;
 use crate::cluster::foreign_data::{ForeignData, is_prefix};
 use crate::cluster::interface::client_entry::FindClient;
 use crate::cluster::programs::Programs;
@@ -115,7 +117,8 @@ impl Item {
                     ..Launch::default()
                 };
                 let what = format!("the fault `{name}`");
-                match Programs::default().run_for_user(&launch, *timeout, secrets).await {
+                let programs = Programs::new(Capture::new(secrets.clone(), Duration::ZERO));
+                match programs.run_for_user(&launch, *timeout, secrets).await {
                     Ok(_) => Ok(format!("healed {what}")),
                     Err(why) => Err(UndoError::Because { what, why }),
                 }
@@ -150,6 +153,21 @@ impl Item {
     }
 }
 
+/// Returns the passwords in the commands that heal faults, and in their environments.
+fn secrets_of(items: &[Item]) -> Secrets {
+    let mut classifier = Classifier::default();
+    for item in items {
+        let Item::Fault { command, environment, .. } = item else { continue };
+        classifier.scan_command(command);
+        for (name, value) in environment {
+            classifier.scan_value(name, value);
+        }
+    }
+    let secrets = Secrets::default();
+    secrets.learn_classified(&classifier);
+    secrets
+}
+
 async fn remove_data(data: &ForeignData, run_folder: &Path, retry_for: Duration) -> Result<(), String> {
     let protocol = data.protocol();
     let addresses = data.remote.open().await.map_err(|error| error.to_string())?;
@@ -170,7 +188,7 @@ pub(crate) struct Cleanup {
     folder: Folder,
     /// Looks up the client that deletes test data from an external cluster, by the protocol in its URL.
     clients: FindClient,
-    /// The secrets to redact from errors. Empty in `harness heal`, which doesn't know the run's secrets.
+    /// The secrets to redact from output. `harness heal` knows only those in the recorded commands.
     secrets: Arc<Secrets>,
     state: Arc<Mutex<State>>,
 }
@@ -196,8 +214,9 @@ impl Cleanup {
         let lock = Some(lock(folder.path())?);
         let items = read_items(&folder.file(FILE))?;
         let had_fault = items.iter().any(|item| matches!(item, Item::Fault { .. }));
+        let secrets = Arc::new(secrets_of(&items));
         let state = State { items, had_fault, _lock: lock, left: None };
-        Ok(Cleanup { folder, clients, secrets: Arc::default(), state: Arc::new(Mutex::new(state)) })
+        Ok(Cleanup { folder, clients, secrets, state: Arc::new(Mutex::new(state)) })
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -4,8 +4,8 @@
 //! unexpected exit is a *crash*, and a panic or a fatal signal always counts as a crash. Both findings are
 //! named after the stack trace, if there is one, so that different bugs get different names.
 
-use std::fs;
 use std::process::ExitStatus;
+use std::sync::Arc;
 use std::time::Instant;
 
 use engine::{Crash, Finding, Kind};
@@ -13,9 +13,11 @@ use itertools::Itertools as _;
 use nemesis::NodeId;
 use nemesis_net::process::describe;
 
-use super::Cluster;
 use super::restarts::Restart;
-use crate::logs::quotes::{file_length, output_since};
+use super::{Cluster, Member};
+use crate::capture::Transcript;
+use crate::logs::quotes::output_since;
+use crate::settings::layout::Layout;
 
 /// The number of words that earlier releases kept in a crash signature. See `former_signature`.
 const FORMER_SIGNATURE_WORDS: usize = 10;
@@ -41,8 +43,7 @@ pub(crate) struct NodeFailure {
 #[derive(Debug)]
 pub(super) struct Incarnation {
     started: Instant,
-    /// The offsets in the stderr and stdout files at which this process's output begins. All of a node's
-    /// processes append to the same files.
+    /// The offsets in the node's stderr and stdout at which this process's output begins.
     output_offsets: [u64; 2],
     /// Set if the process was restarted after a fault.
     pub(super) restart: Option<Restart>,
@@ -50,8 +51,8 @@ pub(super) struct Incarnation {
 
 impl Incarnation {
     /// Records the start time and the output offsets. Call this just before the process starts.
-    pub(super) fn begin(launch: &nemesis_net::Launch) -> Incarnation {
-        let output_offsets = [file_length(&launch.stderr), file_length(&launch.stdout)];
+    pub(super) fn begin(output: &[Arc<Transcript>; 2]) -> Incarnation {
+        let output_offsets = output.each_ref().map(|stream| stream.catch_up());
         Incarnation { started: Instant::now(), output_offsets, restart: None }
     }
 
@@ -153,22 +154,17 @@ impl Cluster {
         is_restart: bool,
         sentence: String,
     ) -> NodeFailure {
-        let member = &self.members[&node];
-        let [stderr_offset, stdout_offset] = member.incarnation.output_offsets;
-        // Redact first: a signature drops punctuation, and a secret wouldn't be recognized without it.
-        let stderr = self.layout.secrets.concealed(&output_since(&member.launch.stderr, stderr_offset));
-        let stdout = self.layout.secrets.concealed(&output_since(&member.launch.stdout, stdout_offset));
-        let crash = Crash::identify(&[&stderr, &stdout], status);
+        let crash = self.identify_crash(node, status);
         let how = if is_restart { "during its restart" } else { "unexpectedly" };
         let state = format!("had exited {how} ({})", describe(status));
         let mut failure = self.failure_of(node, finding_of(&crash, is_restart, sentence), state);
         failure.cause = Some(crash.description());
+        failure.finding.evidence = self.layout.concealed_log(&failure.finding.evidence);
 
         // If there is a stack trace, use the time of the last output as the time of the crash. The harness
         // may not notice the exit until the run ends.
-        let age = |path| fs::metadata(path).ok()?.modified().ok()?.elapsed().ok();
-        let last_output = [&member.launch.stderr, &member.launch.stdout].into_iter().filter_map(age).min();
-        if let Some(printed) = last_output.and_then(|age| failure.noticed.checked_sub(age))
+        let last_output = self.members[&node].output.iter().filter_map(|stream| stream.last_arrival()).max();
+        if let Some(printed) = last_output
             && !crash.trace().is_empty()
         {
             failure.noticed = printed.max(failure.started);
@@ -176,11 +172,35 @@ impl Cluster {
         failure
     }
 
+    /// Identifies why a node's current process has exited, from its exit status and its output.
+    pub(super) fn identify_crash(&self, node: NodeId, status: ExitStatus) -> Crash {
+        let Member { output, incarnation, .. } = &self.members[&node];
+        let streams = [0, 1].map(|index| output_since(&output[index], incarnation.output_offsets[index]));
+        identify_without_secrets(&streams, status, &self.layout)
+    }
+
     fn failure_of(&self, node: NodeId, mut finding: Finding, state: String) -> NodeFailure {
         finding.nodes.push(node.to_string());
         let started = self.members[&node].incarnation.started;
         NodeFailure { finding, state, cause: None, started, noticed: Instant::now(), was_exit_allowed: false }
     }
+}
+
+/// Identifies a crash from the unredacted stderr and stdout of a process.
+fn identify_without_secrets(streams: &[String; 2], status: ExitStatus, layout: &Layout) -> Crash {
+    // Redact first: a signature drops punctuation, and a secret wouldn't be recognized without it.
+    let identify = |redact: &dyn Fn(&str) -> String| {
+        let [stderr, stdout] = streams.each_ref().map(|stream| redact(stream));
+        Crash::identify(&[&stderr, &stdout], status)
+    };
+    let displayed = identify(&|text| layout.concealed_log(text));
+    let exact = identify(&|text| layout.secrets.concealed(text));
+
+    // A weak password such as `main` may also be the name of a function, so it stays in the signature of a
+    // stack trace. In an error message, it is more likely to be the password.
+    let is_message = exact.is_signal_or_panic() == displayed.is_signal_or_panic()
+        && streams.iter().all(|stream| Crash::find_all(stream).is_empty());
+    if is_message || exact.signature() == displayed.signature() { displayed } else { exact }
 }
 
 /// Returns the finding for an exit. `is_restart` is true if the node was restarted and had not responded yet.
@@ -226,6 +246,21 @@ mod tests {
         let finding = finding_of(&Crash::identify(&[stack], ExitStatus::from_raw(11)), false, String::new());
         assert_eq!(finding.signature, "crash: SIGSEGV in evict");
         assert!(finding.has_name("crash: SIGSEGV in bail, killpg", engine::Naming::Former));
+    }
+
+    #[test]
+    fn weak_password_is_redacted_in_an_error_message_but_does_not_rename_a_stack_frame() {
+        let layout =
+            Layout::of_one_role(1, crate::settings::layout::Ports::starting_at(1), std::time::Duration::ZERO);
+        layout.secrets.learn_password("take");
+        let signature = |stderr: &str| {
+            let streams = [stderr.to_owned(), String::new()];
+            identify_without_secrets(&streams, ExitStatus::from_raw(1 << 8), &layout).signature()
+        };
+        let trace = "Traceback (most recent call last):\n  File \"a.py\", line 7, in take\nKeyError: 3\n";
+        assert_eq!(signature(trace), "KeyError in take (a.py:7)");
+        let message = signature("error: the password take was rejected\n");
+        assert!(message.contains("rejected") && !message.contains("take"), "{message}");
     }
 
     #[test]

@@ -44,6 +44,7 @@ use nemesis_net::process::describe;
 use nemesis_net::{Launch, LaunchError};
 use tokio::runtime::Handle;
 
+use crate::capture::{Capture, Transcript};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::cleanup::Cleanup;
 use crate::cluster::clocks::foreign_clock::ForeignClock;
@@ -140,14 +141,15 @@ struct Member {
     /// The node's process. `None` before the first start, and while a fault keeps the node down.
     process: Option<Box<dyn NodeProcess>>,
     incarnation: Incarnation,
+    /// The node's standard error and standard output. All of its processes append to them.
+    output: [Arc<Transcript>; 2],
 }
 
 impl Member {
-    /// The output file most likely to explain an exit: stderr, unless the program wrote only to stdout.
-    fn log(&self) -> &Path {
-        let has_errors = fs::metadata(&self.launch.stderr).is_ok_and(|file| file.len() > 0);
-        let has_output = fs::metadata(&self.launch.stdout).is_ok_and(|file| file.len() > 0);
-        if has_output && !has_errors { &self.launch.stdout } else { &self.launch.stderr }
+    /// The output most likely to explain an exit: stderr, unless the program wrote only to stdout.
+    fn log(&self) -> &Transcript {
+        let [stderr, stdout] = &self.output;
+        if stdout.catch_up() > 0 && stderr.catch_up() == 0 { stdout } else { stderr }
     }
 
     /// Starts the member's process and returns its PID.
@@ -156,11 +158,12 @@ impl Member {
         node: NodeId,
         place: &dyn Place,
         disks: &mut MountedDisks,
+        capture: &Capture,
     ) -> Result<u32, LaunchError> {
         // Drop the old handle first. Dropping it later would disable the restarted container's restart policy
         // and health checks.
         self.process = None;
-        self.incarnation = Incarnation::begin(&self.launch);
+        self.incarnation = Incarnation::begin(&self.output);
         let mut launch = self.launch.clone();
         if self.is_supervised {
             launch = supervision::supervised(launch, &self.endpoints);
@@ -169,7 +172,8 @@ impl Member {
             launch = clock.launch(launch);
         }
         let launch = disks.launch(node, launch);
-        let pid = self.process.insert(place.start_node(node, launch)?).pid();
+        let process = capture.start(launch, |launch| place.start_node(node, launch))?;
+        let pid = self.process.insert(process).pid();
         // Tell the network which node has this PID right away, because the process may connect to a proxy
         // immediately.
         place.announce(node, pid);
@@ -273,14 +277,14 @@ impl Cluster {
     /// Returns the line of a node's output that best explains its exit: a fatal error message, or else the
     /// last line.
     fn last_words(&self, node: NodeId) -> LastWords {
-        let redact = |text: &str| self.layout.secrets.concealed(text);
-        let of = |member: &Member| LastWords::read(&[&member.launch.stderr, &member.launch.stdout], redact);
+        let redact = |text: &str| self.layout.concealed_log(text);
+        let of = |member: &Member| LastWords::read(&[&member.output[0], &member.output[1]], redact);
         self.members.get(&node).and_then(of).unwrap_or_default()
     }
 
     /// Returns the first and last lines of an output file, without secrets.
     fn excerpt(&self, path: &Path) -> String {
-        excerpt(path, |text| self.layout.secrets.concealed_output(text))
+        excerpt(&self.layout.output.transcript(path), |text| self.layout.secrets.concealed_output(text))
     }
 
     /// Returns the probes that query each node's status and readiness.
@@ -332,6 +336,7 @@ impl Cluster {
             }
         });
         self.closing_notes.extend(self.place.close());
+        self.layout.output.flush();
         if let Err(error) = self.mounted.write_back() {
             self.closing_notes
                 .push(format!("the data of the nodes could not be written to the run directory: {error}"));
@@ -388,7 +393,9 @@ impl Cluster {
     pub(crate) fn spawn(&mut self, node: NodeId) -> io::Result<u32> {
         self.forget_disk_errors(node);
         let member = self.members.get_mut(&node).ok_or_else(|| unknown(node))?;
-        let pid = member.start(node, &*self.place, &mut self.mounted).map_err(io::Error::other)?;
+        let pid = member
+            .start(node, &*self.place, &mut self.mounted, &self.layout.output)
+            .map_err(io::Error::other)?;
         self.watch_recovery(node);
         Ok(pid)
     }

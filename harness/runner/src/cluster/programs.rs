@@ -1,15 +1,16 @@
 //! Runs the user's programs other than nodes, such as clients and commands that query the cluster.
 
-use std::process::ExitStatus;
+use std::io;
+use std::process::{ChildStdin, ChildStdout, ExitStatus};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use std::{fs, io};
 
 use engine::words::quote;
 use nemesis_net::process::{LaunchError, describe};
 use nemesis_net::{Launch, Process, Supervisor};
 
-use super::status_commands::last_line;
+use crate::capture::Capture;
+use crate::logs::quotes::last_line;
 use crate::settings::secrets::Secrets;
 
 /// The polling interval while waiting for a program to exit.
@@ -18,12 +19,29 @@ const POLL: Duration = Duration::from_millis(5);
 /// Starts the user's programs. Like nodes, they are killed when the harness exits. Clones share one
 /// supervisor thread.
 #[derive(Clone, Default)]
-pub(crate) struct Programs(Arc<Mutex<Option<Supervisor>>>);
+pub(crate) struct Programs {
+    supervisor: Arc<Mutex<Option<Supervisor>>>,
+    pub(crate) output: Capture,
+}
 
 impl Programs {
+    pub(crate) fn new(output: Capture) -> Programs {
+        Programs { supervisor: Arc::default(), output }
+    }
+
+    /// Starts a program, and returns pipes to its standard input and output. Its standard error is captured.
+    pub(crate) fn converse(&self, launch: Launch) -> Result<(Process, ChildStdin, ChildStdout), LaunchError> {
+        let launch = Launch { stdout: launch.stderr.clone(), ..launch };
+        self.output.start(launch, |launch| self.supervisor()?.converse(launch))
+    }
+
+    fn spawn(&self, launch: &Launch) -> Result<Process, LaunchError> {
+        self.output.start(launch.clone(), |launch| self.supervisor()?.spawn(launch))
+    }
+
     /// Returns the shared supervisor, starting it on first use.
-    pub(crate) fn supervisor(&self) -> Result<Supervisor, LaunchError> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    fn supervisor(&self) -> Result<Supervisor, LaunchError> {
+        let mut known = self.supervisor.lock().unwrap_or_else(PoisonError::into_inner);
         match &*known {
             Some(supervisor) => Ok(supervisor.clone()),
             None => Ok(known.insert(Supervisor::start()?).clone()),
@@ -32,8 +50,7 @@ impl Programs {
 
     /// Runs a program to completion. Dropping the future kills it.
     pub(crate) async fn run(&self, launch: &Launch) -> io::Result<ExitStatus> {
-        let process = self.supervisor().and_then(|supervisor| supervisor.spawn(launch.clone()));
-        exit_status(process.map_err(io::Error::other)?).await
+        exit_status(self.spawn(launch).map_err(io::Error::other)?).await
     }
 
     /// Runs a custom fault or maintenance command, and returns the last line of its output.
@@ -46,11 +63,11 @@ impl Programs {
         limit: Duration,
         secrets: &Secrets,
     ) -> Result<Option<String>, String> {
-        // Clear the previous attempt's output. Ignore errors, because the command must run even if the disk
-        // is full.
-        drop(fs::write(&launch.stdout, ""));
+        // Clear the previous attempt's output.
+        let transcript = self.output.transcript(&launch.stdout);
+        transcript.clear();
         let ended = async {
-            let mut process = self.supervisor()?.spawn(launch.clone())?;
+            let mut process = self.spawn(launch)?;
             loop {
                 if let Some(status) = process.ended_alone()? {
                     return Ok::<_, Box<dyn std::error::Error + Send + Sync>>(status);
@@ -58,8 +75,12 @@ impl Programs {
                 tokio::time::sleep(POLL).await;
             }
         };
-        let output = || last_line(&launch.stdout).map(|line| secrets.concealed_output(&line));
-        let how = match tokio::time::timeout(limit, ended).await {
+        let ended = tokio::time::timeout(limit, ended).await;
+        if let Err(error) = transcript.outlive_harness() {
+            tracing::warn!("a background process may be killed if it prints after the run: {error}");
+        }
+        let output = || last_line(&transcript).map(|line| secrets.concealed_output(&line));
+        let how = match ended {
             Ok(Ok(status)) if status.success() => return Ok(output()),
             Ok(Ok(status)) => format!("ended with {}", describe(status)),
             Ok(Err(error)) => format!("did not run: {error}"),

@@ -70,8 +70,19 @@ impl Member {
         let joining = system.joining(launch.clone());
         let url = system.peer_url(node, map);
         let is_supervised = settings.layout.supervised.contains(&node);
-        let incarnation = Incarnation::begin(&launch);
-        Ok(Member { launch, joining, url, endpoints, clock, is_supervised, process: None, incarnation })
+        let output = [&launch.stderr, &launch.stdout].map(|path| settings.layout.output.transcript(path));
+        let incarnation = Incarnation::begin(&output);
+        Ok(Member {
+            launch,
+            joining,
+            url,
+            endpoints,
+            clock,
+            is_supervised,
+            process: None,
+            incarnation,
+            output,
+        })
     }
 }
 
@@ -151,7 +162,7 @@ impl Cluster {
             layout: layout.clone(),
             agree: agree.map(|launch| with_output(launch, folder.file("agree"))),
             version: version.map(|launch| with_output(launch, folder.file("version"))),
-            programs: Programs::default(),
+            programs: Programs::new(layout.output.clone()),
             invariants,
             own_faults,
             maintenance,
@@ -191,7 +202,7 @@ impl Cluster {
     async fn start_stages(&mut self, mut stages: Vec<Stage>, folder: &Folder) -> Result<(), Error> {
         if self.place.orders_startup() {
             for (node, member) in &mut self.members {
-                member.start(*node, &*self.place, &mut self.mounted)?;
+                member.start(*node, &*self.place, &mut self.mounted, &self.layout.output)?;
             }
             // Handle the stages with a `setup` command first, because other roles may not serve until that
             // command has run.
@@ -223,7 +234,7 @@ impl Cluster {
         for (node, member) in unstarted {
             let opened = self.mounted.open(*node, &member.endpoints);
             opened.map_err(|source| Error::Machine { what: "the faulty disk of a node", source })?;
-            member.start(*node, &*self.place, &mut self.mounted)?;
+            member.start(*node, &*self.place, &mut self.mounted, &self.layout.output)?;
         }
         if setup.is_some() {
             self.await_start(nodes, &Readiness::Listening).await?;
@@ -269,7 +280,8 @@ impl Cluster {
 
     /// Runs a command on a node's host. Returns a description of the failure, or `None` on success.
     async fn run_on(&self, node: NodeId, launch: Launch, output: &Path) -> Result<Option<String>, Error> {
-        let process = self.place.spawn(node, with_output(launch, output.to_owned()))?;
+        let launch = with_output(launch, output.to_owned());
+        let process = self.layout.output.start(launch, |launch| self.place.spawn(node, launch))?;
         let limit = self.layout.timeouts.for_setup();
         let Ok(status) = timeout(limit, exit_status(process)).await else {
             return Ok(Some(format!("it did not finish within {limit:?}; raise --setup-timeout")));
@@ -388,12 +400,13 @@ impl Cluster {
         let ended = self.ended();
         self.place.pending_startup()?;
         let Some((node, status)) = ended.into_iter().next() else { return Ok(()) };
-        let log = self.members[&node].log();
+        let log = self.members[&node].log().path();
         let output = Some(self.excerpt(log)).filter(|output| !output.is_empty());
         let output =
             output.map_or_else(|| "(no output)".to_owned(), |output| self.place.explain(node, &output));
         let output = output + &self.place.startup_hint(node);
-        Err(Error::Start { node, status, stderr: log.to_owned(), output })
+        let crash = Box::new(self.identify_crash(node, status));
+        Err(Error::Start { node, status, stderr: log.to_owned(), output, crash })
     }
 
     async fn await_start(&mut self, nodes: &Nodes, readiness: &Readiness) -> Result<(), Error> {

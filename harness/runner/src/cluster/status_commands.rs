@@ -1,15 +1,11 @@
 //! Runs a system file's `agree` and `version` commands, which query the whole cluster.
 
-use std::fs::{self, File};
-use std::io::{Read as _, Seek as _, SeekFrom};
-use std::path::Path;
-
 use nemesis_net::Launch;
 use nemesis_net::process::describe;
 use tokio::time::timeout;
 
 use super::Cluster;
-use crate::logs::quotes::LastWords;
+use crate::logs::quotes::{LastWords, output_since};
 
 impl Cluster {
     /// True if the system file has an `agree` command.
@@ -34,7 +30,8 @@ impl Cluster {
 
     async fn output_of(&self, launch: &Launch) -> Result<String, String> {
         // Output is appended to the file, so clear the previous attempt's output.
-        fs::write(&launch.stdout, "").map_err(|error| format!("{}: {error}", launch.stdout.display()))?;
+        let output = self.layout.output.transcript(&launch.stdout);
+        output.clear();
         let limit = self.layout.timeouts.for_setup();
         let Ok(status) = timeout(limit, self.programs.run(launch)).await else {
             return Err(format!("it did not finish within {limit:?}"));
@@ -42,26 +39,15 @@ impl Cluster {
         let status = status.map_err(|error| error.to_string())?;
         let secrets = &self.layout.secrets;
         if status.success() {
-            let output = fs::read(&launch.stdout).unwrap_or_default();
             // Use `concealed` rather than `concealed_output`, which also redacts short secrets and could
             // garble a version number.
-            return Ok(secrets.concealed(&String::from_utf8_lossy(&output)));
+            return Ok(secrets.concealed(&output_since(&output, 0)));
         }
-        match LastWords::read(&[&launch.stdout], |text| secrets.concealed_output(text)) {
+        match LastWords::read(&[&output], |text| secrets.concealed_output(text)) {
             Some(words) => Err(format!("{}: {}", describe(status), words.line)),
             None => Err(describe(status)),
         }
     }
-}
-
-/// Returns the last non-empty line of an output file. Reads only the last MiB.
-pub(crate) fn last_line(path: &Path) -> Option<String> {
-    let mut file = File::open(path).ok()?;
-    let length = file.metadata().ok()?.len();
-    file.seek(SeekFrom::Start(length.saturating_sub(1 << 20))).ok()?;
-    let mut end = Vec::new();
-    file.read_to_end(&mut end).ok()?;
-    String::from_utf8_lossy(&end).lines().map(str::trim_end).rfind(|line| !line.is_empty()).map(str::to_owned)
 }
 
 /// Returns the first word that looks like a version, such as `3.8.0` in

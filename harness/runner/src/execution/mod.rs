@@ -27,7 +27,7 @@ mod rare_operations;
 mod read_round;
 pub mod recorder;
 pub(crate) mod required_faults;
-mod resources;
+pub(crate) mod resources;
 mod run_info;
 mod schedule;
 mod script;

@@ -4,15 +4,15 @@
 //! node, and is detected a few milliseconds later.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{self, Read as _, Seek as _, SeekFrom};
-use std::path::Path;
+use std::io::{self, Read as _};
+use std::sync::Arc;
 use std::time::Duration;
 
 use faulty_disk::Trap;
 use nemesis::{Activity, Moment, Nemesis, NodeId, Nodes, Roles};
 
 use super::rare_operations::{CALLS, OperationCounter, RareTrap};
+use crate::capture::{Reader, Transcript};
 use crate::cluster::Cluster;
 
 /// The polling interval while a schedule step waits for a file operation or an output line.
@@ -48,9 +48,9 @@ enum Source {
     Output { files: Vec<Tail>, seen: u64 },
 }
 
-/// Reads the lines that are appended to a file.
+/// Reads the lines that a node prints from now on, without redacting them.
 struct Tail {
-    file: File,
+    reader: Reader,
     unfinished: Vec<u8>,
 }
 
@@ -98,7 +98,7 @@ impl Moments {
                 self.missed
                     .insert(step, format!("step {} waited for {moment}, which never happened", step + 1));
             }
-            let watch = known.map_or_else(|| Watch::begin(moment, nodes, cluster, &self.operations), Ok)?;
+            let watch = known.unwrap_or_else(|| Watch::begin(moment, nodes, cluster, &self.operations));
             self.watches.insert(step, watch);
         }
 
@@ -117,19 +117,14 @@ impl Moments {
 }
 
 impl Watch {
-    fn begin(
-        moment: &Moment,
-        nodes: Nodes,
-        cluster: &Cluster,
-        operations: &OperationCounter,
-    ) -> io::Result<Watch> {
+    fn begin(moment: &Moment, nodes: Nodes, cluster: &Cluster, operations: &OperationCounter) -> Watch {
         let call = CALLS.into_iter().find(|(activity, _)| *activity == moment.activity);
         let mut sources = Vec::new();
         for started in cluster.table().filter(|started| nodes.contains(&started.node)) {
             let source = match (call, cluster.mounted.get(started.node).and_then(|own| own.disk.mounted())) {
                 _ if moment.activity == Activity::Output => {
-                    let files =
-                        vec![Tail::open(&started.launch.stdout)?, Tail::open(&started.launch.stderr)?];
+                    let paths = [&started.launch.stdout, &started.launch.stderr];
+                    let files = paths.map(|path| Tail::new(&cluster.layout.output.transcript(path))).into();
                     Source::Output { files, seen: 0 }
                 }
                 (Some((_, call)), Some(disk)) => {
@@ -141,7 +136,7 @@ impl Watch {
             };
             sources.push((started.node, source));
         }
-        Ok(Watch { moment: moment.clone(), nodes, sources, has_come: false })
+        Watch { moment: moment.clone(), nodes, sources, has_come: false }
     }
 
     /// Describes the triggering event, if it has occurred.
@@ -180,14 +175,12 @@ impl Watch {
 }
 
 impl Tail {
-    fn open(path: &Path) -> io::Result<Tail> {
-        let mut file = File::open(path)?;
-        file.seek(SeekFrom::End(0))?;
-        Ok(Tail { file, unfinished: Vec::new() })
+    fn new(output: &Arc<Transcript>) -> Tail {
+        Tail { reader: output.reader(output.catch_up()), unfinished: Vec::new() }
     }
 
     fn new_lines(&mut self) -> io::Result<Vec<String>> {
-        (&mut self.file).take(CHUNK).read_to_end(&mut self.unfinished)?;
+        (&mut self.reader).take(CHUNK).read_to_end(&mut self.unfinished)?;
         let complete = match self.unfinished.iter().rposition(|byte| *byte == b'\n') {
             Some(last) => last + 1,
             None if self.unfinished.len() as u64 >= CHUNK => self.unfinished.len(),

@@ -260,7 +260,13 @@ impl<'a, W: Workload> OpsOf<'a, W> {
 impl<W: Workload> Ops for OpsOf<'_, W> {
     fn next(&mut self) -> Result<Turn<Box<dyn AnyOp>>, Error> {
         Ok(match self.clients.next(self.recorder.time().0) {
-            Turn::Ask { process, node, key, op } => {
+            Turn::Ask { process, node, key, mut op } => {
+                if let Some(secrets) = &self.secrets
+                    && let Some(call) =
+                        (&mut op as &mut dyn Any).downcast_mut::<workload::application::Call>()
+                {
+                    secrets.conceal_passwords(call.arguments_mut());
+                }
                 let line = self.recorder.invoke(process, NodeId(node.0), key.clone(), op.ask())?;
                 self.observe(line, Kind::Invoke(op.clone()));
                 let workload = Arc::clone(&self.workload);

@@ -342,15 +342,17 @@ impl Recorder {
         invalid: Option<InvalidResponse>,
         meaning: Meaning,
     ) -> Result<PlainLine, Error> {
+        let mut original_error = None;
         if let Outcome::Fail(why) | Outcome::Info(why) = &mut outcome {
-            *why = self.secrets.concealed(why);
+            let redacted = self.secrets.concealed_log(why);
+            original_error = Some(mem::replace(why, redacted));
         }
-        let invalid = invalid.map(|response| InvalidResponse(self.secrets.concealed(&response.0)));
+        let invalid = invalid.map(|response| InvalidResponse(self.secrets.concealed_log(&response.0)));
         let mut inner = self.lock();
         let seen = inner.writer.complete(self.time().0, process, outcome)?;
         let open = inner.open.remove(&process).expect("the writer rejects an outcome without an open op");
         inner.count(&open, &seen);
-        inner.log(&open, &seen, meaning);
+        inner.log(&open, &seen, meaning, original_error.as_deref());
         inner.keep(|| Line::Client(seen.clone()));
         if let Some(response) = invalid {
             inner.violations.add(&response, open.index, &open.f, open.node, &seen);
@@ -441,7 +443,7 @@ impl Inner {
         }
     }
 
-    fn log(&mut self, open: &Open, seen: &PlainLine, meaning: Meaning) {
+    fn log(&mut self, open: &Open, seen: &PlainLine, meaning: Meaning, original_error: Option<&str>) {
         let Meaning { is_write, is_read, is_refused, is_conflict, is_late_success } = meaning;
         let (answer, error) = match &seen.kind {
             Kind::Fail(why) if is_refused => (Answer::Refusal, Some(why.as_str())),
@@ -470,7 +472,7 @@ impl Inner {
             is_late_success,
             count: 1,
         };
-        self.log.push(op, error);
+        self.log.push_redacted(op, error, original_error.unwrap_or_default());
         if op.has_written() {
             *self.writes.entry(op.node).or_default() += 1;
         }

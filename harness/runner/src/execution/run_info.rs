@@ -83,7 +83,7 @@ impl RunInfo {
                 _ => for_each_text(value, &mut |text| *text = layout.secrets.concealed(text)),
             }
         }
-        folder.write_json(RunSetup::FILE, &run)
+        folder.write_or_defer(RunSetup::FILE, format!("{run:#}\n"))
     }
 }
 

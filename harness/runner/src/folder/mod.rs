@@ -18,7 +18,8 @@
 //!
 //! `OUT/latest` links to the newest run.
 
-mod redaction;
+mod optional;
+mod privacy;
 mod setup;
 
 use std::fs::{self, File};
@@ -31,7 +32,8 @@ pub use engine::stamp;
 use nemesis::NodeId;
 use serde::{Deserialize, Serialize, Serializer};
 
-pub(crate) use self::redaction::{create_private, redact_output};
+use self::optional::Unwritten;
+pub(crate) use self::privacy::{PrivacyGuard, create_private, protect_files};
 pub use self::setup::RunSetup;
 use crate::error::Error;
 use crate::settings::plan::{Plan, title};
@@ -63,6 +65,7 @@ pub struct Folder {
     inner: engine::Folder,
     /// The directory that this one was copied from, if any. It still holds the nodes' data.
     origin: Option<PathBuf>,
+    unwritten: Unwritten,
 }
 
 impl Folder {
@@ -76,12 +79,20 @@ impl Folder {
     ) -> Result<Folder, Error> {
         let group = title(system, workload, faults);
         let name = format!("{}-{}", stamp(started), plan.seed);
-        Ok(Folder { inner: engine::Folder::begin_run(&plan.out, &group, &name)?, origin: None })
+        Ok(Folder {
+            inner: engine::Folder::begin_run(&plan.out, &group, &name)?,
+            origin: None,
+            unwritten: Unwritten::default(),
+        })
     }
 
     /// Creates `out/group/name`, or `name.2` and so on if that exists, and links `latest` to it.
     pub fn named(out: &Path, group: &str, name: &str) -> Result<Folder, Error> {
-        Ok(Folder { inner: engine::Folder::of_run(out, group, name)?, origin: None })
+        Ok(Folder {
+            inner: engine::Folder::of_run(out, group, name)?,
+            origin: None,
+            unwritten: Unwritten::default(),
+        })
     }
 
     /// Opens the directory of an earlier run.
@@ -93,7 +104,7 @@ impl Folder {
                 inner.path().display()
             )));
         }
-        Ok(Folder { inner, origin: None })
+        Ok(Folder { inner, origin: None, unwritten: Unwritten::default() })
     }
 
     /// Returns the path of the directory.
@@ -215,6 +226,11 @@ pub(crate) fn copy_without_data(from: &Path, to: &Path) -> io::Result<()> {
     copy_files(from, to, &|path| !is_data(path))
 }
 
+/// True for a file with the output of a node or of its commands.
+fn is_output(path: &Path) -> bool {
+    path.parent().and_then(Folder::containing).is_some()
+}
+
 /// Recursively copies the regular files under `from`, skipping the directories that `is_chosen` rejects.
 fn copy_files(from: &Path, to: &Path, is_chosen: &dyn Fn(&Path) -> bool) -> io::Result<()> {
     fs::create_dir_all(to)?;
@@ -226,7 +242,12 @@ fn copy_files(from: &Path, to: &Path, is_chosen: &dyn Fn(&Path) -> bool) -> io::
         } else if entry.file_type()?.is_file() {
             // Copy the whole file in one read and one write. In virtual time every system call is traced, so
             // many small ones would be slow.
-            fs::write(target, fs::read(entry.path())?)?;
+            let content = fs::read(entry.path())?;
+            if is_output(&entry.path()) {
+                optional::write_end(&target, &content);
+            } else {
+                fs::write(target, content)?;
+            }
         }
     }
     Ok(())

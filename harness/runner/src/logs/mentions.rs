@@ -1,20 +1,19 @@
 //! Finds the lines of the nodes' output that mention certain IDs.
 //!
-//! This reads the original files, because `nodes.log` omits lines if a node prints too much. Memory stays
+//! This reads the original output, because `nodes.log` omits lines if a node prints too much. Memory stays
 //! bounded because only a few lines of each *shape* are kept. Lines have the same shape if they differ only
 //! in their IDs and numbers.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, BufReader};
+use std::io;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use itertools::Itertools as _;
 use nemesis::NodeId;
 
-use super::follower::Growth;
 use super::format::{read_line, shortened, without_cut_word, without_escapes};
+use super::growth::Growth;
 use super::id_matcher::IdMatcher;
 
 /// The maximum number of distinct line shapes for one ID in one file. Any further shapes are treated as a
@@ -62,7 +61,7 @@ impl Output<'_> {
         let mut found = periods.iter().map(|_| Mentions::default()).collect_vec();
         let mut is_complete = true;
         for file in self.files.iter().filter(|file| file.exists()) {
-            is_complete &= self.search_file(file, matcher, periods, &mut found).is_ok() && file.removed == 0;
+            is_complete &= self.search_file(file, matcher, periods, &mut found).is_ok();
             is_complete &= file.length() <= self.max_bytes;
         }
         for mentions in &mut found {
@@ -78,7 +77,7 @@ impl Output<'_> {
         periods: &[Range<Duration>],
         found: &mut [Mentions],
     ) -> io::Result<()> {
-        let mut reader = BufReader::with_capacity(64 << 10, File::open(&file.path)?);
+        let mut reader = file.reader(0);
         // For each ID and shape, the lines with their positions in the file.
         let mut kept: BTreeMap<usize, BTreeMap<String, Vec<(u64, Mention)>>> = BTreeMap::new();
         let mut position = 0;

@@ -1,21 +1,21 @@
 //! Merges the nodes' output into `nodes.log`, and searches it for lines to report, such as fatal errors.
 //!
-//! A *chunk* is the output that was appended to a file between two polls. If the chunks exceed the size
-//! budget, all are truncated to the largest length that fits. A burst of output therefore loses most of its
-//! lines, while quiet nodes and quiet periods keep all of theirs.
+//! A *chunk* is the output that a node printed to one stream within a few milliseconds. If the chunks exceed
+//! the size budget, all are truncated to the largest length that fits. A burst of output therefore loses most
+//! of its lines, while quiet nodes and quiet periods keep all of theirs.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, BufWriter, Seek as _, SeekFrom, Write};
+use std::io::{BufRead as _, BufReader, BufWriter, Write};
 use std::time::{Duration, Instant};
 
 use checker::draw::html::LogKind;
 use nemesis::NodeId;
 use system_file::OutputPatterns;
 
-use super::follower::Growth;
 use super::format::{MAX_LINE, read_line, without_cut_word, without_escapes, written};
+use super::growth::Growth;
 use super::reported::LogReport;
+use crate::capture::Reader;
 
 /// The budget for the output that is copied to `nodes.log`, in bytes for all nodes together.
 const COPIED: u64 = 32 << 20;
@@ -53,7 +53,7 @@ pub(crate) struct Merge<'a> {
     pub(crate) conceal: &'a dyn Fn(&str) -> String,
 }
 
-/// The `length` bytes that were appended to a file between two polls, ending at the offset `end`.
+/// The `length` bytes that arrived at about the same time, ending at the offset `end`.
 struct Chunk {
     seconds: f64,
     file: usize,
@@ -61,16 +61,17 @@ struct Chunk {
     length: u64,
 }
 
-/// An output file, positioned at the start of a line.
-struct Source {
-    node: NodeId,
-    reader: BufReader<File>,
+/// The output of a node, positioned at the start of a line.
+struct Source<'a> {
+    growth: &'a Growth,
+    reader: BufReader<Reader>,
     position: u64,
 }
 
 /// The writer for `nodes.log`, with its size limits and the lines reported so far.
 struct Sink<W> {
-    out: W,
+    /// The file, or `None` after a write has failed. The search must continue without it.
+    out: Option<W>,
     /// The number of bytes that can still be written before ordinary output is omitted.
     room: u64,
     copied_per_chunk: u64,
@@ -79,53 +80,45 @@ struct Sink<W> {
 }
 
 impl Merge<'_> {
-    pub(crate) fn write_to(self, out: impl Write) -> io::Result<LogReport> {
+    /// Searches the output and writes `nodes.log`, which gets at most half of the `free` bytes on its disk.
+    pub(crate) fn write_to(self, out: impl Write, free: u64) -> LogReport {
         let seconds = Duration::try_from_secs_f64(self.stopped).unwrap_or_default().as_secs();
-        self.write_within(out, COPIED, SEARCHED.max(seconds * SEARCHED_PER_SECOND))
+        let copied = COPIED.min(free / 2 / MAX_EXPANSION);
+        self.write_within(out, copied, SEARCHED.max(seconds * SEARCHED_PER_SECOND))
     }
 
-    pub(super) fn write_within(
-        mut self,
-        out: impl Write,
-        copied: u64,
-        searched: u64,
-    ) -> io::Result<LogReport> {
+    pub(super) fn write_within(mut self, out: impl Write, copied: u64, searched: u64) -> LogReport {
         let chunks = self.chunks();
         let mut lengths: Vec<u64> = chunks.iter().map(|chunk| chunk.length).collect();
         lengths.sort_unstable();
         let mut sink = Sink {
-            out: BufWriter::new(out),
+            out: Some(BufWriter::new(out)),
             room: MAX_EXPANSION * copied,
             copied_per_chunk: fair_share(&lengths, copied),
             searched_per_chunk: fair_share(&lengths, searched),
             report: LogReport::default(),
         };
 
-        // Tolerate files that can't be opened, because a node may have deleted its own output.
-        let open = |growth: &Growth| {
-            let reader = BufReader::with_capacity(64 << 10, File::open(&growth.path).ok()?);
-            Some(Source { node: growth.node, reader, position: 0 })
-        };
-        let mut sources: Vec<Option<Source>> = self.files.iter().map(open).collect();
-        for growth in self.files {
-            sink.report.add_unsearched(growth.node, growth.removed);
-        }
+        let mut sources: Vec<Source<'_>> = self
+            .files
+            .iter()
+            .map(|growth| Source { growth, reader: growth.reader(0), position: 0 })
+            .collect();
         let mut marks = self.take_marks().into_iter().peekable();
         for chunk in &chunks {
             while let Some(Mark { seconds, node, text }) = marks.next_if(|mark| mark.seconds <= chunk.seconds)
             {
-                sink.write(seconds, node, LogKind::Mark, &text)?;
+                sink.write(seconds, node, LogKind::Mark, &text);
             }
-            match &mut sources[chunk.file] {
-                Some(source) => self.copy(chunk, source, &mut sink)?,
-                None => sink.report.add_unsearched(self.files[chunk.file].node, chunk.length),
-            }
+            self.copy(chunk, &mut sources[chunk.file], &mut sink);
         }
         for Mark { seconds, node, text } in marks {
-            sink.write(seconds, node, LogKind::Mark, &text)?;
+            sink.write(seconds, node, LogKind::Mark, &text);
         }
-        sink.out.flush()?;
-        Ok(sink.report)
+        if let Some(out) = &mut sink.out {
+            drop(out.flush());
+        }
+        sink.report
     }
 
     /// The chunks of all files, in the order of time.
@@ -162,8 +155,8 @@ impl Merge<'_> {
 
     /// Searches the lines that begin in this chunk for fatal errors or the system file's patterns, and copies
     /// them to `nodes.log` as far as the size budget allows.
-    fn copy(&self, chunk: &Chunk, source: &mut Source, sink: &mut Sink<impl Write>) -> io::Result<()> {
-        let node = source.node;
+    fn copy(&self, chunk: &Chunk, source: &mut Source<'_>, sink: &mut Sink<impl Write>) {
+        let node = source.growth.node;
         let start = source.position;
         let patterns = self.patterns.get(&node);
         let is_searched = patterns.is_some() || chunk.seconds < self.stopped;
@@ -172,12 +165,7 @@ impl Merge<'_> {
 
         let mut bytes = Vec::new();
         while source.position < chunk.end && source.position - start < sink.searched_per_chunk {
-            let length = read_line(&mut source.reader, &mut bytes)?;
-            if length == 0 {
-                // The file was truncated after its size was sampled.
-                sink.report.add_unsearched(node, chunk.length.min(chunk.end - source.position));
-                return Ok(());
-            }
+            let Ok(length @ 1..) = read_line(&mut source.reader, &mut bytes) else { break };
             source.position += length;
             let line = String::from_utf8_lossy(&bytes);
             let line = without_escapes(&line);
@@ -196,38 +184,48 @@ impl Merge<'_> {
                 left_out += length;
             } else if !line.is_empty() {
                 let kind = if reported > 0 { LogKind::Reported } else { LogKind::Output };
-                copied += sink.write(chunk.seconds, Some(node), kind, &conceal(line))?;
+                copied += sink.write(chunk.seconds, Some(node), kind, &conceal(line));
             }
         }
 
-        // If the search budget ended within this chunk, skip ahead to the first line that begins after the
-        // chunk.
+        // If the search budget ended within this chunk or its output is lost, skip ahead to the first line
+        // that begins after the chunk.
         if source.position < chunk.end {
-            source.reader.seek(SeekFrom::Start(chunk.end - 1))?;
-            let next = chunk.end - 1 + source.reader.skip_until(b'\n')? as u64;
+            let next = source.skip_to_line(chunk.end);
             let skipped = next.saturating_sub(source.position);
             sink.report.add_unsearched(node, skipped);
             left_out += skipped;
             source.position = next;
         }
         if has_room && sink.room == 0 {
-            sink.write(chunk.seconds, None, LogKind::Gap, "the file is full: further output is omitted")?;
+            sink.write(chunk.seconds, None, LogKind::Gap, "the file is full: further output is omitted");
         } else if has_room && left_out > 0 {
-            sink.write(chunk.seconds, Some(node), LogKind::Gap, &format!("{left_out} bytes omitted"))?;
+            sink.write(chunk.seconds, Some(node), LogKind::Gap, &format!("{left_out} bytes omitted"));
         }
-        Ok(())
+    }
+}
+
+impl Source<'_> {
+    /// Moves the reader to the first line that begins at `offset` or later, and returns that line's offset.
+    fn skip_to_line(&mut self, offset: u64) -> u64 {
+        self.reader = self.growth.reader(offset - 1);
+        if let Ok(length @ 1..) = self.reader.skip_until(b'\n') {
+            return offset - 1 + length as u64;
+        }
+        self.reader = self.growth.reader(offset);
+        offset
     }
 }
 
 impl<W: Write> Sink<W> {
     /// Writes a line to `nodes.log`, and returns the number of bytes written.
-    fn write(&mut self, seconds: f64, node: Option<NodeId>, kind: LogKind, text: &str) -> io::Result<u64> {
+    fn write(&mut self, seconds: f64, node: Option<NodeId>, kind: LogKind, text: &str) -> u64 {
         let line = written(seconds, node, kind, text);
-        self.out.write_all(line.as_bytes())?;
+        self.out.take_if(|out| out.write_all(line.as_bytes()).is_err());
         if kind != LogKind::Mark {
             self.room = self.room.saturating_sub(line.len() as u64);
         }
-        Ok(line.len() as u64)
+        line.len() as u64
     }
 }
 

@@ -1,8 +1,8 @@
 //! Merges the output of all nodes into one log, with timestamps from the run's clock.
 //!
-//! The nodes' own timestamps may be missing, skewed or in any format. So during the run, a [`Follower`]
-//! samples the size of each output file, which is cheap no matter how much a node prints. Afterwards, a
-//! [`Merge`] gives each line the time at which its first byte was seen, and writes `nodes.log`:
+//! The nodes' own timestamps may be missing, skewed or in any format. So the harness records when the output
+//! [arrived](Growth). After the run, a [`Merge`] gives each line the time of its first byte, and writes
+//! `nodes.log`:
 //!
 //! ```text
 //!     7.575 -   * fault: kill n1
@@ -15,8 +15,8 @@
 //! Only stdout and stderr are covered, not any log files that a node opens itself.
 
 mod excerpt;
-mod follower;
 mod format;
+mod growth;
 mod id_matcher;
 mod levels;
 mod mentions;
@@ -25,7 +25,7 @@ pub(crate) mod quotes;
 mod reported;
 
 pub(crate) use self::excerpt::{Focus, excerpt};
-pub(crate) use self::follower::{Follower, Growth};
+pub(crate) use self::growth::Growth;
 pub(crate) use self::id_matcher::{IdMatcher, is_distinctive, noun};
 pub(crate) use self::mentions::{Mention, Mentions, Output};
 pub(crate) use self::merge::{Mark, Merge};

@@ -2,12 +2,10 @@
 //! is.
 
 use std::fmt;
-use std::fs::File;
-use std::io::{Read as _, Seek as _, SeekFrom};
-use std::path::Path;
 
 use super::format::{shortened, without_escapes};
 use super::levels::{is_fatal, is_rust_panic};
+use crate::capture::Transcript;
 
 /// The number of bytes to read from the end of a file. It is large because a Go program may dump all
 /// goroutine stacks after its error message.
@@ -34,8 +32,8 @@ impl LastWords {
     /// last line of the first file with any output.
     ///
     /// The output passes through `redact` before any line is shortened.
-    pub(crate) fn read(files: &[&Path], redact: impl Fn(&str) -> String) -> Option<LastWords> {
-        let ends: Vec<String> = files.iter().map(|path| redact(&end_of(path).0)).collect();
+    pub(crate) fn read(files: &[&Transcript], redact: impl Fn(&str) -> String) -> Option<LastWords> {
+        let ends: Vec<String> = files.iter().map(|output| redact(&end_of(output).0)).collect();
         let last_line = |end: &str| {
             end.lines()
                 .map(str::trim_end)
@@ -71,8 +69,8 @@ impl fmt::Display for LastWords {
 /// error is usually at the end, or else precedes a long stack trace or usage message.
 ///
 /// The output passes through `redact` before any line is shortened, so that it sees whole secrets.
-pub(crate) fn excerpt(path: &Path, redact: impl Fn(&str) -> String) -> String {
-    let (end, is_whole) = end_of(path);
+pub(crate) fn excerpt(output: &Transcript, redact: impl Fn(&str) -> String) -> String {
+    let (end, is_whole) = end_of(output);
     let end = redact(&end);
     let lines: Vec<&str> = end.lines().collect();
     let quote = |line: &str| shortened(line, MAX_QUOTE);
@@ -80,7 +78,7 @@ pub(crate) fn excerpt(path: &Path, redact: impl Fn(&str) -> String) -> String {
         let (first, rest) = lines.split_at(lines.len().min(FIRST_LINES));
         (first.iter().copied().map(quote).collect(), rest)
     } else {
-        (redact(&read(path, 0, START)).lines().take(FIRST_LINES).map(quote).collect(), &lines[..])
+        (redact(&read(output, 0, START)).lines().take(FIRST_LINES).map(quote).collect(), &lines[..])
     };
     let (middle, last) = rest.split_at(rest.len().saturating_sub(LAST_LINES));
     if !middle.is_empty() || !is_whole {
@@ -104,55 +102,68 @@ fn last_fatal(lines: &[&str]) -> Option<(usize, String)> {
     Some((place, shortened(&whole, MAX_QUOTE)))
 }
 
-/// Returns the length of a file, or 0 if it doesn't exist.
-pub(crate) fn file_length(path: &Path) -> u64 {
-    path.metadata().map_or(0, |file| file.len())
+/// Returns the last non-empty line of a program's output, without redacting it.
+pub(crate) fn last_line(output: &Transcript) -> Option<String> {
+    let end = output.catch_up();
+    let from = end.saturating_sub(END);
+    let text = bytes_at(output, from, end - from);
+    let text = String::from_utf8_lossy(&text);
+    text.lines().map(str::trim_end).rfind(|line| !line.is_empty()).map(str::to_owned)
 }
 
-/// Returns the output from byte `offset` onward, limited to the last `END` bytes.
-pub(crate) fn output_since(path: &Path, offset: u64) -> String {
-    let length = file_length(path);
-    // Start from the beginning if the file was truncated, for example by a script that reopens `/dev/stderr`.
-    let offset = if length < offset { 0 } else { offset };
-    read(path, offset.max(length.saturating_sub(END)), END)
+/// Returns the unredacted output from byte `offset` onward, limited to the last `END` bytes.
+pub(crate) fn output_since(output: &Transcript, offset: u64) -> String {
+    read(output, offset.max(output.catch_up().saturating_sub(END)), END)
 }
 
-/// Returns the last `END` bytes of a file, and true if that is the whole file. An unreadable file counts as
-/// empty.
-fn end_of(path: &Path) -> (String, bool) {
-    let from = file_length(path).saturating_sub(END);
-    (read(path, from, END), from == 0)
+/// Returns the last `END` bytes of the output, and true if that is all of it.
+fn end_of(output: &Transcript) -> (String, bool) {
+    let from = output.catch_up().saturating_sub(END);
+    (read(output, from, END), from == 0)
 }
 
-fn read(path: &Path, from: u64, length: u64) -> String {
-    let mut bytes = Vec::new();
-    if let Ok(mut file) = File::open(path) {
-        drop(file.seek(SeekFrom::Start(from)).and_then(|_| file.take(length).read_to_end(&mut bytes)));
+fn read(output: &Transcript, from: u64, length: u64) -> String {
+    without_escapes(&String::from_utf8_lossy(&bytes_at(output, from, length))).into_owned()
+}
+
+/// Returns up to `length` bytes of the output. Output that is lost is skipped, or ends the result.
+fn bytes_at(output: &Transcript, from: u64, length: u64) -> Vec<u8> {
+    let end = output.end().min(from + length);
+    let from = from.max(output.start());
+    let mut bytes = vec![0; usize::try_from(end.saturating_sub(from)).expect("the length is at most `END`")];
+    let mut filled = 0;
+    while let Ok(length @ 1..) = output.read_at(from + filled as u64, &mut bytes[filled..]) {
+        filled += length;
     }
-    without_escapes(&String::from_utf8_lossy(&bytes)).into_owned()
+    bytes.truncate(filled);
+    bytes
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn printed(text: &str) -> Transcript {
+        let output = Transcript::new("stderr".as_ref());
+        output.append(std::time::Instant::now(), text.as_bytes());
+        output
+    }
+
     fn quoted(output: &str) -> (String, String) {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), output).unwrap();
+        let file = printed(output);
         (
-            LastWords::read(&[file.path()], str::to_owned).unwrap_or_default().to_string(),
-            excerpt(file.path(), str::to_owned),
+            LastWords::read(&[&file], str::to_owned).unwrap_or_default().to_string(),
+            excerpt(&file, str::to_owned),
         )
     }
 
     #[test]
     fn secret_is_redacted_before_its_line_is_shortened() {
         let secret = "s".repeat(2 * MAX_QUOTE);
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), format!("wrong password {secret}\n")).unwrap();
+        let file = printed(&format!("wrong password {secret}\n"));
         let redact = |text: &str| text.replace(&secret, "SECRET");
-        assert_eq!(LastWords::read(&[file.path()], redact).unwrap().line, "wrong password SECRET");
-        assert_eq!(excerpt(file.path(), redact), "wrong password SECRET");
+        assert_eq!(LastWords::read(&[&file], redact).unwrap().line, "wrong password SECRET");
+        assert_eq!(excerpt(&file, redact), "wrong password SECRET");
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub struct LogReport {
     findings: Vec<ReportedLine>,
     notes: Vec<ReportedLine>,
     /// The number of output bytes that were not searched, by node. Output is skipped if a node prints too
-    /// much, or truncates or deletes its output file.
+    /// much, or deletes its output file.
     unsearched_bytes: BTreeMap<NodeId, u64>,
 }
 
@@ -63,7 +63,7 @@ impl LogReport {
                 ..0x10_0000 => format!("{bytes} bytes"),
                 _ => format!("{} MiB", bytes.div_ceil(1 << 20)),
             };
-            let why = "it printed too much, or emptied its file, as `> /dev/stderr` does";
+            let why = "it printed too much, or its output file was deleted";
             (*node, format!("{amount} of the output of {node} were not searched: {why}"))
         })
     }

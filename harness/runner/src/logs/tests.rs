@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::Write as _;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use checker::draw::html::LogKind;
@@ -8,27 +8,25 @@ use nemesis::NodeId;
 use tempfile::TempDir;
 
 use super::*;
+use crate::capture::{Capture, Transcript};
 
 /// The output files of two fake nodes, with controlled timestamps. The history begins one second after
 /// `start`.
 struct Nodes {
     folder: TempDir,
-    files: Vec<Growth>,
+    output: [Arc<Transcript>; 2],
     start: Instant,
 }
 
 impl Nodes {
     fn new() -> Nodes {
         let folder = tempfile::tempdir().unwrap();
-        let files = [1, 2].map(|node| Growth::new(NodeId(node), folder.path().join(node.to_string())));
-        Nodes { files: files.into(), folder, start: Instant::now() }
+        let output = ["1", "2"].map(|node| Arc::new(Transcript::new(&folder.path().join(node))));
+        Nodes { output, folder, start: Instant::now() }
     }
 
     fn print(&mut self, millis: u64, node: usize, output: impl AsRef<[u8]>) {
-        let growth = &mut self.files[node - 1];
-        let mut file = File::options().append(true).create(true).open(&growth.path).unwrap();
-        file.write_all(output.as_ref()).unwrap();
-        growth.look(self.start + Duration::from_millis(millis), Duration::ZERO);
+        self.output[node - 1].append(self.start + Duration::from_millis(millis), output.as_ref());
     }
 
     /// Merges the output with these byte budgets, and returns `nodes.log` and the report. The run has a kill
@@ -36,8 +34,10 @@ impl Nodes {
     fn merge(&self, copied: u64, searched: u64) -> (String, LogReport) {
         let marks = vec![Mark { seconds: 2.0, node: None, text: "kill n1 begins".to_owned() }];
         let zero = self.start + Duration::from_secs(1);
+        let files =
+            [1, 2].map(|node| Growth::new(NodeId(node), Arc::clone(&self.output[usize::from(node - 1)])));
         let merge = Merge {
-            files: &self.files,
+            files: &files,
             zero,
             marks,
             stopped: 9.0,
@@ -45,7 +45,7 @@ impl Nodes {
             conceal: &str::to_owned,
         };
         let path = self.folder.path().join(FILE);
-        let report = merge.write_within(File::create(&path).unwrap(), copied, searched).unwrap();
+        let report = merge.write_within(File::create(&path).unwrap(), copied, searched);
         (fs::read_to_string(path).unwrap(), report)
     }
 }
@@ -118,12 +118,30 @@ fn excerpt_is_bounded_and_keeps_the_lines_near_the_contradiction() {
 #[test]
 fn output_that_a_node_removes_counts_as_not_searched() {
     let mut nodes = Nodes::new();
+    let capture = Capture::default();
+    nodes.output[0] = capture.open(&nodes.folder.path().join("1")).unwrap();
     nodes.print(2000, 1, "FATAL: diverged\n");
-    fs::write(&nodes.files[0].path, "").unwrap();
-    nodes.print(3000, 1, "fine\n");
-    nodes.print(3000, 2, "panic\n");
-    fs::remove_file(&nodes.files[1].path).unwrap();
+    capture.finish();
+    fs::remove_file(nodes.output[0].path()).unwrap();
     let lines = nodes.merge(1 << 20, 1 << 20).1.lines();
     assert!(lines[0].starts_with("16 bytes of the output of n1 were not searched"), "{lines:?}");
-    assert!(lines[1].starts_with("6 bytes of the output of n2"), "{lines:?}");
+}
+
+#[test]
+fn output_is_searched_even_if_the_merged_log_cannot_be_written() {
+    let mut nodes = Nodes::new();
+    nodes.print(2000, 1, "starting\n".repeat(5000) + "FATAL: diverged\n");
+    let files = [Growth::new(NodeId(1), Arc::clone(&nodes.output[0]))];
+    for free in [0, u64::MAX] {
+        let merge = Merge {
+            files: &files,
+            zero: nodes.start,
+            marks: Vec::new(),
+            stopped: 9.0,
+            patterns: &BTreeMap::new(),
+            conceal: &str::to_owned,
+        };
+        let report = merge.write_to(File::options().write(true).open("/dev/full").unwrap(), free);
+        assert_eq!(report.lines(), ["n1 logged at 2.000 s: FATAL: diverged"]);
+    }
 }

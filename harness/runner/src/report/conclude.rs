@@ -1,6 +1,7 @@
 //! Finishes a run: decides its verdict, and writes `results.json`, `nodes.log` and the HTML report.
 
 use std::collections::BTreeMap;
+use std::fs;
 
 use checker::draw::html::Commands;
 use checker::{Assessment, Leadership, Verdict, Writes};
@@ -16,12 +17,14 @@ use crate::execution::findings::Check;
 use crate::execution::outcome::Outcome;
 use crate::execution::play::Played;
 use crate::folder::{Folder, KeptData};
-use crate::logs::Growth;
+use crate::logs::{self, Growth};
 use crate::report::details::write_logs;
 use crate::report::judgment::{Facts, Judgment};
 use crate::report::{Figures, Observed, RealRun, faults, html, note_on_service, suspects};
 use crate::settings::Settings;
 use crate::settings::layout::{Layout, LeaderSource};
+
+const CERTIFICATES: &str = "certificate.json";
 
 /// Decides the verdict, writes the run's record and HTML report, and deletes node data that is not needed.
 /// `commands` are the shell commands to check and repeat the run, and are stored in the record.
@@ -37,7 +40,7 @@ pub(crate) fn conclude(
     let mut history = checked.history.untyped();
     redact_errors(&mut history, layout);
     let logs =
-        write_logs(folder, output, recorder.instant(Time::default()), &history, &ending.played, layout)?;
+        write_logs(folder, output, recorder.instant(Time::default()), &history, &ending.played, layout);
     let leadership = observed(&ending.leadership, layout);
     let tally = recorder.tally();
 
@@ -136,17 +139,45 @@ pub(crate) fn conclude(
     record.commands = commands;
 
     // Save the record last, because its presence marks the run as finished.
-    save_certificates(folder, &mut record.details.checks, checked.totals.is_none())?;
-    html::write(&record, &history, &shown, settings, folder)?;
-    record.save(&engine::Folder::open(folder.path())?)?;
+    let certificates = take_certificates(&mut record.details.checks, checked.totals.is_none());
+    html::write(&record, &history, &shown, settings, folder);
+    if let Some(certificates) = certificates {
+        folder.write_optional(CERTIFICATES, &certificates);
+    }
+    save_record(&mut record, folder)?;
     Ok(record)
+}
+
+/// Saves a run's record. If the disk is full, deletes optional files until the record fits. If it never does,
+/// only warns, because the caller can still print the verdict.
+fn save_record(record: &mut RealRun, folder: &Folder) -> Result<(), Error> {
+    let directory = engine::Folder::open(folder.path())?;
+    for optional in [CERTIFICATES, logs::FILE, engine::Folder::PAGE] {
+        if record.save(&directory).is_ok() {
+            return Ok(());
+        }
+        if fs::remove_file(folder.file(optional)).is_ok() {
+            record.details.notes.push(format!("{optional} was deleted, because the disk is full"));
+        }
+    }
+    if record.save(&directory).is_ok() {
+        return Ok(());
+    }
+    if record.details.data.is_some() && folder.drop_data().is_ok() {
+        record.details.data = None;
+        record.details.notes.push("the data of the nodes was deleted, because the disk is full".to_owned());
+    }
+    if let Err(error) = record.save(&directory) {
+        tracing::warn!("the results were not saved: {error}");
+    }
+    Ok(())
 }
 
 /// Redacts secrets in the error messages of operations, so that they don't appear in the report.
 fn redact_errors<Op, Ret>(history: &mut History<Op, Ret>, layout: &Layout) {
     for attempt in &mut history.attempts {
         if let history::Outcome::Fail(why) | history::Outcome::Info(why) = &mut attempt.outcome {
-            *why = layout.secrets.concealed(why);
+            *why = layout.secrets.concealed_log(why);
         }
     }
 }
@@ -184,7 +215,10 @@ fn observed(leadership: &[(Time, Option<NodeId>)], layout: &Layout) -> Leadershi
 /// files from power failures are kept as evidence.
 fn keep_data(folder: &Folder, is_kept: bool, has_findings: bool) -> Result<Option<KeptData>, Error> {
     if is_kept {
-        folder.fetch_data()?;
+        if let Err(error) = folder.fetch_data() {
+            tracing::warn!("the data of the nodes was not kept: {error}");
+            folder.drop_data()?;
+        }
     } else if has_findings {
         folder.drop_data_except_power_failures()?;
     } else {
@@ -235,9 +269,9 @@ fn note_on_durability(layout: &Layout, played: &Played) -> Option<String> {
     (could_lose_data && !layout.can_check_durability).then(|| NOTE.to_owned())
 }
 
-/// Moves the certificates (the linearizations of valid checks) from `checks` to `certificate.json`, because
-/// they are as long as the history. Discards them if they cover only some of the keys.
-fn save_certificates(folder: &Folder, checks: &mut [Check], are_complete: bool) -> Result<(), Error> {
+/// Removes the certificates (the linearizations of valid checks) from `checks`, because they are as long as
+/// the history, and returns them as JSON. Discards them if they cover only some of the keys.
+fn take_certificates(checks: &mut [Check], are_complete: bool) -> Option<Vec<u8>> {
     let mut certificates = BTreeMap::new();
     for check in checks {
         if let Verdict::Valid { linearization } = &mut check.verdict
@@ -247,10 +281,9 @@ fn save_certificates(folder: &Folder, checks: &mut [Check], are_complete: bool) 
         }
     }
     if certificates.is_empty() || !are_complete {
-        return Ok(());
+        return None;
     }
-    let json = serde_json::to_vec(&certificates).expect("names and numbers are JSON");
-    folder.write("certificate.json", json)
+    Some(serde_json::to_vec(&certificates).expect("names and numbers are JSON"))
 }
 
 #[cfg(test)]

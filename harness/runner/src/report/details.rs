@@ -1,6 +1,7 @@
 //! Combines the nodes' output with markers for faults, process starts and exits, for `nodes.log` and the HTML
 //! report.
 
+use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -12,8 +13,8 @@ use nemesis::{NodeId, Time};
 use serde::Deserialize as _;
 use serde_json::Value;
 
+use crate::capture::free_space;
 use crate::cluster::disks::Repair;
-use crate::error::Error;
 use crate::execution::play::Played;
 use crate::folder::Folder;
 use crate::logs::{self, Focus, Growth, LogReport, Mark, Merge};
@@ -31,7 +32,8 @@ pub fn page_details(
     details.with_logs(logs::excerpt(folder, diagnosis.and_then(Focus::of_contradiction), &[]), logs.lines())
 }
 
-/// Writes `nodes.log`, unless the run has started no node. `zero` is the time 0 of the history.
+/// Searches the nodes' output and writes `nodes.log`, as far as the disk has room for it. `zero` is the time
+/// 0 of the history.
 pub(super) fn write_logs<Op, Ret>(
     folder: &Folder,
     files: &[Growth],
@@ -39,9 +41,9 @@ pub(super) fn write_logs<Op, Ret>(
     history: &History<Op, Ret>,
     played: &Played,
     layout: &Layout,
-) -> Result<LogReport, Error> {
+) -> LogReport {
     if !files.iter().any(Growth::exists) {
-        return Ok(LogReport::default());
+        return LogReport::default();
     }
     let ends = history.attempts.iter().map(|op| op.completed.unwrap_or(op.invoked).time);
     let stopped = seconds(ends.chain(history.nemesis.iter().map(|op| op.time)).max().unwrap_or_default());
@@ -50,9 +52,12 @@ pub(super) fn write_logs<Op, Ret>(
     marks.extend(played.repairs.iter().map(|repair| mark_of_repair(repair, zero)));
     marks.push(Mark { seconds: stopped, node: None, text: LogLine::SHUTDOWN.to_owned() });
 
-    let conceal = |line: &str| layout.secrets.concealed_log(line);
+    let conceal = |line: &str| layout.concealed_log(line);
     let merge = Merge { files, zero, marks, stopped, patterns: &layout.output_patterns, conceal: &conceal };
-    merge.write_to(folder.create_file(logs::FILE)?).map_err(Error::file(&folder.file(logs::FILE)))
+    match folder.create_file(logs::FILE) {
+        Ok(file) => merge.write_to(file, free_space(folder.path()).unwrap_or(u64::MAX)),
+        Err(_) => merge.write_to(io::sink(), 0),
+    }
 }
 
 fn marks_of_faults(played: &Played) -> Vec<Mark> {

@@ -60,19 +60,19 @@ pub fn html_summary(record: &RealRun) -> RunSummary {
     }
 }
 
-/// Writes the report of a run that has just ended.
+/// Writes the report of a run that has just ended, if the disk has room for it.
 pub(super) fn write(
     record: &RealRun,
     history: &History<Untyped<'_>, ()>,
     assessment: &Assessment,
     settings: &Settings,
     folder: &Folder,
-) -> Result<(), Error> {
+) {
     let summary = html_summary(record);
     let title = title_of(&summary.program, settings);
     let diagnosis = record.details.full_diagnosis.as_ref();
     let html = render(record, &title, folder.path(), history, assessment, diagnosis, summary);
-    folder.write(engine::Folder::PAGE, html)
+    folder.write_optional(engine::Folder::PAGE, html.as_bytes());
 }
 
 /// Writes a report if this error is a crash during the first startup. Such a run has no history.
@@ -93,7 +93,8 @@ pub(crate) fn write_for_startup_crash(error: &Error, system: &str, settings: &Se
         &summary,
         Some(&details),
     );
-    Folder::open(directory)?.write(engine::Folder::PAGE, html)
+    Folder::open(directory)?.write_optional(engine::Folder::PAGE, html.as_bytes());
+    Ok(())
 }
 
 fn title_of(program: &Program, settings: &Settings) -> String {

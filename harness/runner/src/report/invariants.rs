@@ -156,9 +156,9 @@ impl Timeline<'_> {
         // Looking for truncated secrets is slow, so only do it in lines that were cut.
         let conceal = |line: &str| {
             if line.contains('…') {
-                layout.secrets.concealed_message(line)
+                layout.concealed_log(&layout.secrets.concealed_message(line))
             } else {
-                layout.secrets.concealed_log(line)
+                layout.concealed_log(line)
             }
         };
         let violations = results.iter().filter(|result| result.verdict == Ruling::Invalid).count();

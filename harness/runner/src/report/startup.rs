@@ -7,9 +7,7 @@ use nemesis::NodeId;
 
 use crate::cluster::failures::finding_of;
 use crate::error::Error;
-use crate::logs::quotes::output_since;
 use crate::settings::layout::Layout;
-use crate::settings::secrets::Secrets;
 
 impl Error {
     /// Converts this error to a finding if the system under test crashed during its first startup, or if a
@@ -20,9 +18,10 @@ impl Error {
     ///
     /// The secrets in `layout` are redacted from the finding.
     pub fn finding(&self, layout: &Layout) -> Option<Finding> {
-        if let Some((node, crash)) = self.startup_exit(&layout.secrets) {
-            let mut finding = finding_of(&crash, false, format!("{node} crashed during the first startup"));
+        if let Some((node, crash)) = self.startup_exit() {
+            let mut finding = finding_of(crash, false, format!("{node} crashed during the first startup"));
             finding.former_signatures.push("a node ended during the start".to_owned());
+            finding.evidence = layout.concealed_log(&finding.evidence);
             finding.nodes.push(node.to_string());
             let mut synopsis = finding.synopsis();
             synopsis.headline = format!("{node} crashed: {}", crash.description());
@@ -40,7 +39,7 @@ impl Error {
     /// True if a node exited during the first startup without a fatal signal or panic. The harness assumes
     /// that such a node rejected one of its settings.
     pub fn is_rejected_setting(&self) -> bool {
-        self.startup_exit(&Secrets::default()).is_some_and(|(_, exit)| !exit.is_signal_or_panic())
+        self.startup_exit().is_some_and(|(_, exit)| !exit.is_signal_or_panic())
     }
 
     /// Returns the directory of the run, if a node exited during the first startup.
@@ -54,18 +53,13 @@ impl Error {
     }
 
     pub(crate) fn is_crash_at_startup(&self) -> bool {
-        self.startup_exit(&Secrets::default()).is_some_and(|(_, exit)| exit.is_signal_or_panic())
+        self.startup_exit().is_some_and(|(_, exit)| exit.is_signal_or_panic())
     }
 
-    fn startup_exit(&self, secrets: &Secrets) -> Option<(NodeId, Crash)> {
+    fn startup_exit(&self) -> Option<(NodeId, &Crash)> {
         match self {
-            Error::OwnSystem(error) => error.startup_exit(secrets),
-            // Read both stderr and stdout, because the stack trace may be in either file.
-            Error::Start { node, status, stderr, .. } => {
-                let [stderr, stdout] = ["stderr", "stdout"]
-                    .map(|name| secrets.concealed(&output_since(&stderr.with_file_name(name), 0)));
-                Some((*node, Crash::identify(&[&stderr, &stdout], *status)))
-            }
+            Error::OwnSystem(error) => error.startup_exit(),
+            Error::Start { node, crash, .. } => Some((*node, crash.as_ref())),
             _ => None,
         }
     }
@@ -74,9 +68,9 @@ impl Error {
     pub(crate) fn moved(self, from: &Path, to: &Path) -> Error {
         match self {
             Error::OwnSystem(error) => Error::OwnSystem(Box::new(error.moved(from, to))),
-            Error::Start { node, status, stderr, output } => {
+            Error::Start { node, status, stderr, output, crash } => {
                 let stderr = stderr.strip_prefix(from).map_or_else(|_| stderr.clone(), |rest| to.join(rest));
-                Error::Start { node, status, stderr, output }
+                Error::Start { node, status, stderr, output, crash }
             }
             other => other,
         }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use system_file::{Files, OutputPatterns, Timeouts};
 use workload::application::Ops;
 
+use crate::capture::Capture;
 use crate::containers::Deployment;
 use crate::settings::secrets::Secrets;
 
@@ -59,6 +60,8 @@ pub struct Layout {
     pub(crate) ops: Arc<Ops>,
     /// The secret values that must not be recorded.
     pub(crate) secrets: Arc<Secrets>,
+    /// The output of the nodes and commands.
+    pub(crate) output: Capture,
     /// False if the system file defines write ops, but has no invariant that can detect the loss of an
     /// acknowledged write.
     pub(crate) can_check_durability: bool,
@@ -93,6 +96,7 @@ impl Layout {
         let nodes = ids::cluster(count);
         let mut timeouts = Timeouts::default();
         timeouts.start = Some(start_timeout);
+        let secrets = Arc::<Secrets>::default();
         Layout {
             roles: Roles::single(nodes.clone()),
             ports: nodes.iter().map(|node| (*node, ports)).collect(),
@@ -108,7 +112,8 @@ impl Layout {
             defaults: BTreeMap::new(),
             warnings: Vec::new(),
             ops: Arc::default(),
-            secrets: Arc::default(),
+            output: Capture::new(secrets.clone(), Duration::ZERO),
+            secrets,
             can_check_durability: true,
             has_deadlines: false,
             requirements: BTreeMap::new(),
@@ -117,6 +122,16 @@ impl Layout {
             supervised: Nodes::new(),
             running: Vec::new(),
             containers: None,
+        }
+    }
+
+    /// Redacts the output of a node for display. A container's output is redacted strictly, because the
+    /// secrets of a Compose project can be short.
+    pub(crate) fn concealed_log(&self, text: &str) -> String {
+        if self.containers.is_some() {
+            self.secrets.concealed_output(text)
+        } else {
+            self.secrets.concealed_log(text)
         }
     }
 

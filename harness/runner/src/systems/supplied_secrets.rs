@@ -57,9 +57,7 @@ pub(crate) fn learn(plan: &Plan, layout: &Layout) {
             classifier.scan_value(name, value);
         }
     }
-    for secret in classifier.distinctive(false) {
-        layout.secrets.learn_password(&secret);
-    }
+    layout.secrets.learn_classified(&classifier);
 }
 
 fn scan_files(mut pending: Vec<PathBuf>, system: &Path, classifier: &mut Classifier) {

@@ -29,6 +29,11 @@ impl Call {
         self.value.get(name)
     }
 
+    /// Returns all arguments, so that the caller can replace the secrets in them.
+    pub fn arguments_mut(&mut self) -> &mut Value {
+        &mut self.value
+    }
+
     /// If this call is a retry, returns the history index of the first attempt's invocation.
     pub fn retry_of(&self) -> Option<u64> {
         self.retry_of

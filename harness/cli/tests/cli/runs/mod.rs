@@ -34,6 +34,7 @@ mod etcd;
 mod file_system;
 mod findings;
 mod footprint;
+mod full_disk;
 mod leftovers;
 mod links;
 pub(crate) mod machine;

@@ -234,6 +234,30 @@ fn run_leaks_no_password_and_can_be_checked_and_replayed() {
 }
 
 #[test]
+fn killed_run_leaks_no_password() {
+    let system = "protocol = 'redis'\nnodes = 1\nstart = ['sh', 'node.sh']\ntimeouts.start = '600s'";
+    let node = r#"printf 'with %.6s' "$INHERITED_TOKEN"; echo "${INHERITED_TOKEN#??????}"
+        echo "$INHERITED_TOKEN" >"$HARNESS_DATA.log"
+        echo one >/dev/stderr; echo two >/dev/stderr; exec sleep 600"#;
+    let project = test_dir(&[("system.toml", system), ("node.sh", node)]);
+    let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
+    harness.args(format!("run {SYSTEM_FILE} {FLAGS}").split(' ')).current_dir(&project);
+    harness.env("INHERITED_TOKEN", "hush-inherited").stdout(Stdio::null()).stderr(Stdio::null());
+    let mut harness = harness.spawn().unwrap();
+    let read =
+        |name| fs::read_to_string(project.path().join("out/latest/nodes/n1").join(name)).unwrap_or_default();
+    let has_printed = becomes_true(|| read("stderr").contains("two") && !read("stdout").is_empty());
+    harness.kill().unwrap();
+    harness.wait().unwrap();
+
+    assert!(has_printed);
+    assert_eq!(read("stdout"), "with [redacted]\n");
+    assert_eq!(read("stderr"), "one\ntwo\n");
+    let own_log = project.path().join("out/latest/nodes/n1/data.log");
+    assert!(becomes_true(|| fs::metadata(&own_log).unwrap().mode() & 0o777 == 0o600));
+}
+
+#[test]
 #[ignore = "night: real runs"]
 fn search_reduce_and_recheck_leak_no_password() {
     assert_no_command_leaks(&project(), SYSTEM_FILE, SETTINGS, &VARIABLES);

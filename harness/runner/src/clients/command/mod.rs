@@ -12,9 +12,7 @@
 //! Outcomes are recorded in the history and checked as usual. Malformed output is a bug in the program, not
 //! in the database, so it aborts the run with an error. So does an exit before any process has responded.
 
-use std::fs::File;
 use std::os::fd::OwnedFd;
-use std::path::Path;
 use std::process::{ChildStdin, ChildStdout};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -37,6 +35,7 @@ use workload::registry::{Entry, Via};
 use workload::store::InvalidResponse;
 use workload::{Name, PATIENCE, application};
 
+use crate::capture::Transcript;
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::protocol::{self, ClientError, PendingOp, Protocol};
 use crate::cluster::probe::Listening;
@@ -216,7 +215,10 @@ impl Client {
         let secrets = &self.program.secrets;
         let (key, asked) = pending.asked();
         let sent = line(key, &asked);
-        limit_output(&self.launch.stderr);
+        let stderr = self.program.programs.output.transcript(&self.launch.stderr);
+        if stderr.end() > MAX_STDERR_BYTES {
+            stderr.clear();
+        }
         let mut running = match self.running.take() {
             Some(running) => running,
             None => self.start().await?,
@@ -256,7 +258,7 @@ impl Client {
                     MAX_RESPONSE_BYTES >> 20
                 )));
             }
-            Some(_) => running.describe_exit(&self.launch, Arc::clone(secrets)).await,
+            Some(_) => running.describe_exit(stderr, Arc::clone(secrets)).await,
             // Record a timeout as an unknown outcome. Don't abort the run even if the program has never
             // responded, because the machine may just be busy.
             None => {
@@ -277,7 +279,7 @@ impl Client {
 
     async fn start(&self) -> Result<Running, ClientError> {
         let (programs, launch) = (self.program.programs.clone(), self.launch.clone());
-        let start = move || programs.supervisor()?.converse(launch);
+        let start = move || programs.converse(launch);
         let started = tokio::task::spawn_blocking(start).await.expect("starting a program does not panic");
         let (process, input, output) = started.map_err(|error| ClientError::Program(error.to_string()))?;
         let (input, output) =
@@ -421,14 +423,13 @@ impl Running {
 
     /// Describes the exit of a program that closed its stdout. Quotes a fatal error from its stderr, or else
     /// the last line.
-    async fn describe_exit(mut self, launch: &Launch, secrets: Arc<Secrets>) -> String {
+    async fn describe_exit(mut self, stderr: Arc<Transcript>, secrets: Arc<Secrets>) -> String {
         let mut process = self.process.take().expect("it is taken at the end");
         // Stop the process to get its exit status. It closed its stdout, so it has probably exited already.
         let stop = move || process.stop(PATIENCE);
         let ending = tokio::task::spawn_blocking(stop).await.expect("stopping a program does not panic");
         let how = ending.map_or_else(|error| error.to_string(), |ending| describe(ending.status));
-        let stderr = launch.stderr.clone();
-        let read = move || LastWords::read(&[&stderr], |text| secrets.concealed(text));
+        let read = move || LastWords::read(&[&stderr], |text| secrets.concealed_log(text));
         let said = tokio::task::spawn_blocking(read).await;
         match said.expect("reading a file does not panic") {
             Some(words) => format!("it exited ({how}); {words}"),
@@ -444,14 +445,6 @@ impl Drop for Running {
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn_blocking(move || drop(process));
         }
-    }
-}
-
-/// Truncates the log if it is too large. Programs write in append mode, so they continue at the new end.
-fn limit_output(path: &Path) {
-    if std::fs::metadata(path).is_ok_and(|file| file.len() > MAX_STDERR_BYTES) {
-        // Ignore errors, since truncation only saves disk space.
-        drop(File::options().write(true).open(path).and_then(|file| file.set_len(0)));
     }
 }
 

@@ -231,13 +231,3 @@ async fn paused_program_resumes_for_its_next_op() {
     client.running.as_mut().unwrap().answered = false;
     assert_eq!(ask(&mut client, Op::Write(2)).await, Ok(Outcome::Ok(Ret::Written)));
 }
-
-#[test]
-fn output_of_clients_is_limited() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    for (length, kept) in [(MAX_STDERR_BYTES, MAX_STDERR_BYTES), (MAX_STDERR_BYTES + 1, 0)] {
-        file.as_file().set_len(length).unwrap();
-        limit_output(file.path());
-        assert_eq!(file.as_file().metadata().unwrap().len(), kept);
-    }
-}

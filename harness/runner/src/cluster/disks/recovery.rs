@@ -198,7 +198,7 @@ impl Cluster {
     }
 
     fn end_of_output(&self, node: NodeId) -> Vec<String> {
-        let output = self.excerpt(self.members[&node].log());
+        let output = self.excerpt(self.members[&node].log().path());
         let earlier = output.lines().count().saturating_sub(LAST_LINES);
         output.lines().skip(earlier).map(|line| format!("output of {node}: {line}")).collect()
     }

@@ -180,7 +180,14 @@ impl OpLog {
     }
 
     /// Appends a completed op, with its error message if it didn't succeed.
+    #[cfg(test)]
     pub(crate) fn push(&mut self, op: LoggedOp, error: Option<&str>) {
+        self.push_redacted(op, error, error.unwrap_or_default());
+    }
+
+    /// Adds a completed op. `error` is kept for display. The op is classified by `original_error`, because a
+    /// password such as `replica` may have been redacted from `error`.
+    pub(crate) fn push_redacted(&mut self, op: LoggedOp, error: Option<&str>, original_error: &str) {
         let response = error.unwrap_or("rejected");
         if op.answer != Answer::Success {
             let name = &mut self.names[op.name];
@@ -192,7 +199,7 @@ impl OpLog {
         let is_served = self.refusals.is_served(&op);
         let LoggedOp { node, name, is_write, is_read, .. } = op;
         let outcomes = self.outcomes.entry(NodeOp { node, name, is_write, is_read }).or_default();
-        outcomes.observe(&op, is_served, response);
+        outcomes.observe(&op, is_served, response, original_error);
         let [strict, lenient] = &mut self.services;
         strict.observe(&op, !op.is_error());
         lenient.observe(&op, is_served);

@@ -76,7 +76,7 @@ pub(super) struct Outcomes {
 
 impl Outcomes {
     /// Counts an op. `is_served` is true if it succeeded, or was rejected because of the data.
-    pub(super) fn observe(&mut self, op: &LoggedOp, is_served: bool, response: &str) {
+    pub(super) fn observe(&mut self, op: &LoggedOp, is_served: bool, response: &str, original_error: &str) {
         if op.answer == Answer::Success {
             self.successes += 1;
             self.is_replica = false;
@@ -88,7 +88,7 @@ impl Outcomes {
         // A replica has other errors too during a fault, and may reject a `cas` or abort a query at any time.
         let is_calm = op.phase == Phase::Calm;
         if op.answer != Answer::Refusal && !op.is_conflict {
-            self.is_replica = names_replica(response) || (self.is_replica && !is_calm);
+            self.is_replica = names_replica(original_error) || (self.is_replica && !is_calm);
         }
         if is_calm {
             self.attempts += 1;

@@ -239,8 +239,10 @@ impl Evaluation {
     async fn evaluate(&self, watched: &Watched, recorder: &Recorder) -> Results {
         let name = &watched.invariant.name;
         let unredacted = |launch, merged: Option<MergedLines>| {
-            block_in_place(|| Unredacted::new(launch, &self.history, &watched.secrets, merged.as_ref()))
-                .map_err(|error| format!("the history could not be prepared for its program: {error}"))
+            block_in_place(|| {
+                Unredacted::new(launch, &self.history, &watched.secrets, &watched.output, merged.as_ref())
+            })
+            .map_err(|error| format!("the history could not be prepared for its program: {error}"))
         };
         let finding = match &watched.invariant.subject {
             Subject::Durability { .. } => return durability::check(watched, &self.history, self.limit).await,

@@ -8,11 +8,12 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 use nemesis_net::process::describe;
-use nemesis_net::{Launch, Process, Supervisor};
+use nemesis_net::{Launch, Process};
 use tokio_util::sync::CancellationToken;
 use workload::application::{Steps, UserModel};
 
-use crate::cluster::status_commands::last_line;
+use crate::cluster::programs::Programs;
+use crate::logs::quotes::last_line;
 
 /// The timeout for the model program's startup, and for each of its responses.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,6 +33,7 @@ pub struct ModelError(String);
 pub fn model_of(command: &str, errors: &Path, limit: Duration) -> Result<UserModel, ModelError> {
     let arguments = vec!["-c".into(), command.into()];
     start(
+        &Programs::default(),
         &Launch { program: "sh".into(), arguments, stderr: errors.to_owned(), ..Launch::default() },
         limit,
         CancellationToken::new(),
@@ -40,11 +42,12 @@ pub fn model_of(command: &str, errors: &Path, limit: Duration) -> Result<UserMod
 
 /// Starts a model's program, which runs until the returned `UserModel` is dropped.
 pub(super) fn start(
+    programs: &Programs,
     launch: &Launch,
     limit: Duration,
     cancel: CancellationToken,
 ) -> Result<UserModel, ModelError> {
-    let started = Supervisor::start().and_then(|supervisor| supervisor.converse(launch.clone()));
+    let started = programs.converse(launch.clone());
     let (process, input, output) = started.map_err(|error| ModelError(error.to_string()))?;
 
     // Pipe I/O has no timeout, so do it on another thread and wait on a channel.
@@ -54,6 +57,7 @@ pub(super) fn start(
     UserModel::new(Box::new(Program {
         process,
         launch: launch.clone(),
+        programs: programs.clone(),
         requests,
         answers,
         limit,
@@ -87,6 +91,7 @@ fn converse(
 struct Program {
     process: Process,
     launch: Launch,
+    programs: Programs,
     requests: SyncSender<String>,
     answers: Receiver<String>,
     /// The time limit for all steps together.
@@ -99,7 +104,8 @@ impl Program {
     fn how_it_ended(&mut self) -> String {
         let ending = self.process.stop(TIMEOUT);
         let how = ending.map_or_else(|error| error.to_string(), |ending| describe(ending.status));
-        let last = last_line(&self.launch.stderr).map_or_else(String::new, |line| format!(": {line}"));
+        let stderr = self.programs.output.transcript(&self.launch.stderr);
+        let last = last_line(&stderr).map_or_else(String::new, |line| format!(": {line}"));
         format!("it ended ({how}){last}")
     }
 }

@@ -18,8 +18,6 @@ use workload::application::{Call, Finding, Ruling, merge_retries, text_of};
 
 use super::model;
 use super::unredacted::Unredacted;
-use crate::cluster::programs::Programs;
-use crate::cluster::status_commands::last_line;
 use crate::execution::resources::check_budget;
 
 /// The JSON object that an invariant's program prints as its last line.
@@ -41,11 +39,11 @@ pub(super) async fn run_program(
     lines: u64,
 ) -> Result<Finding, String> {
     let launch = &program.launch;
-    let Ok(status) = timeout(limit, Programs::default().run(launch)).await else {
+    let Ok(status) = timeout(limit, program.programs.run(launch)).await else {
         return Err(format!("its program did not end within {limit:?}; `timeouts.setup` gives it more time"));
     };
     let status = status.map_err(|error| format!("its program did not start: {error}"))?;
-    let line = last_line(&launch.stdout).unwrap_or_default();
+    let line = program.last_line(&launch.stdout).unwrap_or_default();
     let answer = match serde_json::from_str::<Answer>(&line) {
         Ok(answer) if status.success() || answer.verdict != Ruling::Valid => answer,
         Err(error) if status.success() => {
@@ -57,7 +55,7 @@ pub(super) async fn run_program(
             ));
         }
         _ => {
-            let last = last_line(&launch.stderr).map(|line| program.redact(&line));
+            let last = program.last_line(&launch.stderr).map(|line| program.redact(&line));
             let last = last.map_or_else(String::new, |line| format!(": {line:.200}"));
             return Err(format!("its program failed ({}){last}", describe(status)));
         }
@@ -96,7 +94,7 @@ pub(super) fn check_model(
     }
 
     let budget = check_budget(history.attempts.len() as u64);
-    let model = model::start(&program.launch, budget.time, cancel)
+    let model = model::start(&program.programs, &program.launch, budget.time, cancel)
         .map_err(|error| program.redact(&error.to_string()))?;
     let assessment = model.assess(&history, &budget);
     if let Some(caveat) = assessment.caveat {
@@ -134,6 +132,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::capture::Capture;
     use crate::settings::secrets::Secrets;
     use crate::testing::DEADLINE;
 
@@ -155,7 +154,8 @@ mod tests {
             stderr: directory.join("stderr"),
             ..Launch::default()
         };
-        Unredacted::new(&launch, &history, secrets, None).unwrap()
+        let output = Capture::new(secrets.clone(), Duration::ZERO);
+        Unredacted::new(&launch, &history, secrets, &output, None).unwrap()
     }
 
     #[tokio::test(flavor = "multi_thread")]

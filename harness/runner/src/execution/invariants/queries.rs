@@ -20,6 +20,7 @@ use tokio::time::sleep;
 use workload::application::{Argument, Finding, Ruling};
 
 use super::trend::Trend;
+use crate::capture::Capture;
 use crate::cluster::interface::invariant::{Invariant, MAX_ROWS, QueryError, Row, Source, Subject};
 use crate::error::Error;
 use crate::execution::recorder::Recorder;
@@ -75,6 +76,7 @@ pub(crate) enum FinalState {
 pub(super) struct Watched {
     pub(super) invariant: Invariant,
     pub(super) secrets: Arc<Secrets>,
+    pub(super) output: Capture,
     names: Names,
     record: Mutex<QueryRecord>,
     /// The names of the op arguments that have a unique value, and so identify an op.
@@ -94,6 +96,7 @@ impl Watched {
         Watched {
             invariant,
             secrets: Arc::clone(&layout.secrets),
+            output: layout.output.clone(),
             names: layout.node_names(),
             record: Mutex::default(),
             unique: unique.map(|(name, _)| name.clone()).collect(),

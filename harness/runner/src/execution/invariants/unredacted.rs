@@ -1,12 +1,11 @@
 //! Lets an invariant's program see secrets, without leaving them in the run directory.
 //!
-//! The recorded history has placeholders, so the program reads a temporary copy with the secrets put back. It
-//! may print them, so its output also goes to temporary files, and is redacted afterwards. Only the owner can
-//! read these files. A helper process deletes them, even if the harness is killed. A run with retries also
-//! needs a copy, in which they are merged.
+//! The recorded history has placeholders, so the program reads a temporary copy with the secrets put back.
+//! Only the owner can read that copy. A helper process deletes it, even if the harness is killed. A run with
+//! retries also needs a copy, in which they are merged.
 
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -17,20 +16,20 @@ use nemesis_net::Launch;
 use serde_json::Value;
 
 use super::retries::MergedLines;
+use crate::capture::Capture;
+use crate::cluster::programs::Programs;
 use crate::folder::create_private;
+use crate::logs::quotes::last_line;
 use crate::settings::secrets::{PREFIX, Secrets};
 
-/// An invariant's program, set up to use temporary unredacted files. Dropping it saves a redacted copy of the
-/// output, and deletes those files.
+/// An invariant's program, set up to read an unredacted copy of the history. Dropping it deletes the copy.
 pub(super) struct Unredacted {
     pub(super) launch: Launch,
     /// The path of the history in which secrets have their real values.
     pub(super) history: PathBuf,
     secrets: Arc<Secrets>,
-    /// The files for the redacted output.
-    outputs: Vec<PathBuf>,
-    /// The helper process that deletes the temporary files when its stdin closes. `None` if there are no
-    /// temporary files.
+    pub(super) programs: Programs,
+    /// The helper process that deletes the copy when its stdin closes. `None` if there is no copy.
     cleaner: Option<Child>,
 }
 
@@ -41,27 +40,32 @@ impl Unredacted {
         launch: &Launch,
         history: &Path,
         secrets: &Arc<Secrets>,
+        output: &Capture,
         merged: Option<&MergedLines>,
     ) -> io::Result<Unredacted> {
+        // Bring the output files up to date, because the program may read the nodes' logs.
+        output.flush();
+        for path in [&launch.stdout, &launch.stderr] {
+            // Keep only the latest attempt's output, so that an earlier verdict isn't mistaken for a new one.
+            let transcript = output.transcript(path);
+            transcript.clear();
+            transcript.set_strict();
+        }
         let mut program = Unredacted {
             launch: launch.clone(),
             history: history.to_owned(),
             secrets: Arc::clone(secrets),
-            outputs: Vec::new(),
+            programs: Programs::new(output.clone()),
             cleaner: None,
         };
         if secrets.is_empty() && merged.is_none() {
             return Ok(program);
         }
 
-        // Start the process that deletes the temporary files before creating them, so that a crash can't
-        // leave them behind.
-        let files = [history, &launch.stdout, &launch.stderr].map(temporary_path);
-        program.cleaner = Some(start_cleaner(&files)?);
-        let [copy, stdout, stderr] = files;
+        // Start the process that deletes the copy before creating it, so that a crash can't leave it behind.
+        let copy = temporary_path(history);
+        program.cleaner = Some(start_cleaner(&copy)?);
         write_revealed(history, create_private(&copy)?, secrets, merged)?;
-        create_private(&stdout)?;
-        create_private(&stderr)?;
 
         // Point the program at the copy. The history's path may occur inside any argument or environment
         // variable.
@@ -70,9 +74,6 @@ impl Unredacted {
             replace_path(word, history, &copy);
         }
         program.history = copy;
-        program.launch.stdout = stdout;
-        program.launch.stderr = stderr;
-        program.outputs = vec![launch.stdout.clone(), launch.stderr.clone()];
         Ok(program)
     }
 
@@ -81,22 +82,16 @@ impl Unredacted {
         self.secrets.concealed_output(text)
     }
 
-    fn save(&self, output: &Path) -> io::Result<()> {
-        let printed = fs::read(temporary_path(output))?;
-        let redacted = self.redact(&String::from_utf8_lossy(&printed));
-        File::options().append(true).create(true).open(output)?.write_all(redacted.as_bytes())
+    /// Returns the last line that the program has printed to this file, without redacting it.
+    pub(super) fn last_line(&self, file: &Path) -> Option<String> {
+        last_line(&self.programs.output.transcript(file))
     }
 }
 
 impl Drop for Unredacted {
     fn drop(&mut self) {
-        for output in &self.outputs {
-            if let Err(error) = self.save(output) {
-                tracing::warn!("{}: {error}", output.display());
-            }
-        }
         if let Some(cleaner) = &mut self.cleaner {
-            // `wait` closes the cleaner's stdin, which makes it delete the files and exit.
+            // `wait` closes the cleaner's stdin, which makes it delete the copy and exit.
             drop(cleaner.wait());
         }
     }
@@ -110,9 +105,9 @@ fn temporary_path(path: &Path) -> PathBuf {
     path.with_file_name(name)
 }
 
-fn start_cleaner(files: &[PathBuf]) -> io::Result<Child> {
+fn start_cleaner(file: &Path) -> io::Result<Child> {
     let mut command = Command::new("/bin/sh");
-    command.args(["-c", r#"read -r line; command -p rm -f -- "$@""#, "cleaner"]).args(files);
+    command.args(["-c", r#"read -r line; command -p rm -f -- "$@""#, "cleaner"]).arg(file);
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
     // Give the cleaner its own process group, so that Ctrl-C doesn't kill it.
     command.process_group(0).spawn()

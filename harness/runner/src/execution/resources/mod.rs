@@ -6,6 +6,7 @@
 
 mod memory;
 mod open_files;
+pub(crate) mod reserve;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,8 @@ use std::time::Duration;
 use checker::Budget;
 use memory::Memory;
 use nemesis_net::process::is_in_virtual_time;
-use nix::sys::statvfs::statvfs;
+
+use crate::capture::free_space;
 
 const MIB: u64 = 1 << 20;
 /// The interval between checks of the free resources.
@@ -51,12 +53,13 @@ pub(crate) enum Shortage {
 pub(crate) async fn shortage(history: PathBuf) -> Shortage {
     let Some(start) = memory() else { return std::future::pending().await };
     loop {
+        reserve::extend(&history);
         tokio::time::sleep(INTERVAL).await;
         if let Some(explanation) = open_files::shortage() {
             return Shortage::Descriptors(explanation);
         }
         let of_memory = memory().and_then(|now| memory_shortage(start.used, now));
-        let of_disk = || disk_shortage(fs::metadata(&history).ok()?.len(), free_disk_space(&history)?);
+        let of_disk = || disk_shortage(fs::metadata(&history).ok()?.len(), free_space(&history)?);
         if let Some(explanation) = of_memory.or_else(of_disk) {
             return Shortage::Space(explanation);
         }
@@ -86,12 +89,6 @@ fn disk_shortage(history_size: u64, free: u64) -> Option<String> {
             history_size / MIB
         )
     })
-}
-
-fn free_disk_space(path: &Path) -> Option<u64> {
-    // Treat the free space as unknown if the file system reports a size of zero.
-    let disk = statvfs(path).ok().filter(|disk| disk.blocks() > 0)?;
-    Some(disk.blocks_available().saturating_mul(disk.fragment_size()))
 }
 
 /// Returns the size of `history.jsonl` beyond which old ops should be evicted from memory, if its workload

@@ -12,6 +12,7 @@ use system_file::{Files, OutputPatterns, ParseContext};
 use workload::application::{self, Ruling};
 
 use super::*;
+use crate::capture::Transcript;
 use crate::cluster::disks::{PowerLoss, Repair};
 use crate::cluster::failures::NodeFailure;
 use crate::execution::doubt::Reason;
@@ -20,7 +21,6 @@ use crate::execution::invariants::{FinalState, QueryRecord};
 use crate::execution::outcome::Ending;
 use crate::execution::recorder::{Counts, Recorder, Tally};
 use crate::execution::required_faults::Injection;
-use crate::logs::Follower;
 use crate::released::results::Results;
 use crate::report::judgment::never_acknowledged;
 use crate::settings::overrides::Overrides;
@@ -86,10 +86,9 @@ fn results_after(change: impl FnOnce(&mut Scenario)) -> Results {
 
     let out = tempfile::tempdir().unwrap();
     let folder = Folder::named(out.path(), "group", "run").unwrap();
-    let stdout = folder.node(NodeId(1)).unwrap().join("stdout");
-    let follower = Follower::start(vec![Growth::new(NodeId(1), stdout.clone())]).unwrap();
-    std::fs::write(stdout, printed).unwrap();
-    let output = follower.finish();
+    let stdout = Arc::new(Transcript::new(&folder.node(NodeId(1)).unwrap().join("stdout")));
+    stdout.append(Instant::now(), printed.as_bytes());
+    let output = [Growth::new(NodeId(1), stdout)];
     let recorder = Arc::new(Recorder::new(folder.create_file("history.jsonl").unwrap()));
     let mut layout = plan.layout(&*plan.check().unwrap()).unwrap();
     layout.can_check_durability = can_check_durability;

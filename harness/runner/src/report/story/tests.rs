@@ -1,13 +1,13 @@
 //! Tests the explanations of invariant violations on synthetic runs. All times are in milliseconds.
 
-use std::fs::File;
-use std::io::Write as _;
+use std::sync::Arc;
 use std::time::Instant;
 
 use serde_json::json;
 use workload::application::{Anomaly, Argument, Call, Ruling};
 
 use super::*;
+use crate::capture::Transcript;
 use crate::logs::Growth;
 
 const API: u16 = 1;
@@ -80,14 +80,14 @@ impl Run {
     }
 
     fn explain(&self, violation: &application::Finding) -> Option<Explanation> {
-        let directory = tempfile::tempdir().unwrap();
-        let path = |node: u16| directory.path().join(node.to_string());
         let zero = Instant::now();
-        let mut files = [API, WORKER, DB].map(|node| Growth::new(NodeId(node), path(node)));
-        for (at, node, text) in self.output.iter().sorted() {
-            writeln!(File::options().append(true).create(true).open(path(*node)).unwrap(), "{text}").unwrap();
-            files[usize::from(node - 1)].look(zero + Duration::from_millis(*at), Duration::ZERO);
-        }
+        let files = [API, WORKER, DB].map(|node| {
+            let output = Arc::new(Transcript::new("stdout".as_ref()));
+            for (at, _, text) in self.output.iter().filter(|(_, other, _)| *other == node).sorted() {
+                output.append(zero + Duration::from_millis(*at), format!("{text}\n").as_bytes());
+            }
+            Growth::new(NodeId(node), output)
+        });
         let text = self.lines.iter().sorted_by_key(|line| line["time"].as_u64()).join("\n") + "\n";
         let history = history::Reader::<_, Call>::new(text.as_bytes()).read_all().unwrap();
         let mut specs: Ops =

@@ -23,6 +23,9 @@ pub(super) struct Matcher {
     words: BTreeMap<char, BTreeSet<String>>,
     /// All secrets in sorted order, for looking them up by prefix.
     sorted: BTreeSet<String>,
+    /// The first [`PREFIX_LENGTH`] bytes of each longer secret, and the secrets that start with them.
+    beginnings: Patterns,
+    by_beginning: HashMap<Vec<u8>, Vec<Vec<u8>>>,
 }
 
 /// A set of byte strings to search for, each at least [`MIN_LENGTH`] bytes long.
@@ -79,6 +82,11 @@ impl Matcher {
         self.long.by_ending.is_empty() && self.words.is_empty()
     }
 
+    /// Returns the number of secrets, including their decoded forms.
+    pub(super) fn count(&self) -> usize {
+        self.sorted.len()
+    }
+
     /// Adds a short secret, which only matches as a whole word. Ignores secrets of `MIN_LENGTH` bytes or
     /// more.
     pub(super) fn add_word(&mut self, secret: &str) {
@@ -99,6 +107,10 @@ impl Matcher {
                 && self.long.add(decoded.bytes)
             {
                 self.sorted.insert(text.to_owned());
+                if let Some((beginning, [_, ..])) = decoded.bytes.split_at_checked(PREFIX_LENGTH) {
+                    self.beginnings.add(beginning);
+                    self.by_beginning.entry(beginning.to_vec()).or_default().push(decoded.bytes.to_vec());
+                }
                 for spelling in base64_spellings(decoded.bytes) {
                     self.in_base64.add(&spelling);
                 }
@@ -138,6 +150,9 @@ impl Matcher {
     /// Returns the positions of the short secrets that are whole words.
     fn find_words(&self, bytes: &[u8]) -> Vec<Range<usize>> {
         let mut found = Vec::new();
+        if self.words.is_empty() {
+            return found;
+        }
         let mut offset = 0;
         // Search each valid UTF-8 chunk separately, because decoding an escape such as `%ff` can leave
         // invalid bytes.
@@ -214,15 +229,12 @@ impl Matcher {
 
     /// Returns the positions of secrets whose end was cut off.
     pub(super) fn find_truncated(&self, text: &str) -> Vec<Range<usize>> {
-        let mut by_beginning: HashMap<&[u8], Vec<&[u8]>> = HashMap::new();
-        for secret in self.long.by_ending.values().flatten().filter(|secret| secret.len() > PREFIX_LENGTH) {
-            by_beginning.entry(&secret[..PREFIX_LENGTH]).or_default().push(secret);
-        }
         let mut found = Vec::new();
-        for (start, beginning) in text.as_bytes().windows(PREFIX_LENGTH).enumerate() {
+        for Range { start, end } in self.beginnings.find(text.as_bytes()) {
             let rest = &text.as_bytes()[start..];
-            let common_length = |secret: &&[u8]| secret.iter().zip(rest).take_while(|(a, b)| a == b).count();
-            if let Some(length) = by_beginning.get(beginning).into_iter().flatten().map(common_length).max() {
+            let common_length =
+                |secret: &Vec<u8>| secret.iter().zip(rest).take_while(|(a, b)| a == b).count();
+            if let Some(length) = self.by_beginning[&rest[..end - start]].iter().map(common_length).max() {
                 found.push(start..text.floor_char_boundary(start + length));
             }
         }

@@ -6,11 +6,12 @@
 //!
 //! A placeholder is a hash with a random key, so it does not help to guess a weak password.
 //!
-//! Passwords that are detected in the configuration are only guesses, so they are not replaced in the values
-//! of ops. In messages and logs they become `[redacted]`, which is the same in every replay.
+//! In messages and logs, a [password from the configuration](passwords) becomes `[redacted]`, which is the
+//! same in every replay. In the values of ops it gets a placeholder too.
 
 mod encodings;
 mod matcher;
+mod passwords;
 #[cfg(test)]
 mod tests;
 
@@ -27,6 +28,9 @@ use workload::application::text_of;
 
 pub(crate) use self::encodings::percent_encoded;
 use self::matcher::Matcher;
+use self::passwords::Passwords;
+use crate::capture::{Redactor, Replacement};
+use crate::classifier::Classifier;
 use crate::classifier::tokens::{TOKEN_LENGTH, find_tokens, is_ordinary_data};
 
 /// The beginning of every placeholder.
@@ -51,10 +55,7 @@ struct Known {
     /// Short secret values from ops. They can be as common as `1`, so only `concealed_output` searches for
     /// them.
     short: Matcher,
-    passwords: Matcher,
-    /// Passwords that are short words or numbers, such as `main` or `2024`. They are only redacted in text
-    /// for display, not in text that the harness still parses.
-    weak_passwords: Matcher,
+    passwords: Passwords,
     /// The hashes of long strings that already appear unredacted in the history.
     public: HashSet<u64>,
 }
@@ -90,19 +91,24 @@ impl Secrets {
         with_long_lines(secret).for_each(|part| self.learn(part));
     }
 
-    /// Registers a password from the configuration, to be redacted in logs and messages.
+    /// Registers a password from the configuration.
     pub(crate) fn learn_password(&self, password: &str) {
-        let is_plain = password.chars().all(char::is_alphabetic) || password.chars().all(char::is_numeric);
-        let known = &mut *self.lock();
-        with_long_lines(password).for_each(|part| known.passwords.add(part));
-        let words = if is_plain { &mut known.weak_passwords } else { &mut known.passwords };
-        words.add_word(password);
+        self.lock().passwords.add(password);
     }
 
-    /// True if there are any secrets or passwords to redact in logs.
-    pub(crate) fn affects_logs(&self) -> bool {
-        let known = self.lock();
-        !(known.matcher.is_empty() && known.passwords.is_empty() && known.weak_passwords.is_empty())
+    /// Registers everything that a classifier has found in the configuration.
+    pub(crate) fn learn_classified(&self, classifier: &Classifier) {
+        let certain = classifier.distinctive(false);
+        for password in &certain {
+            self.learn_password(password);
+        }
+        let passwords = &mut self.lock().passwords;
+        for password in classifier.indistinctive() {
+            passwords.add_trivial(&password);
+        }
+        for suspect in classifier.distinctive(true).iter().filter(|value| !certain.contains(value)) {
+            passwords.add_suspect(suspect);
+        }
     }
 
     /// Decodes HTTP Basic credentials (`user:password` in Base64), and registers the password as a secret.
@@ -171,6 +177,34 @@ impl Secrets {
             *text = replace(text, found, &|secret| self.placeholder(secret.into()));
             self.publish(text);
         });
+        self.conceal_passwords(value);
+    }
+
+    /// Replaces the passwords from the configuration with placeholders, in the arguments or result of an op.
+    pub(crate) fn conceal_passwords(&self, value: &mut Value) {
+        if self.lock().passwords.count() > 0 {
+            self.conceal_passwords_in("", value);
+        }
+    }
+
+    fn conceal_passwords_in(&self, field: &str, value: &mut Value) {
+        let concealed = |field: Option<&str>, text: &str| {
+            let found = self.lock().passwords.find_in_operation(field, text);
+            replace(text, found, &|password| self.placeholder(password.into()))
+        };
+        match value {
+            Value::Array(elements) => {
+                elements.iter_mut().for_each(|element| self.conceal_passwords_in(field, element));
+            }
+            Value::Object(fields) => {
+                for (name, mut inner) in mem::take(fields) {
+                    self.conceal_passwords_in(&name, &mut inner);
+                    fields.insert(concealed(None, &name), inner);
+                }
+            }
+            Value::String(text) => *text = concealed(Some(field), text),
+            _ => {}
+        }
     }
 
     fn conceal_named(&self, value: &mut Value) {
@@ -197,7 +231,7 @@ impl Secrets {
     }
 
     /// Redacts text that is only displayed and never parsed. Unlike `concealed`, this also replaces weak
-    /// passwords such as `2024`.
+    /// passwords such as `2024`, and values that are only possibly secret.
     pub(crate) fn concealed_log(&self, text: &str) -> String {
         self.without_weak_passwords(&self.concealed(text))
     }
@@ -206,11 +240,11 @@ impl Secrets {
     /// placeholder, so that the name is the same in every run.
     pub(crate) fn concealed_name(&self, name: &str) -> String {
         let known = self.lock();
-        let mut found = known.weak_passwords.find(name);
+        let mut found = known.passwords.weak.find(name);
         // Request names replace the variable part of a value with `?`, so `correct-horse-9z` becomes
         // `correct-horse-?`. In that case, also search for the remaining words of secrets.
         let may_be_partial = ["…", "-?", "_?", ".?", "?-", "?_", "?."].iter().any(|gap| name.contains(gap));
-        for matcher in [&known.matcher, &known.passwords] {
+        for matcher in [&known.matcher, &known.passwords.distinctive] {
             found.extend(matcher.find(name));
             found.extend(matcher.find_prefixes(name));
             if may_be_partial {
@@ -222,7 +256,8 @@ impl Secrets {
     }
 
     fn without_weak_passwords(&self, text: &str) -> String {
-        replace(text, self.lock().weak_passwords.find(text), &|_| REDACTED.to_owned())
+        let found = self.lock().passwords.find_for_display(text);
+        replace(text, found, &|_| REDACTED.to_owned())
     }
 
     /// Redacts a message of the harness. Also replaces truncated secrets, because messages may shorten the
@@ -260,7 +295,7 @@ impl Secrets {
     /// `[redacted]`.
     fn replace(&self, text: &str, parts: Vec<Range<usize>>) -> String {
         let text = replace(text, parts, &|secret| self.placeholder(secret.into()));
-        let passwords = &self.lock().passwords;
+        let passwords = &self.lock().passwords.distinctive;
         let mut found = passwords.find(&text);
         // A long line may have been cut off in the middle of a password.
         if text.ends_with('…') {
@@ -306,24 +341,56 @@ impl Secrets {
     }
 }
 
+impl Redactor for Secrets {
+    fn find(&self, text: &str, is_strict: bool) -> Vec<Replacement> {
+        let known = self.lock();
+        let mut secrets = known.matcher.find(text);
+        let mut passwords = known.passwords.distinctive.find(text);
+        passwords.extend(known.passwords.find_for_display(text));
+        if is_strict {
+            secrets.extend(known.short.find(text));
+            secrets.extend(known.matcher.find_truncated(text));
+            passwords.extend(known.passwords.distinctive.find_truncated(text));
+        }
+        drop(known);
+
+        // Use a placeholder for a secret of an op, so that a reader can find the same value in the history.
+        let starts: HashSet<usize> = secrets.iter().map(|secret| secret.start).collect();
+        let replacement = |part: Range<usize>| match text.get(part.clone()) {
+            Some(secret) if starts.contains(&part.start) => (part, self.placeholder(secret.into())),
+            _ => (part, REDACTED.to_owned()),
+        };
+        merged([secrets, passwords].concat()).map(replacement).collect()
+    }
+
+    fn count(&self) -> usize {
+        let known = self.lock();
+        known.matcher.count() + known.short.count() + known.passwords.count()
+    }
+}
+
 /// Returns a secret and each of its long lines. Logs are redacted line by line, so a multi-line secret such
 /// as a PEM key would never match as a whole.
 fn with_long_lines(secret: &str) -> impl Iterator<Item = &str> {
     secret.lines().map(str::trim).filter(|line| line.len() >= TOKEN_LENGTH).chain([secret])
 }
 
-/// Replaces each of these parts of the text. Parts that overlap get one replacement.
-fn replace(text: &str, parts: Vec<Range<usize>>, replacement: &dyn Fn(&str) -> String) -> String {
-    let parts = parts.into_iter().sorted_by_key(|part| part.start).coalesce(|first, second| {
+/// Sorts ranges, and merges those that overlap.
+fn merged(parts: Vec<Range<usize>>) -> impl Iterator<Item = Range<usize>> {
+    parts.into_iter().sorted_by_key(|part| part.start).coalesce(|first, second| {
         if second.start < first.end {
             Ok(first.start..first.end.max(second.end))
         } else {
             Err((first, second))
         }
-    });
+    })
+}
+
+/// Replaces each of these parts of the text. Parts that overlap get one replacement.
+fn replace(text: &str, parts: Vec<Range<usize>>, replacement: &dyn Fn(&str) -> String) -> String {
     let mut replaced = String::new();
     let mut end = 0;
-    for part in parts {
+    for part in merged(parts) {
         replaced.push_str(&text[end..part.start]);
         end = part.end;
         replaced.push_str(&replacement(&text[part]));

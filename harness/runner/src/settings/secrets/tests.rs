@@ -74,7 +74,7 @@ fn short_and_truncated_secrets_are_redacted_in_output() {
 }
 
 #[test]
-fn password_is_replaced_in_logs_but_not_in_results() {
+fn password_that_may_be_ordinary_data_is_replaced_in_logs_but_not_in_results() {
     let secrets = Secrets::default();
     for password in ["4821", "a&b1", "inventory"] {
         secrets.learn_password(password);
@@ -89,6 +89,45 @@ fn password_is_replaced_in_logs_but_not_in_results() {
     let mut recorded = result.clone();
     secrets.conceal(&mut recorded);
     assert_eq!(recorded, result);
+}
+
+#[test]
+fn password_in_an_operation_gets_the_same_placeholder_everywhere_and_is_restored() {
+    let secrets = Secrets::default();
+    secrets.learn_password("tr0ub4dor&3");
+    secrets.learn_password("sesame");
+    let mut arguments = json!({ "url": "amqp://ann:tr0ub4dor%263@mq", "new_password": "sesame" });
+    let answer = json!({ "sesame": ["sesame", "sesame street"], "was": "tr0ub4dor&3" });
+    let mut result = answer.clone();
+    secrets.conceal_passwords(&mut arguments);
+    secrets.conceal(&mut result);
+
+    assert_eq!(masked(arguments.to_string()), r##"{"url":"amqp://ann:#@mq","new_password":"#"}"##);
+    assert_eq!(masked(result.to_string()), r##"{"sesame":["#","sesame street"],"was":"#"}"##);
+    assert_eq!(result["sesame"][0], arguments["new_password"]);
+    secrets.reveal(&mut result);
+    assert_eq!(result, answer);
+}
+
+#[test]
+fn trivial_password_is_redacted_only_where_it_is_labeled_and_a_suspect_value_everywhere() {
+    let mut classifier = Classifier::default();
+    for (name, value) in [("DB_PASSWORD", "1"), ("PGPASSWORD", "postgres"), ("cookie", "oatmeal")] {
+        classifier.scan_value(name, value);
+    }
+    let secrets = Secrets::default();
+    secrets.learn_classified(&classifier);
+    for (line, expected) in [
+        ("postgres://postgres:postgres@10.0.0.1/db", "postgres://postgres:#@10.0.0.1/db"),
+        (r#"{"db_password": "1", "retries": 1}"#, r##"{"db_password": "#", "retries": 1}"##),
+        ("--pass 1 requirepass 1 PGPASSWORD=postgres", "--pass # requirepass # PGPASSWORD=#"),
+        ("pass 1 of 3, password=12", "pass 1 of 3, password=12"),
+        ("wrong password for user postgres", "wrong password for user postgres"),
+        ("got oatmeal", "got #"),
+    ] {
+        assert_eq!(secrets.concealed_log(line).replace(REDACTED, "#"), expected);
+        assert_eq!(secrets.find(line, false).len(), expected.matches('#').count(), "{line}");
+    }
 }
 
 #[test]

@@ -140,13 +140,13 @@ impl Described {
         let running = ExternalRoles::of(&file);
         running.restrict(&mut faults, &mut faults_by_name);
 
-        let programs = Programs::default();
         let launchers = Launchers::default();
         let secrets = Arc::new(Secrets::new(file.application.secrets.clone()));
         for secret in services.iter().flat_map(|services| services.project.secrets()) {
             secrets.register_value(&secret.as_str().into());
             secrets.learn_with_lines(secret.as_str());
         }
+        let programs = Programs::new(secrets::capture(&file, &secrets));
         let latest_pages = LatestPages::default();
         let protocol =
             protocol_of(&file, overrides, &running, &launchers, &programs, &secrets, &latest_pages);
@@ -501,6 +501,7 @@ impl System for Described {
             defaults: self.file.defaults.clone(),
             ops: secrets::with_placeholders(self.running.ops(&self.file), &self.secrets),
             secrets: Arc::clone(&self.secrets),
+            output: self.programs.output.clone(),
             can_check_durability: invariants::can_check_durability(&self.file),
             has_deadlines: self.file.application.invariants.iter().any(|spec| spec.eventually.is_some()),
             requirements: invariants::requirements(&self.file),

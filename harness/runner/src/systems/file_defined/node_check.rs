@@ -1,9 +1,9 @@
 //! Runs a system file's `ready` or `leader` check against a node.
 
+use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::Duration;
-use std::{fs, io};
+use std::time::{Duration, Instant};
 
 use connection::PROBE_TIMEOUT;
 use nemesis_net::Launch;
@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::launcher::Launcher;
+use crate::capture::Capture;
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::probe::listens;
 use crate::cluster::programs::Programs;
@@ -27,7 +28,7 @@ const MAX_QUOTE: usize = 200;
 /// A system file's `ready` or `leader` check, bound to one node.
 pub(super) enum NodeCheck {
     Tcp(SocketAddr),
-    Http { address: String, path: String, contains: Option<String>, output: PathBuf },
+    Http { address: String, path: String, contains: Option<String>, output: PathBuf, capture: Capture },
     Command(Box<Launch>, Programs),
 }
 
@@ -48,8 +49,15 @@ impl NodeCheck {
                 let url = launcher.values.fill(url);
                 let rest = url.trim_start_matches("http://");
                 let (address, path) = rest.split_once('/').unwrap_or((rest, ""));
+                let capture = programs.output.clone();
                 let contains = contains.as_ref().map(|text| launcher.values.fill(text));
-                NodeCheck::Http { address: address.to_owned(), path: format!("/{path}"), contains, output }
+                NodeCheck::Http {
+                    address: address.to_owned(),
+                    path: format!("/{path}"),
+                    contains,
+                    output,
+                    capture,
+                }
             }
             Check::Command(command) => {
                 let launch = Launch { stdout: output.clone(), stderr: output, ..launcher.launch(command) };
@@ -63,7 +71,7 @@ impl NodeCheck {
     pub(super) async fn ask(&self) -> Option<bool> {
         match self {
             NodeCheck::Tcp(address) => Some(listens(*address).await),
-            NodeCheck::Http { address, path, contains, output } => {
+            NodeCheck::Http { address, path, contains, output, capture } => {
                 let answer = timeout(PROBE_TIMEOUT, get(address, path, contains.is_some())).await.ok()?;
                 let outcome = match (answer, contains) {
                     (Ok((200..=299, body)), Some(text)) if !body.contains(text) => {
@@ -76,7 +84,13 @@ impl NodeCheck {
                     (Err(error), _) => error.to_string(),
                 };
                 // Ignore write errors, because this file only helps to diagnose a failed startup.
-                drop(fs::write(output, format!("GET http://{address}{path}: {outcome}\n")));
+                if let Ok(transcript) = capture.open(output) {
+                    let line = format!("GET http://{address}{path}: {outcome}\n");
+                    // Redact strictly, because the quote may end in the middle of a secret.
+                    transcript.set_strict();
+                    transcript.clear();
+                    transcript.append(Instant::now(), line.as_bytes());
+                }
                 Some(false)
             }
             NodeCheck::Command(launch, programs) => {
@@ -140,6 +154,7 @@ mod tests {
                 path: "/".to_owned(),
                 contains: Some(text.to_owned()),
                 output: output.path().to_owned(),
+                capture: Capture::default(),
             };
             // Retry, because the check can time out on a busy machine.
             let answer = loop {
@@ -149,7 +164,7 @@ mod tests {
             };
             assert_eq!(answer, expected, "{text}");
         }
-        let said = fs::read_to_string(output.path()).unwrap();
+        let said = std::fs::read_to_string(output.path()).unwrap();
         assert!(said.ends_with("`n1` is not in the response `leader: n2`\n"), "{said}");
     }
 }

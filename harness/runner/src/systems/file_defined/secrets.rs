@@ -3,11 +3,13 @@
 
 use std::env;
 use std::sync::Arc;
+use std::time::Duration;
 
 use system_file::Description;
 use workload::application::{Argument, Ops};
 
 use super::roster::Settings;
+use crate::capture::Capture;
 use crate::error::Error;
 use crate::settings::secrets::Secrets;
 
@@ -15,6 +17,16 @@ use crate::settings::secrets::Secrets;
 /// `--set token=env:TOKEN`. This keeps the secret off the command line, which is recorded and visible to
 /// other users.
 pub const FROM_ENVIRONMENT: &str = "env:";
+
+/// How long the output of an application stays in memory before it is written. A server often logs a token
+/// before it sends the response from which the harness learns that token.
+const APPLICATION_OUTPUT_DELAY: Duration = Duration::from_secs(2);
+
+/// Creates the capture for the output of a system's programs.
+pub(super) fn capture(file: &Description, secrets: &Arc<Secrets>) -> Capture {
+    let delay = if file.application.ops.is_empty() { Duration::ZERO } else { APPLICATION_OUTPUT_DELAY };
+    Capture::new(secrets.clone(), delay)
+}
 
 /// True if this `--set` name, without any role or node prefix, is an option that the file lists in `secrets`.
 pub(super) fn is_secret_option(file: &Description, setting: &str) -> bool {

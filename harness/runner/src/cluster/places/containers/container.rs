@@ -20,6 +20,7 @@ use serde_json::Value;
 use super::dns::DnsEntry;
 use super::hosts::Host;
 use super::output::Output;
+use crate::capture::Transcript;
 use crate::cluster::places::Opening;
 use crate::cluster::supervision;
 use crate::containers::{Condition, Engine, Exec, Health, Image, Prepared, Project, Service};
@@ -106,7 +107,11 @@ impl Container {
             engine: prepared.engine.clone(),
             name,
             project: Arc::clone(&deployment.project),
-            output: Output { directory, secrets: Arc::clone(&settings.layout.secrets) },
+            output: Output {
+                directory,
+                secrets: Arc::clone(&settings.layout.secrets),
+                capture: settings.layout.output.clone(),
+            },
             database: deployment.database_ports.get(&host.service).map(|port| (host.address(), *port).into()),
             may_finish: settings.layout.without_port.contains(&host.id),
             has_had_fault: Arc::clone(has_had_fault),
@@ -189,8 +194,8 @@ impl Container {
         let failure = match (ended, state.phase) {
             (Err(error), _) => Some(format!("cannot run the service {name}: {error}")),
             (Ok(_), Phase::Exited(status)) if self.service().is_one_shot => {
-                // Quote the output as it is, because secrets were redacted when it was written.
-                let output = self.output.files().map(|file| excerpt(&file, str::to_owned)).join("\n");
+                let quote = |stream: Arc<Transcript>| excerpt(&stream, |text| self.output.concealed(text));
+                let output = self.output.transcripts().map(quote).join("\n");
                 Some(format!(
                     "the one-shot service {name} failed ({}); its output:\n{}",
                     describe(status),

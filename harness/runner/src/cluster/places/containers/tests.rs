@@ -142,9 +142,11 @@ fn secret_that_is_split_across_reads_is_concealed() {
     let directory = tempfile::tempdir().unwrap();
     let secrets = Arc::new(Secrets::default());
     let placeholder = secrets.register_value(&"hush-hush".into());
-    let output = Output { directory: directory.path().to_owned(), secrets };
+    let capture = crate::capture::Capture::new(secrets.clone(), Duration::ZERO);
+    let output = Output { directory: directory.path().to_owned(), secrets, capture };
     output.copy(&b"\x02\0\0\0\0\0\0\x08a\nb hush\x02\0\0\0\0\0\0\x05-hush"[..], false).unwrap();
-    assert_eq!(fs::read_to_string(&output.files()[1]).unwrap(), format!("a\nb {placeholder}"));
+    output.capture.finish();
+    assert_eq!(fs::read_to_string(directory.path().join("stderr")).unwrap(), format!("a\nb {placeholder}"));
 }
 
 #[test]
