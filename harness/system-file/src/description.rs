@@ -39,6 +39,9 @@ pub struct Description {
     pub application: Application,
     /// The custom faults, by name.
     pub own_faults: BTreeMap<String, FaultSpec>,
+    /// True if the nodes must be hidden from other local users: by the private network, or else by a password
+    /// that the harness generates.
+    pub random_password: bool,
     /// The network to use. `None` if the system runs in either network.
     pub network: Option<NetworkKind>,
     /// The unsupported faults, each with the reason.

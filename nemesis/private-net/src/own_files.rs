@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{env, io, path};
 
@@ -12,7 +13,7 @@ pub(crate) const TMP: &str = "/tmp";
 pub(crate) const SHARED_MEMORY: &str = "/dev/shm";
 
 /// The paths that the program must find even if they are in the machine's `/tmp`: its directories, the files
-/// that its command names, and the search paths of its environment.
+/// that its command names, and the search paths and programs that its environment names.
 pub(crate) fn needed(folder: &Path, program: &OsString, arguments: &[OsString]) -> Vec<PathBuf> {
     let mut paths = vec![folder.to_owned(), ".".into()];
     for word in arguments.iter().chain([program]) {
@@ -21,7 +22,8 @@ pub(crate) fn needed(folder: &Path, program: &OsString, arguments: &[OsString]) 
         paths.extend([word.into()].into_iter().chain(value).filter(|path| path.is_file()));
     }
     for (name, value) in env::vars_os() {
-        if ["PATH", "HOME", "TMPDIR"].iter().any(|end| name.as_encoded_bytes().ends_with(end.as_bytes())) {
+        let suffixes = ["PATH", "HOME", "TMPDIR", "PROGRAM"];
+        if suffixes.iter().any(|end| name.as_encoded_bytes().ends_with(end.as_bytes())) {
             paths.extend(env::split_paths(&value).filter(|path| path.exists()));
         }
     }
@@ -35,6 +37,8 @@ pub(crate) fn replace_directory(shared: &str, own: &Path, needed: &[PathBuf]) ->
         return Ok(());
     }
     fs::create_dir_all(own)?;
+    // Keep other users out. Servers put their Unix sockets here, which a network namespace doesn't hide.
+    fs::set_permissions(own, Permissions::from_mode(0o700))?;
     let entries = needed.iter().filter_map(|path| path.strip_prefix(shared).ok()?.iter().next());
     for entry in entries.filter(|entry| *entry != "..").collect::<BTreeSet<&OsStr>>() {
         let outside = Path::new(shared).join(entry);

@@ -3,10 +3,15 @@
 program=$(readlink -f "$HARNESS_PROGRAM")
 cd "$HARNESS_DATA" || exit
 if ! [ -e PG_VERSION ]; then
-    "${program%/*}/initdb" --pgdata . --username postgres --auth trust --encoding UTF8 --no-locale --no-sync || exit
+    # max_wal_size must fit two WAL segments, and a short run doesn't fill one with the default size.
+    case $* in *max_wal_size=[2-9]MB*) segment_size=--wal-segsize=1 ;; esac
+    # There is a password only on loopback, where other users can connect.
+    if [ -n "$HARNESS_RANDOM_PASSWORD" ]; then method=password; else method=trust; fi
+    echo "$HARNESS_RANDOM_PASSWORD" | "${program%/*}/initdb" --pgdata . --username postgres --auth $method \
+        ${HARNESS_RANDOM_PASSWORD:+--pwfile=/dev/stdin} $segment_size --encoding UTF8 --no-locale --no-sync || exit
     # In virtual time, a server cannot look up its network.
     if [ -n "${VIRTUAL_TIME_HOST-}" ]; then network=$VIRTUAL_TIME_HOST/24; else network=samenet; fi
-    printf '%s\n' 'local all all trust' "host all all $network trust" >pg_hba.conf
+    printf '%s\n' "local all all $method" "host all all $network $method" >pg_hba.conf
     # Installing doesn't sync everything, and a power failure should test only the server.
     [ -z "$HARNESS_FAULTY_DISK" ] || find . -exec sync {} +
 fi

@@ -6,6 +6,7 @@ mod file_defined;
 pub(crate) mod load;
 mod network_choice;
 mod plan_check;
+mod random_password;
 pub(crate) mod saved_file;
 pub(crate) mod supplied_secrets;
 
@@ -22,6 +23,7 @@ use crate::error::Error;
 use crate::paths::{is_compose_file, is_file};
 use crate::registry::bundled;
 use crate::settings::overrides::Overrides;
+use crate::settings::plan::NetworkKind;
 
 /// The system with this name, file or URL.
 pub fn find(name: &str) -> Result<Arc<dyn System>, Error> {
@@ -30,6 +32,15 @@ pub fn find(name: &str) -> Result<Arc<dyn System>, Error> {
 
 /// Like [`find`], but applies the user's overrides.
 pub fn find_with(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
+    find_in(name, None, overrides)
+}
+
+/// Like [`find_with`], but prepares the system to run in `network`.
+fn find_in(
+    name: &str,
+    network: Option<NetworkKind>,
+    overrides: &Overrides,
+) -> Result<Arc<dyn System>, Error> {
     if let Some(system) = bundled().into_iter().find(|system| system.name() == name) {
         if let Some(role) = overrides.role_nodes.keys().chain(overrides.role_programs.keys()).next() {
             return Err(Error::Plan(format!(
@@ -38,7 +49,7 @@ pub fn find_with(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, E
         }
         return Ok(system);
     }
-    let file = match catalogue::find(name) {
+    let mut file = match catalogue::find(name) {
         Some(entry) => entry.description(),
         None if is_url(name) => load::of_url(name, overrides.password.clone())?,
         None if is_file(name) => load::read(Path::new(name))?,
@@ -50,5 +61,6 @@ pub fn find_with(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, E
             return Err(Error::Plan(why));
         }
     };
+    random_password::add_if_exposed(&mut file, network);
     Ok(Arc::new(Described::new(file, is_compose_file(name), overrides)?))
 }

@@ -2,7 +2,8 @@
 //! namespaces.
 //!
 //! Proxies work on every machine, and other programs can still reach the nodes. A plan therefore gets the
-//! private network only if it needs it, or if its faults are more accurate there.
+//! private network only if it needs it, if its faults are more accurate there, or if its nodes must be hidden
+//! from other local users.
 
 use std::io::ErrorKind;
 
@@ -39,9 +40,10 @@ fn needs_private(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Opt
     }
 }
 
-/// True if the plan's faults work better in the private network, and nothing requires proxies. A system file
-/// must opt in, because its programs may rely on loopback.
+/// True if the plan works better in the private network, and nothing requires proxies. A system file must opt
+/// in, because its programs may rely on loopback.
 ///
+/// - It is always preferred for a server that other local users must not reach, such as a SQL database.
 /// - With partitions, it is preferred only if peers would share a proxy, which must then work out which peer
 ///   connected. One proxy per link finds more bugs, because it can block one direction without dropping TCP
 ///   acknowledgments.
@@ -49,7 +51,9 @@ fn needs_private(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Opt
 fn prefers_private(plan: &Plan, system: &dyn System) -> bool {
     let has = |kind| plan.faults().as_slice().contains(&kind);
     let is_free = plan.network.is_none() && plan.toxiproxy.is_none() && system.accepts_any_network();
-    is_free && if has(Kind::Partition) { system.links() == Links::PerDestination } else { has(Kind::Packets) }
+    let suits_faults =
+        if has(Kind::Partition) { system.links() == Links::PerDestination } else { has(Kind::Packets) };
+    is_free && (suits_faults || system.hides_from_local_users())
 }
 
 /// Returns an error message if no network supports the plan.

@@ -47,7 +47,7 @@ impl Plan {
 
     /// Like [`Plan::check`], but applies the user's overrides.
     pub fn check_with(&self, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
-        let system = find_with(&self.system, overrides)?;
+        let system = super::find_in(&self.system, self.network, overrides)?;
         let turn = self.rhythm.on.saturating_add(self.rhythm.off);
         let faults = overrides.requested_faults(self);
         let built_in = faults.kinds();

@@ -38,7 +38,7 @@ use crate::timeouts::Timeouts;
 use crate::variation::Variation;
 
 /// The keys that describe the whole system.
-const FILE_KEYS: [&str; 33] = [
+const FILE_KEYS: [&str; 34] = [
     "about",
     "agree",
     "client",
@@ -64,6 +64,7 @@ const FILE_KEYS: [&str; 33] = [
     "primary",
     "profiles",
     "protocol",
+    "random-password",
     "role",
     "secrets",
     "standbys",
@@ -92,6 +93,8 @@ struct Document {
     network: Option<Spanned<String>>,
     user: Option<Spanned<String>>,
     password: Option<Spanned<String>>,
+    #[serde(default)]
+    random_password: bool,
     database: Option<Spanned<String>>,
     connect_to: Option<Spanned<Names>>,
     primary: Option<Spanned<String>>,
@@ -277,6 +280,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
         protocol,
         login,
         given_login,
+        random_password: document.random_password,
         application,
         own_faults: reader.own_faults(document.fault)?,
         network,

@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
@@ -75,7 +76,7 @@ fn redis_and_sentinel_listen_only_on_loopback() {
 #[ignore = "night: real run"]
 fn postgres_listens_only_on_loopback() {
     if has_postgres() {
-        assert_only_loopback(&["--system postgres"]);
+        assert_only_loopback(&["--system postgres --network proxy"]);
     }
 }
 
@@ -83,7 +84,10 @@ fn postgres_listens_only_on_loopback() {
 #[ignore = "night: real run"]
 fn mariadb_listens_only_on_loopback() {
     if is_installed("mariadbd") {
-        assert_only_loopback(&["--system mariadb", "--system examples/own-system/mariadb.toml"]);
+        assert_only_loopback(&[
+            "--system mariadb --network proxy",
+            "--system examples/own-system/mariadb.toml",
+        ]);
     }
 }
 
@@ -107,6 +111,49 @@ fn private_network_opens_no_port_of_the_machine() {
     }
 }
 
+/// Asserts that other local users can't log in to a SQL database of the catalog. `login` is a shell command
+/// that logs in to port `$PORT` without a password, and `denial` is part of the error that it must print.
+fn assert_closed_to_local_users(system: &str, login: &str, denial: &str) {
+    if !is_installed("ss") || !has_namespaces() {
+        return;
+    }
+    // By default, there is no port on the host, and the node's Unix sockets are in a private directory.
+    let dir = test_dir(&[]);
+    let run = LongRun::begin(&dir, &format!("--system {system}"));
+    assert_eq!(run.listeners(), [""; 0]);
+    let sockets = fs::metadata(dir.path().join("latest/nodes/n1/tmp")).unwrap();
+    assert_eq!(sockets.permissions().mode() & 0o077, 0);
+    drop(run);
+
+    // On loopback, the server needs a password.
+    let dir = test_dir(&[]);
+    let _run = LongRun::begin(&dir, &format!("--system {system} --network proxy"));
+    let info = fs::read_to_string(dir.path().join("latest/run.json")).unwrap();
+    let info: serde_json::Value = serde_json::from_str(&info).unwrap();
+    let address: SocketAddr = info["nodes"]["n1"]["client"].as_str().unwrap().parse().unwrap();
+    let output =
+        Command::new("sh").args(["-c", login]).env("PORT", address.port().to_string()).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains(denial), "{output:?}");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn postgres_is_closed_to_local_users() {
+    if has_postgres() {
+        let login = "psql -wX -h 127.0.0.1 -p $PORT -U postgres -c 'SELECT 1'";
+        assert_closed_to_local_users("postgres", login, "no password supplied");
+    }
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn mariadb_is_closed_to_local_users() {
+    if is_installed("mariadbd") {
+        let login = "mariadb --no-defaults -h 127.0.0.1 -P $PORT -u root -e 'SELECT 1'";
+        assert_closed_to_local_users("mariadb", login, "Access denied");
+    }
+}
+
 #[test]
 #[ignore = "night: real run"]
 fn postgres_of_a_killed_harness_leaves_no_shared_memory() {
@@ -114,7 +161,7 @@ fn postgres_of_a_killed_harness_leaves_no_shared_memory() {
         return;
     }
     let dir = test_dir(&[]);
-    let run = LongRun::begin(&dir, "--system postgres");
+    let run = LongRun::begin(&dir, "--system postgres --network proxy");
     let lock_file = fs::read_to_string(dir.path().join("latest/nodes/n1/data/postmaster.pid")).unwrap();
     let server = lock_file.lines().next().unwrap();
     let maps = fs::read_to_string(format!("/proc/{server}/maps")).unwrap();

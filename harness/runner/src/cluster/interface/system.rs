@@ -128,6 +128,12 @@ pub trait System: Send + Sync {
         !self.is_user_defined()
     }
 
+    /// True if the nodes should run in a private network where possible, so that other local users can't
+    /// connect to them.
+    fn hides_from_local_users(&self) -> bool {
+        false
+    }
+
     /// Returns the ports that the nodes use in a private network.
     fn ports(&self) -> Ports {
         self.protocol().ports()

@@ -366,6 +366,10 @@ impl System for Described {
         self.file.network.is_none()
     }
 
+    fn hides_from_local_users(&self) -> bool {
+        self.file.random_password
+    }
+
     fn has_second_port(&self, plan: &Plan) -> bool {
         plan.nodes > 1 && self.file.advertises_second_ports()
     }
