@@ -67,7 +67,7 @@ static ENTRIES: &[Entry] = &[
     entry!("mysql" in "catalogue/mysql": "system.toml", "init.sql", "start.sh", "maintain.sh"),
     entry!("valkey" in "catalogue/valkey": "system.toml", "valkey.conf", "sentinel.conf", "start.sh"),
     entry!("valkey-cluster" in "catalogue/valkey-cluster": "system.toml", "setup.sh"),
-    entry!("rabbitmq" in "catalogue/rabbitmq": "system.toml", "rabbitmq.conf", "enabled_plugins", "start.sh", "ask.sh", "client.py"),
+    entry!("rabbitmq" in "catalogue/rabbitmq": "system.toml", "rabbitmq.conf", "enabled_plugins", "start.sh", "ask.sh", "roll-wal.sh", "client.py"),
     entry!("nats" in "catalogue/nats": "system.toml", "start.sh", "client.py", "leads.py"),
     entry!("redis-streams" in "catalogue/redis-streams": "system.toml", "client.py"),
     entry!("redis-cluster" in "../../docs/examples/redis-cluster": "system.toml"),
