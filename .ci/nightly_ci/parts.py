@@ -9,7 +9,7 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from . import demonstrations, ideas, installs, instruction_counts, register_history, rust_tests
+from . import catalog_effects, demonstrations, ideas, installs, instruction_counts, register_history, rust_tests
 from .checks import DEFAULT_ATTEMPTS, Check, Result, Status, excluded
 from .context import Context, Part
 from .demonstrations import Demonstration
@@ -26,6 +26,7 @@ DEMONSTRATION_PACKAGES = (
 # The conda-forge package of each program that Debian lacks.
 DEMONSTRATION_PROGRAMS = {
     "mysqld": "mysql-server=8.4",
+    "mysql": "mysql-client=8.4",
     "mongod": "mongodb",
     "valkey-server": "valkey-server=9.1.0",
     "valkey-cli": "valkey-server=9.1.0",
@@ -290,19 +291,31 @@ def readme(context: Context) -> Iterator[Check]:
     shutil.copytree(context.root / "docs/examples", directory / "docs/examples")
     shutil.copy(context.root / "histories/corpus/bad/stale-read.jsonl", directory / "history.jsonl")
 
-    installs.debian(context, "zookeeper rabbitmq-server nats-server")
-    python = installs.pypi(context, f"{DEMONSTRATION_PACKAGES} {orders_packages(context)}")
     for name, package in DEMONSTRATION_RELEASES.items():
         (directory / name).symlink_to(installs.conda_forge(context, package).parent)
-    # Only these programs get on PATH, because the other programs of their packages would hide Debian's.
-    links = directory / "bin"
-    links.mkdir()
-    for program, package in DEMONSTRATION_PROGRAMS.items():
-        (links / program).symlink_to(installs.conda_forge(context, package) / program)
-
-    path = path_with(optimized_harness(context).parent, python, links)
+    path = install_catalog(context, directory)
     for demonstration in listed:
         yield demonstration.check(context.shell, directory, path)
+
+
+def install_catalog(context: Context, directory: Path) -> str:
+    """Installs the software of all catalog entries, and returns a value for PATH that has it and the harness."""
+    installs.debian(context, "zookeeper rabbitmq-server nats-server")
+    python = installs.pypi(context, f"{DEMONSTRATION_PACKAGES} {orders_packages(context)}")
+    # Only these programs get on PATH, because the other programs of their packages would hide Debian's.
+    links = directory / "bin"
+    links.mkdir(parents=True)
+    for program, package in DEMONSTRATION_PROGRAMS.items():
+        (links / program).symlink_to(installs.conda_forge(context, package) / program)
+    return path_with(optimized_harness(context).parent, python, links)
+
+
+def catalog(context: Context) -> Iterator[Check]:
+    """each maintenance command and `vary` setting of the catalog has its effect on the real software"""
+    directory = context.out / "catalog"
+    path = install_catalog(context, directory)
+    for effects in catalog_effects.load(context.root):
+        yield effects.check(context.shell, directory, path)
 
 
 def historical(context: Context) -> Iterator[Check]:
@@ -384,6 +397,7 @@ PARTS = [
     Part(interop),
     Part(instructions),
     Part(readme),
+    Part(catalog),
     Part(properties),
     Part(programs, threads=2),
     Part(suites),
