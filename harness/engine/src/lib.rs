@@ -38,7 +38,7 @@ pub use crate::finding::{Finding, Kind, Known, Naming, Outcome};
 pub use crate::record::{RecordError, RecordedFault, RecordedNode, RunRecord, SavedEngine, Targets};
 pub use crate::reducer::{Reducer, Reducible};
 pub use crate::requests::{RequestTable, RequestTotals};
-pub use crate::rule::{Doubt, ENOUGH_RUNS, Rule};
+pub use crate::rule::{Doubt, ENOUGH_RUNS, ENOUGH_RUNS_FOR_NAMED_KINDS, Rule};
 pub use crate::run_directory::{Folder, FolderError, stamp};
 pub use crate::seeds::run_seeds;
 pub use crate::totals::{Example, Group, Inconclusive, Note, Tally, Totals};

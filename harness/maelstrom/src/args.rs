@@ -216,7 +216,7 @@ impl TestArgs {
                 Board::new().line(&format!("warning: {flag} has no effect here"));
             }
         }
-        let seeds = self.common.seeds.check(&settings, self.common.seed, self.test_count)?;
+        let mut seeds = self.common.seeds.check(&settings, self.common.seed, self.test_count)?;
         let CommonArgs { bin, arguments, out, output, logging, .. } = self.common;
         let bin = bin.ok_or_else(|| Refusal::wrong("--bin is missing: name the program that runs a node"))?;
         let program = Program::find(&bin, arguments)?;
@@ -231,6 +231,13 @@ impl TestArgs {
             ));
         }
 
+        let named_faults: Vec<FaultKind> =
+            self.nemesis.iter().filter_map(|name| name.trim().parse().ok()).collect();
+        if let Some(seeds) = &mut seeds
+            && settings.nemesis.iter().all(|kind| named_faults.contains(kind))
+        {
+            seeds.rule.enough_runs = engine::ENOUGH_RUNS_FOR_NAMED_KINDS;
+        }
         Ok(Test {
             settings,
             program,
@@ -244,7 +251,7 @@ impl TestArgs {
             targets: None,
             seeds,
             is_mixed,
-            named_faults: self.nemesis.iter().filter_map(|name| name.trim().parse().ok()).collect(),
+            named_faults,
             rules: &[],
             majority: None,
         })

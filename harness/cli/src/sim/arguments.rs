@@ -40,6 +40,8 @@ pub(super) struct Arguments {
     pub(super) measures: bool,
     /// Whether a fault without effect makes the verdict unknown, however few runs there are.
     pub(super) strict: bool,
+    /// True if `--nemesis` names some of the kinds of fault, as opposed to all of them.
+    pub(super) has_named_kinds: bool,
 }
 
 impl Arguments {
@@ -65,6 +67,10 @@ impl Arguments {
             None => Kinds::select(&common.nemesis(), &available_faults(system), nodes.into())
                 .map_err(of("--nemesis"))?,
         };
+        // Repeat commands spell `all` as a list, so compare the kinds instead of the names.
+        let all =
+            Kinds::select(&"all".parse().expect("it is a list"), &available_faults(system), nodes.into());
+        let has_named_kinds = schedule.is_none() && !all.is_ok_and(|(all, _)| all == kinds);
         let seeds = seeds(&args.seeds)?;
         let seed_count = seeds.end - seeds.start;
         if args.trace && seed_count > 1 {
@@ -107,6 +113,7 @@ impl Arguments {
             shrinks: !args.no_shrink,
             measures: !args.no_shrink,
             strict: common.strict,
+            has_named_kinds,
         })
     }
 
@@ -135,6 +142,7 @@ impl Arguments {
             trace: false,
             measures: false,
             strict: false,
+            has_named_kinds: false,
         })
     }
 

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use engine::{Coverage, Example, Fact, Outcome, Rule};
+use engine::{Coverage, ENOUGH_RUNS_FOR_NAMED_KINDS, Example, Fact, Outcome, Rule};
 use frontend::exit::Refusal;
 use frontend::series::{Definition, Engine};
 use frontend::signals::stop_on_signal;
@@ -15,7 +15,8 @@ use super::failure::investigate;
 use super::findings::findings;
 use super::report::applies_to;
 
-pub(super) fn definition(Arguments { plan, schedule, seeds, strict, .. }: &Arguments) -> Definition {
+pub(super) fn definition(arguments: &Arguments) -> Definition {
+    let Arguments { plan, schedule, seeds, strict, has_named_kinds, .. } = arguments;
     // Use only the schedule's file name, because the parts of a series may have it in different directories.
     let name = schedule.as_deref().and_then(|path| Some(path.file_name()?.as_ref()));
     let files =
@@ -25,6 +26,8 @@ pub(super) fn definition(Arguments { plan, schedule, seeds, strict, .. }: &Argum
     if *strict {
         command.push_str(" --strict");
         rule.enough_runs = 1;
+    } else if *has_named_kinds {
+        rule.enough_runs = ENOUGH_RUNS_FOR_NAMED_KINDS;
     }
     Definition::new(command, files, seeds.clone(), rule)
 }

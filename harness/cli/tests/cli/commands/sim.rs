@@ -35,6 +35,17 @@ fn digest_does_not_depend_on_threads() {
     assert_ne!(sweep(&["--nodes", "5"])["digest"], first["digest"], "different runs have different digests");
 }
 
+#[test]
+fn named_kind_must_take_effect_in_a_short_series() {
+    // These runs are only long enough for a few faults, so most kinds never get a turn.
+    let verdict = |nemesis| {
+        let flags = ["sim", "--seeds", "3..5", "--time-limit", "5", "--json", "--nemesis", nemesis];
+        object(&harness(&flags))["verdict"].clone()
+    };
+    assert_eq!(verdict("partition,kill,pause,power,clock,slow-disk,full-disk,restart,transfer"), "unknown");
+    assert_eq!(verdict("all"), "valid");
+}
+
 /// Runs `harness sim` on up to 100 seeds with the planted bug R13, which makes leaders serve stale reads.
 fn stale(out: &TempDir, more: &[&str]) -> Output {
     let dir = out.path().to_str().unwrap();
