@@ -5,8 +5,8 @@
 //! files in the `posix` crash model. If these findings had the usual names, ignoring them would also hide
 //! ordinary bugs.
 //!
-//! One run can't prove that the damage caused a finding, so the name only says that the damage came first. An
-//! ordinary bug still gets its plain name in the runs without such damage.
+//! One run can't prove that the damage caused a finding, so the name only says that it may have. An ordinary
+//! bug still gets its plain name in the runs without such damage.
 
 use std::time::{Duration, Instant};
 
@@ -55,9 +55,15 @@ impl Timeline<'_> {
         self.played.faults.iter().any(|report| {
             let Fault::BitFlip { nodes } = &report.fault else { return false };
             let period = report.began.since(Time::default())..detected_by(finding);
+            // Ignore a late restoration for a cycle, because the node may have served the bit until then.
+            let mut period_to_restore = period.clone();
+            if is_cycle(finding) {
+                period_to_restore.end = dated_at(finding).max(report.heal_effective.since(Time::default()));
+            }
             let was_restored = |node: NodeId| {
                 let mut exits = self.played.repairs.iter().filter(|repair| repair.exit.is_some());
-                exits.any(|repair| repair.node == node && period.contains(&self.time_of(repair.at)))
+                exits
+                    .any(|repair| repair.node == node && period_to_restore.contains(&self.time_of(repair.at)))
             };
             let is_suspect =
                 |node: &NodeId| can_cause(*node, finding) && (is_exit(finding) || !was_restored(*node));
@@ -75,9 +81,23 @@ impl Timeline<'_> {
     }
 }
 
-/// Returns an upper bound on the time at which the finding was detected. Adds 1 ms, because `at_millis` is
-/// rounded down.
+/// Returns an upper bound on the time at which the finding was detected.
+///
+/// A cycle is dated by its transactions, but any later read may be what reveals their order. If damage has
+/// changed that read, it has caused the cycle.
 fn detected_by(finding: &Finding) -> Duration {
+    if is_cycle(finding) { Duration::MAX } else { dated_at(finding) }
+}
+
+/// True if the finding is a cycle of transactions. Their names are `G0`, `G1c`, `G-single`, `G2-item` and so
+/// on, whereas `G1a` and `G1b` are about a single read.
+fn is_cycle(finding: &Finding) -> bool {
+    let name = finding.signature.strip_prefix("history: ").unwrap_or_default();
+    name.starts_with('G') && !name.starts_with("G1a") && !name.starts_with("G1b")
+}
+
+/// Returns the finding's time. Adds 1 ms, because `at_millis` is rounded down.
+fn dated_at(finding: &Finding) -> Duration {
     finding.at_millis.map_or(Duration::MAX, |millis| Duration::from_millis(millis.saturating_add(1)))
 }
 
@@ -89,4 +109,20 @@ fn can_cause(node: NodeId, finding: &Finding) -> bool {
 
 fn is_exit(finding: &Finding) -> bool {
     matches!(finding.kind, Kind::Crash | Kind::Restart)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cycle_may_follow_damage_at_any_time() {
+        let detected = |name| {
+            let mut finding = Finding::new(Kind::History, format!("history: {name}"), "");
+            finding.at_millis = Some(999);
+            detected_by(&finding)
+        };
+        assert_eq!(["G0", "G1c", "G-single-realtime"].map(detected), [Duration::MAX; 3]);
+        assert_eq!(["G1a (aborted read)", "stale read"].map(detected), [Duration::from_secs(1); 2]);
+    }
 }
