@@ -31,7 +31,6 @@ mod long_faults;
 mod model;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod name_service;
-mod open_files;
 #[cfg(any(test, not(feature = "full")))]
 #[cfg_attr(feature = "full", expect(dead_code, reason = "only a partial build needs all of it"))]
 mod partial_build;
@@ -80,7 +79,7 @@ fn main() -> ExitCode {
         _ => {}
     }
 
-    open_files::raise_limit();
+    nemesis_net::open_files::raise_limit();
 
     // Map aborts and panics to the exit code for a harness failure, so that scripts can't mistake them for a
     // verdict.

@@ -108,6 +108,7 @@ pub(crate) fn build_and_continue(part: &str) -> Refusal {
         return Refusal::broken(format_args!("Cargo could not finish {name}, which `{part}` needs: {why}"));
     }
     let mut program = cargo_command(&cargo, "run", build, &package);
+    nemesis_net::open_files::restore_limit(&mut program);
     Refusal::broken(program.args(["--quiet", "--"]).args(&arguments[1..]).exec())
 }
 

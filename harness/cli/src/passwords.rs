@@ -89,7 +89,9 @@ pub(crate) fn move_secret_settings(words: &[String]) -> Result<(), Refusal> {
         return Ok(());
     }
     let program = env::current_exe().map_err(Refusal::broken)?;
-    Err(Refusal::broken(Command::new(program).arg0(&hidden[0]).args(&hidden[1..]).envs(variables).exec()))
+    let mut command = Command::new(program);
+    command.arg0(&hidden[0]).args(&hidden[1..]).envs(variables);
+    Err(Refusal::broken(nemesis_net::open_files::restore_limit(&mut command).exec()))
 }
 
 #[cfg(test)]

@@ -106,7 +106,9 @@ impl Machine {
         let mut cluster = Cluster::new(nodes.chain([(address(NodeId::CLIENTS), "clients".to_owned())]));
         cluster.delay = self.link_delay;
         cluster.sync_time = self.sync_time;
-        let program = Program::new(env::current_exe()?, arguments).in_directory(env::current_dir()?);
+        let program = Program::new(env::current_exe()?, arguments)
+            .in_directory(env::current_dir()?)
+            .with_open_files(nemesis_net::open_files::users_limit());
         let started = SystemTime::now();
 
         let _core = OneCore::claim();

@@ -7,6 +7,7 @@
 //!   or cut the connection.
 //! * [`process`] starts, kills, pauses and stops nodes, and ensures that no node outlives the harness.
 //! * [`ports`] reserves ports, so that concurrent runs don't collide.
+//! * [`open_files`] raises the harness's limit on open files, and keeps nodes from inheriting it.
 //! * [`cores`] pins threads and nodes to CPU cores, for benchmarks.
 //!
 //! `unsafe` is only used for code that runs between `fork` and `exec`. Packet-level faults are in the
@@ -15,6 +16,7 @@
 pub mod cores;
 mod group;
 mod guard;
+pub mod open_files;
 pub mod ports;
 pub mod process;
 pub mod proxy;

@@ -250,6 +250,7 @@ fn spawn(launch: &Launch, guard: &Guard, piped: bool, own_shared_memory: bool) -
     }
     die_with_parent(&mut command);
     guard.announce(&mut command).map_err(LaunchError::Supervisor)?;
+    crate::open_files::restore_limit(&mut command);
     command.spawn().map_err(|source| {
         let source = if hides_root && source.kind() != io::ErrorKind::NotFound {
             let why = "it refuses to run as root, and this machine allows no user namespace to hide that";

@@ -21,19 +21,26 @@ pub struct Program {
     pub(crate) path: PathBuf,
     pub(crate) arguments: Vec<OsString>,
     pub(crate) directory: PathBuf,
+    pub(crate) open_files: Option<u64>,
 }
 
 impl Program {
     /// Describes an executable or script to run. A name without a slash is looked up in `PATH`.
     pub fn new(path: impl Into<PathBuf>, arguments: impl IntoIterator<Item: Into<OsString>>) -> Program {
         let arguments = arguments.into_iter().map(Into::into).collect();
-        Program { path: path.into(), arguments, directory: env::temp_dir() }
+        Program { path: path.into(), arguments, directory: env::temp_dir(), open_files: None }
     }
 
     /// Sets the working directory. The default is the temporary directory.
     #[must_use]
     pub fn in_directory(self, directory: impl Into<PathBuf>) -> Program {
         Program { directory: directory.into(), ..self }
+    }
+
+    /// Sets the soft limit on open files. By default, the program inherits the tracer's raised limit.
+    #[must_use]
+    pub fn with_open_files(self, limit: u64) -> Program {
+        Program { open_files: Some(limit), ..self }
     }
 }
 

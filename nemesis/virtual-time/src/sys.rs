@@ -149,10 +149,20 @@ pub(crate) fn set_sender(thread: i32, sender: i32) -> Result<(), Errno> {
 
 /// Raises this process's limit of open files to `wanted`, or as far as is allowed.
 pub(crate) fn raise_file_limit(wanted: libc::rlim_t) -> Result<(), Errno> {
+    change_file_limit(|current| wanted.max(current))
+}
+
+/// Sets the soft limit on open files of the command's process.
+pub(crate) fn limit_files_of_child(command: &mut Command, limit: libc::rlim_t) {
+    // SAFETY: the closure only makes system calls. It neither allocates nor locks.
+    unsafe { command.pre_exec(move || Ok(change_file_limit(|_| limit)?)) };
+}
+
+fn change_file_limit(change: impl FnOnce(libc::rlim_t) -> libc::rlim_t) -> Result<(), Errno> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: `limit` is valid during the call.
     Errno::result(unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) })?;
-    limit.rlim_cur = wanted.clamp(limit.rlim_cur, limit.rlim_max);
+    limit.rlim_cur = change(limit.rlim_cur).min(limit.rlim_max);
     // SAFETY: `limit` is valid during the call.
     Errno::result(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) }).map(drop)
 }

@@ -143,6 +143,7 @@ fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Res
         .stdout(output.try_clone().map_err(broken)?)
         .stderr(progress)
         .process_group(0);
+    nemesis_net::open_files::restore_limit(&mut command);
     let line = serde_json::to_string(request).map_err(broken)?;
     let mut machine = command.spawn().map_err(broken)?;
     let mut input = machine.stdin.take();

@@ -16,6 +16,7 @@ use std::time::Duration;
 use engine::{Finding, Kind, Outcome, Verdict};
 use frontend::exit::{Exit, Refusal};
 use frontend::render;
+use nemesis_net::open_files::restore_limit;
 use runner::{Password, Silent};
 use serde::{Deserialize, Serialize};
 
@@ -104,7 +105,7 @@ impl Launcher {
         // it.
         let stdout = tempfile::tempfile()?;
         let stderr = tempfile::tempfile()?;
-        let mut child = Command::new("/proc/self/exe")
+        let mut child = restore_limit(&mut Command::new("/proc/self/exe"))
             .arg0(NAME)
             .stdin(Stdio::piped())
             .stdout(stdout.try_clone()?)

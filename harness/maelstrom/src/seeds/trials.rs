@@ -78,7 +78,8 @@ impl<'a> Trials<'a> {
         if let Err(why) = &tracing {
             Board::new().line(&format!("note: runs are in real time, and do not repeat exactly: {why}"));
         }
-        let program = Program::new(&test.program.path, &test.program.arguments);
+        let program = Program::new(&test.program.path, &test.program.arguments)
+            .with_open_files(nemesis_net::open_files::users_limit());
         Ok(Trials { test, seeds, is_virtual: tracing.is_ok() && !seeds.is_real_time, program, scratch })
     }
 

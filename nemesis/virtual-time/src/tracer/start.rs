@@ -64,6 +64,9 @@ impl Tracer {
         command.stdin(stdin_reader).stdout(stdout_writer).stderr(stderr_writer);
         forbid_lasting_files(&mut command);
         command.envs(hosts.as_ref().map(|hosts| (HOST_VARIABLE, hosts.first().to_string())));
+        if let Some(limit) = program.open_files {
+            sys::limit_files_of_child(&mut command, limit);
+        }
         sys::trace_child(&mut command, filter::program(hosts.is_some()));
         let fork_guard = forks::lock();
         let first = command.spawn().map_err(explain)?.id().cast_signed();

@@ -71,7 +71,7 @@ impl SearchPath {
         }
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         command.envs(self.variable().map(|path| ("PATH", path)));
-        let mut child = command.spawn()?;
+        let mut child = nemesis_net::open_files::restore_limit(&mut command).spawn()?;
         let deadline = Instant::now() + CHECK_TIMEOUT;
         while child.try_wait()?.is_none() && Instant::now() < deadline {
             thread::sleep(POLL);
