@@ -153,9 +153,11 @@ pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool 
     if synced.iter().any(is_relevant) {
         return false;
     }
-    // Report no bypass if a power failure lost something and the finding is not a data loss. Such a bug can
-    // be fixed without syncing: for example, a crash on a damaged file is fixed by discarding the file.
-    if !is_data_loss(saved) && !run.details.damaged_nodes.is_empty() {
+    // Report no bypass if a power failure took effect and the finding is not a data loss. Such a bug can be
+    // fixed without syncing: for example, a crash on a damaged file is fixed by discarding the file.
+    if !is_data_loss(saved)
+        && run.faults.iter().any(|fault| fault.kind == power && fault.took_effect == Some(true))
+    {
         return false;
     }
     // If power failures lost nothing in the original failed run either, the node may simply be stateless.
@@ -168,14 +170,17 @@ pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool 
     !has_effect || run.details.nodes_without_data.iter().any(is_relevant)
 }
 
-/// Returns the limit of a recheck of a finding with power failures. The harness can't tell a node's data from
-/// the other files that the node writes to the faulty disk.
-pub(crate) fn note_on_disk(saved: &SavedFinding) -> Option<String> {
-    let has_lost_data = saved.faults.iter().any(|kind| kind == Kind::Power.name());
-    has_lost_data.then(|| {
-        "This assumes that the data is still in {data}, because a power failure loses nothing elsewhere."
-            .to_owned()
-    })
+/// True if the finding's run had at most one kind of fault, and all of its targets involve the same role.
+pub(crate) fn has_single_trigger(saved: &SavedFinding) -> bool {
+    let has_one_kind = saved.faults.iter().chain(saved.targets.keys()).all_equal();
+    let targets = saved.targets.values().flatten().collect_vec();
+    let is_in_all = |role: &str| targets.iter().all(|target| target.split("->").any(|end| end == role));
+    has_one_kind && targets.first().is_none_or(|first| first.split("->").any(is_in_all))
+}
+
+/// True if the finding is wrong or lost data, as opposed to a crash or an outage.
+pub(crate) fn is_data_loss(saved: &SavedFinding) -> bool {
+    saved.name.is_empty() || ["history", "invariant"].iter().any(|kind| saved.name.starts_with(kind))
 }
 
 /// True if reproducing the saved finding involves this kind of fault on `target`, which is a role or a link.
@@ -317,9 +322,16 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn only_findings_with_power_failures_get_a_note_on_the_disk() {
-        let note = |kind| note_on_disk(&finding_of("history: lost write", &run(&["db"], &[(kind, 1)])));
-        assert!(note("power").is_some());
-        assert!(note("kill").is_none());
+    fn single_trigger_is_one_kind_of_fault_on_one_role() {
+        let is_single = |roles, faults| has_single_trigger(&finding_of("lost write", &run(roles, faults)));
+        assert!(is_single(&["node", "node"], &[]));
+        assert!(is_single(&["node", "node"], &[("kill", 1), ("kill", 2)]));
+        assert!(is_single(&["api", "db", "db"], &[("kill", 2), ("kill", 3)]));
+        assert!(!is_single(&["node"], &[("kill", 1), ("pause", 1)]));
+        assert!(!is_single(&["api", "db"], &[("kill", 1), ("kill", 2)]));
+
+        let is_single = |cut| has_single_trigger(&finding_of("lost job", &partitioned(cut, "", true)));
+        assert!(is_single("n1->n2 n2->n1 n1->n3"));
+        assert!(!is_single("n1->n2 n3->n4"));
     }
 }

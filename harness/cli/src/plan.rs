@@ -64,6 +64,7 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     let (bin, mut overrides) = overrides(&args)?;
     overrides.script.clone_from(&case.ops);
     overrides.retries.clone_from(&case.retries);
+    overrides.loses_synced_writes = case.loses_synced_writes;
     overrides.earlier_requests.clone_from(&case.earlier_requests);
     overrides.catch_up_time = Duration::from_secs(case.catch_up_s.unwrap_or_default().into());
     let place = Capabilities::of(&overrides);

@@ -68,6 +68,7 @@ pub use classifier::Classifier;
 pub use cluster::leaders::LeaderChange;
 pub use cluster::places::Capabilities;
 pub use cluster::places::traced::VIRTUAL_FAULTS;
+pub use containers::{ComposeVariable, ComposeVariables};
 pub use error::Error;
 pub use execute::execute;
 pub use execution::findings::{Check, Failings, FaultReport, OwnFaultReport, Program, Standing};

@@ -220,6 +220,7 @@ impl Machine {
             DiskRequest::Syncs => return Ok(json!(mirror(disks, host)?.syncs())),
             DiskRequest::EndStartup => mirror(disks, host)?.end_startup(),
             DiskRequest::Settle => mirror(disks, host)?.settle()?,
+            DiskRequest::SetCheckpoint => mirror(disks, host)?.set_checkpoint()?,
             DiskRequest::SparedFiles => return Ok(json!(mirror(disks, host)?.spared_startup_files())),
             DiskRequest::CutPower { number, seed, record } => {
                 let rng = &mut ChaCha8Rng::seed_from_u64(*seed);

@@ -76,6 +76,8 @@ pub struct Disk {
     shared: Arc<Shared>,
     server: Server,
     directory: PathBuf,
+    /// The files that every power failure restores, if set.
+    checkpoint: Option<Image>,
 }
 
 /// A guard that overrides how a disk handles syncs. Dropping the guard ends the override.
@@ -94,7 +96,7 @@ impl Disk {
         let server = Server::start(Arc::clone(&shared), socket)?;
         let timer = Arc::clone(&shared);
         thread::Builder::new().name("disk-timer".to_owned()).spawn(move || timer.keep_time())?;
-        Ok(Disk { shared, server, directory })
+        Ok(Disk { shared, server, directory, checkpoint: None })
     }
 
     /// Returns the arguments that make [`HELPER`](crate::HELPER) start `program` with `name` as its
@@ -238,9 +240,17 @@ impl Disk {
         let mut state = self.shared.lock();
         state.disconnect();
         let crash = state.files.crash();
-        let outcome = crash.outcome(&crash.draw(pattern, rng));
+        let mut outcome = crash.outcome(&crash.draw(pattern, rng));
+        if let Some(checkpoint) = &self.checkpoint {
+            outcome.image = checkpoint.clone();
+        }
         state.files.reset(&outcome.image);
         outcome
+    }
+
+    /// Makes every later power failure restore the current files, and so lose even synced writes.
+    pub fn set_checkpoint(&mut self) {
+        self.checkpoint = Some(self.image());
     }
 
     /// Deletes all files. The programs that use the disk must have exited.

@@ -27,6 +27,16 @@ pub(crate) struct RecheckArgs {
     #[command(flatten)]
     pub(crate) changes: Changes,
 
+    /// Measure and save how often the unfixed system fails, which a finding needs before it can be fixed
+    #[arg(long)]
+    pub(crate) measure: bool,
+
+    /// Whether one run makes the faults 20 times as long, so that a raised timeout doesn't count as a fix
+    /// [default: yes, but an external cluster needs your choice]
+    #[arg(long, value_name = "yes|no", hide_possible_values = true,
+        value_parser = clap::builder::BoolishValueParser::new())]
+    pub(crate) long_faults: Option<bool>,
+
     /// Time limit for each finding
     #[arg(long = "for", value_name = "TIME", default_value = "30m", value_parser = in_seconds)]
     pub(crate) budget: f64,

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use engine::Folder;
 use frontend::exit::Refusal;
-use runner::ScriptedOp;
+use runner::{ComposeVariables, ScriptedOp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -47,10 +47,14 @@ struct CaseFile {
     ops: Option<Vec<ScriptedOp>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     catch_up_s: Option<u16>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    loses_synced_writes: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     checksum: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     environment: Option<Environment>,
+    #[serde(default, skip_serializing_if = "ComposeVariables::is_empty")]
+    compose_variables: ComposeVariables,
 }
 
 impl CaseFile {
@@ -100,8 +104,10 @@ impl Case {
             retries: case.retries,
             ops: case.ops,
             catch_up_s: case.catch_up_s,
+            loses_synced_writes: case.loses_synced_writes,
             checksum: case.checksum,
             environment: case.environment,
+            compose_variables: case.compose_variables,
         };
         file.flags = Some(file.rendered_flags());
         serde_json::to_string_pretty(&file).expect("a case is JSON") + "\n"
@@ -161,6 +167,8 @@ impl Case {
         case.has_old_chain = case.flags().chain.is_some() && !file.recovery_crashes;
         case.has_old_level = case.has_ambiguous_level() && !file.level_of_database;
         case.retries = file.retries;
+        case.compose_variables = file.compose_variables;
+        case.loses_synced_writes = file.loses_synced_writes;
         let CaseFile { password_variable, schedule, ops, catch_up_s, checksum, environment, .. } = file;
         Ok(Case { schedule, ops, catch_up_s, checksum, environment, password_variable, ..case })
     }

@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use frontend::exit::Refusal;
+use runner::ComposeVariables;
 use runner::system::FROM_ENVIRONMENT;
 
-use super::Case;
 use super::report::ReportFiles;
+use super::{Case, variables};
+use crate::args::Setting;
 
 /// The name of the copy of the system file in a run directory.
 pub(super) const SNAPSHOT: &str = "system.toml";
@@ -29,6 +31,7 @@ pub(crate) struct Identity {
     /// The names of the settings that the user chose. The remaining settings were sampled by
     /// `harness search`.
     chosen: Vec<String>,
+    variables: ComposeVariables,
     /// If true, `matches` also compares the settings that a search sampled for this case. If false, it
     /// compares only settings that the user chose.
     pub(crate) requires_sampled: bool,
@@ -53,6 +56,7 @@ impl Identity {
             file: PathBuf::from(system),
             settings: settings.collect(),
             chosen: case.chosen.settings.iter().map(|setting| setting.name.clone()).collect(),
+            variables: case.compose_variables.clone(),
             requires_sampled: true,
         }
     }
@@ -81,23 +85,25 @@ impl Identity {
     /// True if `run` tests the same system with the same settings as this saved case. `run` may have
     /// additional settings that a search sampled.
     pub(crate) fn matches(&self, run: &Identity) -> bool {
-        self.matches_chosen(run) && self.missing_sampled_setting(run).is_none()
+        let has_all_settings = self.settings.keys().all(|name| self.has_same_value(run, name));
+        self.matches_chosen(run) && (has_all_settings || !self.requires_sampled)
     }
 
-    /// If only sampled settings keep `run` from matching this saved case, returns one of the saved settings
-    /// that `run` lacks, as `name=value`.
-    pub(crate) fn missing_sampled_setting(&self, run: &Identity) -> Option<String> {
-        if !self.requires_sampled || !self.matches_chosen(run) {
-            return None;
+    /// Replaces the sampled settings of `case` with those of this saved case. Keeping the others could
+    /// reproduce a second bug that one of them causes.
+    pub(crate) fn apply_sampled_settings(&self, case: &mut Case) {
+        case.generated.settings.clear();
+        for (name, value) in self.settings.iter().filter(|(name, _)| !self.chosen.contains(name)) {
+            let Some(value) = value else { continue };
+            case.generated.settings.push(Setting { name: name.clone(), value: value.clone() });
         }
-        let (name, value) = self.settings.iter().find(|(name, _)| !self.has_same_value(run, name))?;
-        Some(format!("{name}={}", value.as_deref().unwrap_or_default()))
     }
 
     /// True if `run` tests the same system, and agrees on each setting that the user chose in either case.
-    fn matches_chosen(&self, run: &Identity) -> bool {
+    pub(crate) fn matches_chosen(&self, run: &Identity) -> bool {
         let is_named_by_directory = self.name.is_none() && self.directory.is_some();
         self.name == run.name
+            && variables::agree(&self.variables, &run.variables)
             && (!is_named_by_directory || (self.directory == run.directory && !self.is_sibling_of(run)))
             && self.chosen.iter().chain(&run.chosen).all(|name| self.has_same_value(run, name))
     }

@@ -15,6 +15,7 @@ mod released;
 pub(crate) mod report;
 mod roles;
 mod secrets;
+mod variables;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,7 +23,7 @@ use std::path::{Path, PathBuf};
 use frontend::exit::Refusal;
 use frontend::flags::{program, quote};
 use itertools::Itertools as _;
-use runner::ScriptedOp;
+use runner::{ComposeVariables, ScriptedOp};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::environment::{Environment, Variables, variables_for_run};
@@ -59,6 +60,10 @@ pub(crate) struct Case {
     /// The seconds to add to the deadline of each `eventually` invariant. `harness recheck` sets this when it
     /// lengthens the faults, so that the system has time to catch up.
     pub(crate) catch_up_s: Option<u16>,
+    /// True if a power failure loses everything that a node has written since the clients started. `harness
+    /// recheck` sets this in its control runs.
+    #[serde(default)]
+    pub(crate) loses_synced_writes: bool,
     /// The request faults that earlier runs have injected, so that this run prefers others. Not saved in
     /// `case.json`, because `schedule.toml` records the faults that were chosen.
     #[serde(default)]
@@ -67,12 +72,15 @@ pub(crate) struct Case {
     pub(crate) checksum: Option<String>,
     /// The environment variables and executables of the original run, if it ran in virtual time.
     pub(crate) environment: Option<Environment>,
+    /// The variables that the system's Compose project uses.
+    #[serde(default)]
+    pub(crate) compose_variables: ComposeVariables,
     /// The environment variable that can supply the password of the system's URL, if the URL had one.
     pub(crate) password_variable: Option<String>,
     /// The file that the case was read from or saved to.
     pub(crate) file: Option<PathBuf>,
     /// A note that tells the user whether the replay of a bug report uses the project's system file or the
-    /// report's copy.
+    /// report's copy, and which Compose variables have changed.
     pub(crate) note_on_system: Option<String>,
     /// A temporary copy of a bug report's files with their placeholders filled in. If set, it is used instead
     /// of the system file in the report.
@@ -105,7 +113,8 @@ impl Case {
     pub(crate) fn apply(&mut self, flags: &RunFlags) -> Result<(), Refusal> {
         self.choose(flags)?;
         self.resolve_secrets()?;
-        self.unpack_system()
+        self.unpack_system()?;
+        self.update_variables()
     }
 
     /// Overrides the case's flags with the user's flags.
@@ -172,10 +181,11 @@ impl Case {
     pub(crate) fn words(&self) -> Vec<String> {
         let flags = self.flags();
         // Use `--replay` if flags can't express the case: it has a list of operations, a chain or level
-        // from an earlier release, or an embedded schedule.
+        // from an earlier release, the disks of a control run, or an embedded schedule.
         let needs_file = self.ops.is_some()
             || self.has_old_chain
             || self.has_old_level
+            || self.loses_synced_writes
             || self.schedule.is_some() && flags.common.schedule.is_none();
         match &self.file {
             Some(file) if needs_file => [replay_flag(file), flags.words()].concat(),
@@ -192,15 +202,17 @@ impl Case {
         };
         [unsaved.words(), replay_flag(file)].concat()
     }
+
+    /// Returns the shell command that calls `harness run` with these arguments, and with this case's Compose
+    /// variables.
+    pub(crate) fn run_command(&self, words: &[String]) -> String {
+        let arguments = words.iter().map(|word| quote(word)).join(" ");
+        format!("{}{} run {arguments}", self.compose_variables.shell_prefix(), program())
+    }
 }
 
 fn replay_flag(file: &Path) -> Vec<String> {
     vec!["--replay".to_owned(), file.to_string_lossy().into_owned()]
-}
-
-/// Returns the shell command that calls `harness run` with these arguments.
-pub(crate) fn run_command(words: &[String]) -> String {
-    format!("{} run {}", program(), words.iter().map(|word| quote(word)).join(" "))
 }
 
 #[cfg(test)]

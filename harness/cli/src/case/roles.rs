@@ -11,6 +11,7 @@ use std::path::Path;
 
 use frontend::exit::Refusal;
 use nemesis::{AnySchedule, NodeId, Nodes, Roles};
+use runner::system::Layout;
 use runner::{Observed, Overrides, RealRun};
 
 use super::report::ReportFiles;
@@ -63,6 +64,11 @@ impl Case {
 
     /// Returns the roles of a system with the node counts and settings of this case.
     fn roles_in(&self, system: &str) -> Result<Roles, Refusal> {
+        Ok(self.layout_of(system)?.roles().clone())
+    }
+
+    /// Returns the layout of a system with the node counts and settings of this case.
+    pub(super) fn layout_of(&self, system: &str) -> Result<Layout, Refusal> {
         let flags = self.flags();
         let mut overrides = Overrides::default();
         overrides.role_nodes = flags.common.role_nodes();
@@ -74,8 +80,7 @@ impl Case {
             let value = resolved_value(setting, &*system).unwrap_or_else(|_| setting.value.clone());
             settings.insert(setting.name.clone(), value);
         }
-        let layout = system.layout(flags.common.chosen_nodes(), &settings).map_err(Refusal::wrong)?;
-        Ok(layout.roles().clone())
+        system.layout(flags.common.chosen_nodes(), &settings).map_err(Refusal::wrong)
     }
 }
 

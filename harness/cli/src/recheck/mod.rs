@@ -66,8 +66,14 @@ fn recheck_all(args: &RecheckArgs, password: Option<&Password>) -> Result<Result
         // machine's load.
         let max_threads =
             if located.saved.engine == SavedEngine::Run { threads::MOST } else { threads::count() };
-        located.saved.threads = args.threads.unwrap_or(located.saved.threads.min(max_threads));
+        let saved_threads = located.saved.threads;
+        located.saved.threads = args.threads.unwrap_or(saved_threads.min(max_threads));
         let result = recheck_one(args, &located, password, budget);
+        if let Some(measured) = result.as_ref().ok().and_then(Recheck::measured) {
+            let mut measured = measured.clone();
+            measured.threads = saved_threads;
+            measured.write(&Folder::open(&located.directory)?)?;
+        }
         // Skip the remaining findings after a harness failure, because it may have left a fault active. A
         // usage error affects only this finding.
         let must_stop = result.as_ref().is_err_and(|error| !error.is_wrong());
@@ -105,12 +111,17 @@ fn recheck_one(
     let Located { directory, saved } = located;
     if !is_interrupted() {
         let name = if saved.name.is_empty() { String::new() } else { format!(" ({})", saved.name) };
-        Board::new().line(&format!("rechecking {}{name}", directory.display()));
+        let verb = if args.measure { "measuring" } else { "rechecking" };
+        Board::new().line(&format!("{verb} {}{name}", directory.display()));
     }
     let run = |variations: &dyn Variations, out: &Path| {
         Folder::create_output(out)?;
         let folder = Folder::create(&out.join("rechecks"), &stamp(SystemTime::now()))?.in_use();
-        let recheck = saved.recheck(variations, folder.path(), budget);
+        let recheck = if args.measure {
+            saved.remeasure(variations, folder.path(), budget)
+        } else {
+            saved.recheck(variations, folder.path(), budget, args.long_faults)
+        };
         // Remove the directory if it is empty. If it contains a kept run, save the result there for
         // `harness runs`.
         if fs::remove_dir(folder.path()).is_err()

@@ -14,7 +14,6 @@ use runner::{Error, Observed, Plan, RealRun};
 use serde::{Deserialize, Serialize};
 
 use super::{Executor, describe, series, trial};
-use crate::case::run_command;
 
 /// The result of a run that reached a verdict.
 #[derive(Serialize, Deserialize)]
@@ -60,7 +59,7 @@ impl Finished {
             Observed::default().into_record(&executor.settings.layout, plan.seed, finding.verdict());
         record.reason = Some(finding.sentence.clone());
         record.case = case.to_json().parse().expect("a case is JSON");
-        record.commands.repeat = run_command(&case.words());
+        record.commands.repeat = case.run_command(&case.words());
         record.add_finding(finding);
 
         let mut outcome = Outcome::default();

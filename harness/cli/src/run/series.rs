@@ -17,7 +17,6 @@ use serde_json::json;
 
 use super::{Executor, Finished, describe, test_case_of_error};
 use crate::args::RunFlags;
-use crate::case::run_command;
 use crate::plan::Settings;
 
 struct Processes<'a> {
@@ -99,7 +98,7 @@ fn command(executor: &Executor, seeds: &Range<u64>) -> String {
     let mut case = executor.job.case.with_absolute_paths();
     case.chosen.seed = None;
     case.generated.seed = None;
-    format!("{} --seeds {seeds:?}", run_command(&case.words()))
+    format!("{} --seeds {seeds:?}", case.run_command(&case.words()))
 }
 
 impl Engine for Processes<'_> {

@@ -32,7 +32,7 @@ use terminal::live::Screen;
 
 use super::{Executor, Failure, Finished, Job, executor};
 use crate::args::KeepArg;
-use crate::case::{self, Case, Environment, Variables, run_command, variables_for_run};
+use crate::case::{self, Case, Environment, Variables, variables_for_run};
 
 const MACHINE: &str = "harness-machine";
 const TRACED: &str = "harness-traced";
@@ -229,7 +229,7 @@ fn describe(
     result.checksum.clone_from(&checksum);
     result.repeated = repetition.map(Result::is_ok);
     result.difference = repetition.cloned().and_then(Result::err);
-    result.replay = run_command(&executor.job.case.replay_words(&folder.file(case::FILE)));
+    result.replay = executor.job.case.run_command(&executor.job.case.replay_words(&folder.file(case::FILE)));
     result.is_recorded_run = recorded.map(|recorded| *recorded == checksum);
     let sentence = result.repetition();
     let summary = [format!("checksum {checksum}")].into_iter().chain(sentence.clone()).join("; ");

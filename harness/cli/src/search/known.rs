@@ -2,20 +2,21 @@
 //!
 //! A finding *matches* a saved one if it has the same name, [system, settings](Identity) and [conditions]. If
 //! its run had [further faults](super::further_faults), it is known only if those faults alone don't cause it
-//! too.
+//! too. If only a sampled setting differs, it matches if it recurs with the saved value.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use engine::{Finding, Kind, Naming, Outcome, RunRecord, Verdict};
-use frontend::Board;
+use engine::{Finding, Folder, Kind, Naming, Outcome, RunRecord, Verdict};
 use frontend::exit::Refusal;
+use frontend::flags::{program, quote};
 use frontend::recheck::{SavedEngine, SavedFinding};
 use itertools::Itertools as _;
 
 use super::further_faults::{without_damage, without_known_faults};
 use super::process::Ended;
 use super::recorded::record_of;
-use super::variations::{FAULT_NOT_TESTED, allow_missed_steps};
+use super::reduce::first_candidate;
+use super::variations::{FAULT_NOT_TESTED, TRIGGER_MISSING, allow_missed_steps};
 use crate::case::{self, Case, Identity};
 use crate::conditions::{self, requests};
 use crate::saved_findings::{self, Located};
@@ -23,6 +24,9 @@ use crate::saved_findings::{self, Located};
 /// The number of times to repeat a run without the known faults. Once is not enough in real time, where a
 /// second bug may not appear in every run.
 const REPEATS: usize = 2;
+/// The number of times to repeat a run with the sampled settings of a known finding, until that finding
+/// appears.
+const REPEATS_WITH_SETTINGS: u64 = 4;
 
 /// The saved findings that a search compares its runs with.
 pub(super) struct KnownFindings(Vec<KnownFinding>);
@@ -60,13 +64,8 @@ impl KnownFindings {
         }
         let mut known = Vec::new();
         for Located { directory, saved } in findings {
-            let is_reduced = saved.rate.is_some_and(|rate| rate.runs > 0);
-            if !is_reduced && saved.targets.values().flatten().count() > 1 {
-                Board::new().line(&format!(
-                    "warning: {} isn't reduced, so it matches any `{}` that its faults cause; `harness reduce` narrows it",
-                    directory.display(),
-                    saved.name
-                ));
+            if !saved.is_reduced() && !conditions::has_single_trigger(&saved) {
+                return Err(unreduced_error(&directory, &saved));
             }
             // If the directory is a run, treat all of its findings as known. A bug report has only one
             // finding.
@@ -103,13 +102,23 @@ impl KnownFindings {
 
     /// Returns the saved findings that match a finding of this run.
     fn matches(&self, case: &Case, outcome: &Outcome) -> Result<Vec<&KnownFinding>, Refusal> {
+        self.matches_by(case, outcome, Identity::matches)
+    }
+
+    /// Like [`KnownFindings::matches`], but `is_same_system` compares the saved identity with that of the run.
+    fn matches_by(
+        &self,
+        case: &Case,
+        outcome: &Outcome,
+        is_same_system: fn(&Identity, &Identity) -> bool,
+    ) -> Result<Vec<&KnownFinding>, Refusal> {
         let is_explained =
             |saved: &SavedFinding| outcome.findings().any(|finding| saved.explains(finding, outcome));
         let is_named = |saved: &SavedFinding| outcome.findings().any(|finding| saved.names(finding));
         let mut matches = self.0.iter().filter(|known| is_named(&known.saved)).collect_vec();
         if !matches.is_empty() {
             let identity = Identity::from_case(case);
-            matches.retain(|known| known.identity.matches(&identity));
+            matches.retain(|known| is_same_system(&known.identity, &identity));
             match record_of(outcome)? {
                 Some(run) => matches.retain(|known| {
                     let rest = requests::without_substituted_faults(&known.saved, &run);
@@ -119,6 +128,64 @@ impl KnownFindings {
             }
         }
         Ok(matches)
+    }
+
+    /// Like [`KnownFindings::matches`], but also returns the findings that have other sampled settings and
+    /// recur when the run is repeated with those. If that is interrupted and the run has no other bug, it
+    /// becomes inconclusive.
+    fn matches_with_any_settings(
+        &self,
+        case: &Case,
+        outcome: &mut Outcome,
+        run: &dyn Fn(&Case) -> Result<Ended, Refusal>,
+    ) -> Result<Vec<&KnownFinding>, Refusal> {
+        let mut matches = self.matches(case, outcome)?;
+        let similar = self.matches_by(case, outcome, Identity::matches_chosen)?;
+        for &known in &similar {
+            if matches.iter().any(|other| other.saved.name == known.saved.name) {
+                continue;
+            }
+            match self.recurs_with_saved_settings(known, case, outcome, run)? {
+                Some(true) => matches.push(known),
+                None if !has_new_bug(outcome, &similar) => {
+                    mark_interrupted(outcome);
+                    return Ok(Vec::new());
+                }
+                _ => {}
+            }
+        }
+        Ok(matches)
+    }
+
+    /// Repeats a run with the sampled settings of `known`. Returns whether that finding appeared, or `None`
+    /// after an interruption.
+    fn recurs_with_saved_settings(
+        &self,
+        known: &KnownFinding,
+        case: &Case,
+        outcome: &Outcome,
+        run: &dyn Fn(&Case) -> Result<Ended, Refusal>,
+    ) -> Result<Option<bool>, Refusal> {
+        let mut case = match record_of(outcome)? {
+            Some(record) => first_candidate(case, &record)?.0.to_case(),
+            None => case.clone(),
+        };
+        known.identity.apply_sampled_settings(&mut case);
+        let seed = case.flags().seed.unwrap_or_default();
+        for attempt in 0..REPEATS_WITH_SETTINGS {
+            // Vary the seed, because a run in virtual time would only repeat itself.
+            let case = case.with_seed(seed.wrapping_add(attempt));
+            match run(&case)? {
+                Ended::Outcome(rerun) => {
+                    if self.matches(&case, &rerun)?.iter().any(|other| other.saved.name == known.saved.name) {
+                        return Ok(Some(true));
+                    }
+                }
+                Ended::Failure(_) => {}
+                Ended::Interrupted | Ended::NotStarted => return Ok(None),
+            }
+        }
+        Ok(Some(false))
     }
 
     /// Moves the known findings of a run from the findings in `outcome` to `outcome.known`. The `run`
@@ -142,7 +209,7 @@ impl KnownFindings {
             }
         }
 
-        let mut matches = self.matches(case, outcome)?;
+        let mut matches = self.matches_with_any_settings(case, outcome, run)?;
         for name in matches.iter().map(|known| known.saved.name.clone()).unique().collect_vec() {
             let saved =
                 matches.iter().map(|known| &known.saved).filter(|saved| saved.name == name).collect_vec();
@@ -160,17 +227,13 @@ impl KnownFindings {
                 Repetition::Failed(failed) if !has_new_bug(outcome, &matches) => {
                     let tested = outcome.coverage.clone();
                     (*case, *outcome) = *failed;
-                    matches = self.matches(case, outcome)?;
+                    matches = self.matches_with_any_settings(case, outcome, run)?;
                     // Keep the original run's coverage, because its faults were tested too.
                     outcome.coverage.merge(&tested);
                     break;
                 }
                 Repetition::Interrupted if !has_new_bug(outcome, &matches) => {
-                    outcome.set_findings([Finding::new(
-                        Kind::Inconclusive,
-                        "interrupted",
-                        "the run was interrupted",
-                    )]);
+                    mark_interrupted(outcome);
                     matches.clear();
                     break;
                 }
@@ -189,27 +252,7 @@ impl KnownFindings {
                 finding.clone_from(original);
             }
         }
-        self.note_sampled_settings(case, outcome);
         Ok(())
-    }
-
-    /// Adds a note for each saved finding that resembles a new finding, but has different sampled settings.
-    ///
-    /// The finding stays new. A different value may trigger the same bug, as with a snapshot interval, or
-    /// another bug, as with a replication mode.
-    fn note_sampled_settings(&self, case: &Case, outcome: &mut Outcome) {
-        for KnownFinding { path, saved, identity } in &self.0 {
-            if outcome.findings().any(|finding| saved.explains(finding, outcome))
-                && let Some(setting) = identity.missing_sampled_setting(&Identity::from_case(case))
-            {
-                let note = format!(
-                    "the new finding may be the same bug as {path}, which only matches runs with `{}`; if it is, \
-                     save it as a known finding too",
-                    history::printable(&setting)
-                );
-                outcome.notes.insert(format!("sampled settings of {path}"), note);
-            }
-        }
     }
 
     /// Returns the findings that followed disk damage (a bit flip or the `posix` crash model), but recur as
@@ -236,7 +279,8 @@ impl KnownFindings {
             if matches.is_empty()
                 && let Ended::Outcome(rerun) = run(&undamaged)?
             {
-                matches = self.matches(&undamaged, &rerun)?;
+                // Ignore the sampled settings, which the caller compares afterward.
+                matches = self.matches_by(&undamaged, &rerun, Identity::matches_chosen)?;
             }
         }
         findings.retain(|finding| is_matched(&without_precondition(finding), &matches));
@@ -268,7 +312,11 @@ impl KnownFindings {
             // The rerun passes if its only problem is that injected faults had no effect, since those can't
             // have caused the finding. After any other problem, it may have missed a second bug.
             let has_skipped_fault = record_of(&outcome)?.is_some_and(|run| !run.details.skipped.is_empty());
-            if outcome.findings().all(|doubt| doubt.signature == FAULT_NOT_TESTED && !has_skipped_fault) {
+            let is_harmless = |doubt: &Finding| {
+                doubt.signature == TRIGGER_MISSING
+                    || (doubt.signature == FAULT_NOT_TESTED && !has_skipped_fault)
+            };
+            if outcome.findings().all(is_harmless) {
                 result = Repetition::Passed;
             }
         }
@@ -302,6 +350,30 @@ impl KnownFindings {
     }
 }
 
+/// Returns the error for a finding whose faults may not all be necessary. It would hide any other bug that one
+/// of them triggers.
+fn unreduced_error(directory: &Path, saved: &SavedFinding) -> Refusal {
+    let harness = program();
+    let path = directory.to_string_lossy();
+    let fix = if Folder::results_metadata(directory).is_some() {
+        format!("run `{harness} reduce {}`", quote(&path))
+    } else {
+        format!(
+            "run `{harness} run --replay {}` and `{harness} reduce latest`, and save that report",
+            quote(&path)
+        )
+    };
+    Refusal::wrong(format_args!(
+        "--known {path}: this finding is not reduced to the faults that it needs, so it could hide another \
+         `{}`\n  hint: {fix}; raise its --for if it runs out of time",
+        history::printable(&saved.name)
+    ))
+}
+
+fn mark_interrupted(outcome: &mut Outcome) {
+    outcome.set_findings([Finding::new(Kind::Inconclusive, "interrupted", "the run was interrupted")]);
+}
+
 fn without_precondition(finding: &Finding) -> Finding {
     let mut plain = finding.clone();
     finding.plain_name().clone_into(&mut plain.signature);
@@ -318,168 +390,4 @@ fn has_new_bug(outcome: &Outcome, matches: &[&KnownFinding]) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use engine::{Coverage, Rule};
-
-    use super::*;
-
-    fn coverage(faults: &[&str]) -> Coverage {
-        let mut coverage = Coverage::default();
-        for kind in faults {
-            coverage.add_faults(kind, 1);
-        }
-        coverage
-    }
-
-    /// Returns the new findings of a run, and the search's verdict. Three findings are known: a stale read, a
-    /// crash, and a lost write that needs a partition.
-    fn new_findings(faults: &[&str], findings: &[(Kind, &str)]) -> (Vec<String>, Verdict) {
-        let known = [("stale read", &[][..]), ("crash", &[]), ("lost write", &["partition"])].map(
-            |(name, faults)| KnownFinding {
-                path: name.into(),
-                identity: Identity::from_case(&Case::default()),
-                saved: SavedFinding::new(SavedEngine::Run, name, &coverage(faults)),
-            },
-        );
-        let mut outcome = Outcome::default();
-        outcome.coverage = coverage(faults);
-        outcome.set_findings(findings.iter().map(|(kind, name)| Finding::new(*kind, *name, "")));
-        KnownFindings(known.into())
-            .separate(1, &mut Case::default(), &mut outcome, &|_| unreachable!())
-            .unwrap();
-
-        let mut rule = Rule::default();
-        rule.min_valid_runs = 5;
-        let totals = rule.count(outcome);
-        assert_eq!(totals.valid_runs(), 0, "a run with a known finding is not valid");
-        (totals.failures.keys().cloned().collect(), Rule::verdict(&totals, &rule.doubts(&totals, true)))
-    }
-
-    #[test]
-    fn known_finding_hides_neither_another_name_nor_another_fault() {
-        let [stale, lost] = ["stale read", "lost write"].map(|name| (Kind::History, name));
-        let new_loss = (vec!["lost write".to_owned()], Verdict::Invalid);
-        assert_eq!(new_findings(&["kill"], &[stale, lost]), new_loss);
-        assert_eq!(new_findings(&["kill"], &[lost]), new_loss);
-        assert_eq!(new_findings(&["kill", "partition"], &[stale, lost]), (Vec::new(), Verdict::Valid));
-    }
-
-    #[test]
-    fn finding_is_known_only_if_the_further_faults_pass_alone() {
-        let directory = tempfile::tempdir().unwrap();
-        let folder = engine::Folder::open(directory.path()).unwrap();
-        let record = conditions::tests::run(&["node"; 3], &[("kill", 1), ("pause", 2)]);
-        record.save(&folder).unwrap();
-        let steps = "step = [{ at = '1s', until = '2s', fault = 'kill', nodes = ['n1'] },
-                             { at = '3s', until = '4s', fault = 'pause', nodes = ['n2'] }]";
-        folder.write("schedule.toml", steps).unwrap();
-        let known = KnownFindings(vec![KnownFinding {
-            path: "known".to_owned(),
-            saved: SavedFinding::new(SavedEngine::Run, "lost write", &coverage(&["kill"])),
-            identity: Identity::from_case(&Case::default()),
-        }]);
-
-        // `without_kill` is the result of the rerun without the kill. Returns whether the finding is known,
-        // and whether the case to reduce still contains the kill.
-        let separate = |without_kill: Option<Kind>| {
-            let mut case = Case { schedule: Some(steps.to_owned()), ..Case::default() };
-            let mut outcome = Outcome::default();
-            outcome.coverage = record.coverage.clone();
-            outcome.folder = Some(directory.path().to_owned());
-            outcome.set_findings([Finding::new(Kind::History, "lost write", "")]);
-            let repeat = |_: &Case| {
-                let mut outcome = Outcome::default();
-                outcome.set_findings(without_kill.map(|kind| Finding::new(kind, "lost write", "")));
-                Ok(Ended::Outcome(Box::new(outcome)))
-            };
-            known.separate(1, &mut case, &mut outcome, &repeat).unwrap();
-            assert_eq!(outcome.coverage.effective("kill"), 1);
-            (outcome.has_only_known_findings(), case.schedule.unwrap().contains("kill"))
-        };
-        assert_eq!(separate(None), (true, true));
-        assert_eq!(separate(Some(Kind::History)), (false, false));
-        assert_eq!(separate(Some(Kind::Undecided)), (false, true));
-        assert_eq!(separate(Some(Kind::Inconclusive)), (false, true));
-
-        // A finding that follows disk damage is known only if it also recurs without that damage.
-        for recurs in [true, false] {
-            let mut damaged = Finding::new(Kind::History, "lost write (after damage)", "");
-            damaged.precondition = Some("after damage".to_owned());
-            let mut outcome = Outcome::default();
-            outcome.coverage = record.coverage.clone();
-            outcome.folder = Some(directory.path().to_owned());
-            outcome.set_findings([damaged]);
-            let repeat = |case: &Case| {
-                let mut rerun = Outcome::default();
-                if recurs && case.schedule.as_ref().unwrap().contains("kill") {
-                    rerun.coverage = coverage(&["kill"]);
-                    rerun.set_findings([Finding::new(Kind::History, "lost write", "")]);
-                }
-                Ok(Ended::Outcome(Box::new(rerun)))
-            };
-            let mut case = Case { schedule: Some(steps.to_owned()), ..Case::default() };
-            known.separate(1, &mut case, &mut outcome, &repeat).unwrap();
-            assert_eq!(outcome.has_only_known_findings(), recurs);
-        }
-    }
-
-    #[test]
-    fn suspicion_counts_unless_a_known_outage_explains_it() {
-        let doubt = (Kind::Undecided, "no agreement");
-        assert_eq!(new_findings(&[], &[doubt]).1, Verdict::Unknown);
-        assert_eq!(new_findings(&[], &[(Kind::History, "stale read"), doubt]).1, Verdict::Unknown);
-        assert_eq!(new_findings(&[], &[(Kind::Crash, "crash"), doubt]).1, Verdict::Valid);
-    }
-
-    #[test]
-    fn finding_with_another_sampled_value_is_new_and_gets_a_note() {
-        let sampled = |setting: &str| {
-            let mut case = Case::default();
-            case.generated.settings.push(setting.parse().unwrap());
-            case
-        };
-        let known = KnownFindings(vec![KnownFinding {
-            path: "known".to_owned(),
-            saved: SavedFinding::new(SavedEngine::Run, "lost write", &coverage(&[])),
-            identity: Identity::from_case(&sampled("snapshot-count=50")),
-        }]);
-
-        // Returns whether the finding is known, and whether a note names the saved setting.
-        let separate = |name: &str, mut case: Case| {
-            let mut outcome = Outcome::default();
-            outcome.set_findings([Finding::new(Kind::History, name, "")]);
-            known.separate(1, &mut case, &mut outcome, &|_| unreachable!()).unwrap();
-            let has_note = outcome.notes.values().any(|note| note.contains("`snapshot-count=50`"));
-            (outcome.has_only_known_findings(), has_note)
-        };
-        assert_eq!(separate("lost write", sampled("snapshot-count=50")), (true, false));
-        assert_eq!(separate("lost write", sampled("snapshot-count=500")), (false, true));
-        assert_eq!(separate("stale read", sampled("snapshot-count=500")), (false, false));
-
-        let mut chosen = Case::default();
-        chosen.chosen.settings.push("snapshot-count=500".parse().unwrap());
-        assert_eq!(separate("lost write", chosen), (false, false));
-    }
-
-    #[test]
-    fn report_of_release_0_1_5_matches_the_renamed_finding() {
-        let report = tempfile::tempdir().unwrap();
-        let saved = r#"{"format": 1, "engine": "run", "name": "history: watch", "faults": [],
-            "rate": {"failed": 5, "runs": 5}, "threads": 1}"#;
-        let case = r#"{"format": 2, "chosen": {"system": "etcd", "workload": "watch"},
-            "generated": {"set": ["snapshot-count=500"]},
-            "flags": ["--set=snapshot-count=500", "--system=etcd", "--workload=watch"]}"#;
-        std::fs::write(report.path().join(SavedFinding::FILE), saved).unwrap();
-        std::fs::write(report.path().join(case::FILE), case).unwrap();
-
-        let mut renamed = Finding::new(Kind::History, "history: missed event", "");
-        renamed.former_signatures.push("history: watch".to_owned());
-        let mut outcome = Outcome::default();
-        outcome.set_findings([renamed]);
-        let known = KnownFindings::read(&[report.path().to_owned()]).unwrap();
-        let mut case = Case::read(report.path()).unwrap();
-        case.generated.settings.clear();
-        known.separate(1, &mut case, &mut outcome, &|_| unreachable!()).unwrap();
-        assert!(outcome.has_only_known_findings());
-    }
-}
+mod tests;

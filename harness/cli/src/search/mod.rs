@@ -215,7 +215,8 @@ fn command(case: &Case, args: &SearchArgs, seeds_flag: &str) -> String {
         words.push("--no-shrink".to_owned());
     }
     words.extend(["--for".to_owned(), format!("{}s", args.budget)]);
-    format!("{} search {} {seeds_flag}", program(), words.iter().map(|word| quote(word)).join(" "))
+    let variables = case.compose_variables.shell_prefix();
+    format!("{variables}{} search {} {seeds_flag}", program(), words.iter().map(|word| quote(word)).join(" "))
 }
 
 fn announcement(mix: &Mix, budget: Duration, seeds: &Range<u64>) -> String {

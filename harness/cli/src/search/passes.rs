@@ -26,10 +26,9 @@ const SEEDS: u64 = 2;
 /// miss the bug, because the original failure may have come early by luck.
 const MIN_TIME_WITHOUT_FAULTS: Duration = Duration::from_secs(10);
 
-/// Applies all reduction passes that the run's environment supports.
-pub(super) fn run_all(reducer: &mut Reducer<'_, Tries<'_>>, settings: &Settings) {
+/// Applies the passes that follow [`drop_faults`], as far as the run's environment supports them.
+pub(super) fn run_others(reducer: &mut Reducer<'_, Tries<'_>>, settings: &Settings) {
     let repeats_exactly = settings.place.repeats_exactly();
-    drop_faults(reducer);
     // Don't change targets or settings on an external cluster, because that could affect nodes or data that
     // the user excluded from the test.
     if !settings.layout.has_running_nodes() {
@@ -46,7 +45,7 @@ pub(super) fn run_all(reducer: &mut Reducer<'_, Tries<'_>>, settings: &Settings)
 }
 
 /// Reduces the case by removing faults. If no fault is needed, also lowers the time limit.
-fn drop_faults(reducer: &mut Reducer<'_, Tries<'_>>) {
+pub(super) fn drop_faults(reducer: &mut Reducer<'_, Tries<'_>>) {
     let steps = reducer.case().steps.clone();
     let failed = &reducer.run().failed[0];
     let signature = &failed.finding.as_ref().expect("a failed run has a finding").signature;

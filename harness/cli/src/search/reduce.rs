@@ -37,7 +37,7 @@ use super::tries::{Target, Tries};
 use super::variations::RunVariations;
 use super::{ops, passes, progress, use_threads};
 use crate::args::{ReduceArgs, RunFlags};
-use crate::case::{Case, run_command, schedule_of_run};
+use crate::case::{Case, schedule_of_run};
 use crate::conditions;
 use crate::fault_sentences::{instruction, stated_start};
 use crate::plan::{Settings, resolve};
@@ -140,8 +140,9 @@ pub(super) fn reduce_run(
     let mut reduction = Reduction {
         before: Size::new(&candidate, &plan, &recorded),
         after: None,
-        repeat: run_command(&case.with_absolute_paths().words()),
+        repeat: case.run_command(&case.with_absolute_paths().words()),
         ending: Ending::Finished,
+        has_minimal_faults: false,
     };
 
     let name = report.file_name().unwrap_or_default().to_string_lossy();
@@ -173,7 +174,8 @@ pub(super) fn reduce_run(
             // Choose the run whose faults are saved as the finding's trigger. Use the original run if the
             // reduced run doesn't have exactly the same finding, because it may show a different bug.
             let certain = if tries.is_certain(&outcome) { &outcome } else { &outcome_of(&recorded) };
-            let saved = measure(name, &candidate, certain, launcher, &scratch, budget)?;
+            let mut saved = measure(name, &candidate, certain, launcher, &scratch, budget)?;
+            saved.reduced = Some(reduction.has_minimal_faults && tries.is_certain(&outcome));
             Ok::<_, Refusal>((candidate, outcome, saved))
         };
         smallest.map(measure).transpose()
@@ -224,7 +226,7 @@ pub(super) fn reduce_run(
     remove_other_tries(&scratch, &reduced_run);
 
     let size = Size::new(&candidate, &plan, &results);
-    reduction.repeat = run_command(&case.with_absolute_paths().replay_words(folder.path()));
+    reduction.repeat = case.run_command(&case.with_absolute_paths().replay_words(folder.path()));
     reduction.after =
         Some(Reduced { size, outcome, folder: folder.path().to_owned(), steps, rate: saved.rate });
     Ok(reduction)
@@ -289,9 +291,12 @@ fn find_smallest(
             // Only try to drop sampled flags. The faults are already minimal, and fewer clients would make
             // the targeted requests rarer.
             tries.require_reliable_failure();
+            reduction.has_minimal_faults = true;
             passes::drop_sampled_flags(reducer);
         } else {
-            passes::run_all(reducer, settings);
+            passes::drop_faults(reducer);
+            reduction.has_minimal_faults = !tries.is_out_of_time() && !is_interrupted();
+            passes::run_others(reducer, settings);
         }
     }
     if is_interrupted() {

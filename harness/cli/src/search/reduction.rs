@@ -24,6 +24,8 @@ pub(super) struct Reduction {
     pub(super) after: Option<Reduced>,
     pub(super) repeat: String,
     pub(super) ending: Ending,
+    /// True if the reducer had the time to try removing each fault.
+    pub(super) has_minimal_faults: bool,
 }
 
 /// The smallest case that still has the finding.

@@ -28,7 +28,7 @@ use super::tries::Target;
 use super::unsupported::{Unsupported, has_single_node, lacks_successes};
 use super::{overload, real_time};
 use crate::args::{KeepArg, SearchArgs};
-use crate::case::{Case, run_command};
+use crate::case::Case;
 use crate::run::{Failure, Job};
 
 /// The search aborts if this many runs end in an error before any run produces a result. That usually means
@@ -441,7 +441,7 @@ impl Engine for Search<'_> {
         if outcome.finding.is_some() && !matches!(ended, Ended::Interrupted) {
             outcome.repeat = self
                 .case_of(seed, None)
-                .map_or_default(|case| run_command(&case.with_absolute_paths().words()));
+                .map_or_default(|case| case.run_command(&case.with_absolute_paths().words()));
         }
         Some(outcome)
     }

@@ -5,7 +5,9 @@
 //! timing stays the same.
 
 mod requests;
+mod rollback;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -13,7 +15,7 @@ use std::time::Duration;
 use engine::{Finding, Kind, Outcome};
 use frontend::Board;
 use frontend::exit::Refusal;
-use frontend::recheck::{SavedFinding, Variations};
+use frontend::recheck::{Control, SavedFinding, Variations};
 use nemesis::{AnySchedule, AnyStep, End, Start};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -27,7 +29,7 @@ use super::process::{Ended, Launcher};
 use super::recorded::record_of;
 use super::reduce::first_candidate;
 use crate::args::{KeepArg, RecheckArgs, RunFlags, parse_schedule};
-use crate::case::{Case, run_command};
+use crate::case::Case;
 use crate::conditions;
 use crate::conditions::requests::injects;
 use crate::long_faults::LongFaults;
@@ -44,6 +46,9 @@ pub(super) const FAULT_NOT_TESTED: &str = "a requested fault was not tested";
 /// The signature of the inconclusive finding that a run reports if some of its request faults were never
 /// triggered.
 const STEP_NEVER_FIRED: &str = "a step never fired";
+/// The signature of the inconclusive finding that a run reports if a step waited in vain for a call or an
+/// output line.
+pub(super) const TRIGGER_MISSING: &str = "the trigger of a step never occurred";
 
 /// Runs a case and its variations.
 pub(crate) struct RunVariations {
@@ -54,6 +59,8 @@ pub(crate) struct RunVariations {
     finding: SavedFinding,
     schedule: Option<AnySchedule>,
     time_limit: Duration,
+    /// The kinds of fault in the finding that took effect on a faulty disk.
+    disk_faults: Vec<String>,
     settings: Settings,
     launcher: Launcher,
     admission: Arc<Admission>,
@@ -84,6 +91,7 @@ impl RunVariations {
         let steps = schedule.as_ref().map_or_default(|schedule| schedule.steps.as_slice());
         let survey = Survey::new(steps, settings.layout.roles().clone());
         Ok(RunVariations {
+            disk_faults: rollback::disk_faults(&finding, &plan, &settings)?,
             schedule,
             survey: Arc::new(Mutex::new(survey)),
             extends_survey: false,
@@ -138,9 +146,14 @@ impl RunVariations {
             }
             _ => case.clone(),
         };
-        let mut variations = RunVariations::new(base, located.saved.clone(), launcher, 0)?;
+        let mut finding = located.saved.clone();
+        if args.measure {
+            finding.rate = None;
+        }
+        // A measurement starts with variation 1, and only runs the finding's own faults.
+        let mut variations = RunVariations::new(base, finding, launcher, args.measure.into())?;
         variations.saved_case = case;
-        variations.extends_survey = faults.needs_requests();
+        variations.extends_survey = faults.needs_requests() && !args.measure;
         variations.long = variations.lengthened()?;
         if args.threads.is_none() {
             variations.threads = variations.threads.min(super::default_threads(&variations.settings));
@@ -252,7 +265,7 @@ impl RunVariations {
                 allow_missed_steps(&mut outcome);
                 // Use `--replay` in the repeat command, because flags can't express a variation's schedule.
                 if let Some(folder) = &outcome.folder {
-                    outcome.repeat = run_command(&case.replay_words(folder));
+                    outcome.repeat = case.run_command(&case.replay_words(folder));
                 }
                 Ok(Some(*outcome))
             }
@@ -391,9 +404,19 @@ impl Variations for RunVariations {
     }
 
     fn notes(&self) -> Vec<String> {
-        let mut notes = self.survey().notes();
-        notes.extend(conditions::note_on_disk(&self.finding));
-        notes
+        self.survey().notes()
+    }
+
+    fn is_external(&self) -> bool {
+        self.settings.layout.has_running_nodes()
+    }
+
+    fn controls(&self) -> Vec<Box<dyn Control + '_>> {
+        rollback::controls(self)
+    }
+
+    fn data_roles(&self, scratch: &Path) -> Result<BTreeSet<String>, Refusal> {
+        rollback::data_roles(self, scratch)
     }
 
     fn with_long_faults(&self) -> Option<(&dyn Variations, Duration)> {

@@ -9,15 +9,20 @@
 //!    fails, or when so many have passed that the bug would almost certainly have shown up if it were still
 //!    there.
 //!
+//! Without the first step, no number of passing runs is enough, and the result is unknown.
+//!
 //! Both steps only count a passing run if it could have exposed the bug. The run must have reached a verdict,
 //! and the faults and the failover that the bug needs must have happened.
 //!
 //! Raising a timeout hides a bug from a short fault without fixing it. A fix must therefore also pass one run
-//! with [much longer faults](Variations::with_long_faults).
+//! with [much longer faults](Variations::with_long_faults). Moving the data out of the reach of disk faults
+//! isn't a fix either, so a [`Control`] run that loses all data must still fail.
 //!
 //! Like any statistical test, a recheck can be wrong. A change that only makes the bug much rarer may be
 //! reported as a fix.
 
+mod control;
+mod measure;
 mod rate;
 mod report;
 mod saved;
@@ -34,19 +39,15 @@ use std::time::{Duration, Instant};
 
 use engine::{Kind, Outcome, Verdict, run_seeds};
 
+pub use self::control::{Control, ControlResult};
 pub use self::rate::FailureRate;
-use self::report::Ending;
 pub use self::report::Recheck;
+use self::report::{Ending, SkippedLongRun};
 pub use self::saved::{SavedCommand, SavedEngine, SavedFinding};
 use crate::Board;
 use crate::exit::Refusal;
 use crate::signals::is_interrupted;
 
-/// The minimum number of runs used to measure the failure rate.
-const MIN_MEASURED_RUNS: u64 = 5;
-/// A measurement continues until it has seen this many failures, unless it reaches its run limit or time
-/// limit first.
-const MIN_MEASURED_FAILURES: u64 = 3;
 /// A recheck gives up if this many consecutive runs could not have exposed the bug.
 const MAX_UNCOUNTED_STREAK: u64 = 15;
 /// A recheck gives up after this many runs that could neither confirm nor rule out a violation. After the
@@ -80,6 +81,22 @@ pub trait Variations: Sync {
     /// number is run with either normal or long faults, never both.
     fn with_long_faults(&self) -> Option<(&dyn Variations, Duration)> {
         None
+    }
+
+    /// True if the faults hit an external cluster, where only the user may decide to lengthen them.
+    fn is_external(&self) -> bool {
+        false
+    }
+
+    /// Returns the controls that must fail before the bug counts as fixed.
+    fn controls(&self) -> Vec<Box<dyn Control + '_>> {
+        Vec::new()
+    }
+
+    /// Finds the [`SavedFinding::data_roles`] of the unfixed system. The runs write their files under
+    /// `scratch`.
+    fn data_roles(&self, _scratch: &Path) -> Result<BTreeSet<String>, Refusal> {
+        Ok(BTreeSet::new())
     }
 
     /// Returns notes on what the runs so far have tested. They are shown if the bug turns out to be fixed.
@@ -127,81 +144,30 @@ impl FinishedRun {
 }
 
 impl SavedFinding {
-    /// Measures and stores the failure rate. The runs write their files under `scratch`.
-    ///
-    /// The first batch of runs always executes. No further batch starts once `max_runs` is reached or the
-    /// time `budget` runs out. If the measurement is interrupted, no rate is stored.
-    pub fn measure(
-        &mut self,
-        variations: &dyn Variations,
-        scratch: &Path,
-        max_runs: u64,
-        budget: Duration,
-    ) -> Result<(), Refusal> {
-        let started = Instant::now();
-        let threads = variations.threads();
-        let run = |number| variations.run(number, &directory_of(scratch, number), &is_interrupted);
-        let mut outcomes = Vec::new();
-
-        // Skip variation 0. The saved case was selected because it failed, so it would inflate the failure
-        // rate.
-        let mut batch = 1..1 + MIN_MEASURED_RUNS;
-        loop {
-            let flow = run_seeds(batch.clone(), threads, &run, &mut |_, result| {
-                let outcome = match result {
-                    Ok(Some(outcome)) => outcome,
-                    stopped => return ControlFlow::Break(stopped.map(drop)),
-                };
-                // One failure without a failover proves that the bug doesn't need one, but only if it is
-                // certainly the same bug.
-                if self.recurrence_in(&outcome).is_some_and(|finding| self.names(finding)) {
-                    self.needs_failover &= outcome.coverage.has_failover();
-                }
-                outcomes.push(outcome);
-                ControlFlow::Continue(())
-            });
-            if let ControlFlow::Break(stopped) = flow {
-                return stopped;
-            }
-
-            // A rate that is based on only one or two failures is unreliable, so keep going while the limits
-            // allow.
-            let rate = self.failure_rate(&outcomes);
-            let is_enough = rate.runs >= MIN_MEASURED_RUNS && rate.failed >= MIN_MEASURED_FAILURES;
-            if is_enough || batch.end > max_runs || started.elapsed() >= budget {
-                break;
-            }
-            batch = batch.end..batch.end + threads as u64;
-        }
-        self.rate = Some(self.failure_rate(&outcomes));
-        Ok(())
-    }
-
-    fn failure_rate(&self, outcomes: &[Outcome]) -> FailureRate {
-        let mut rate = FailureRate::default();
-        for outcome in outcomes {
-            match self.weigh(outcome) {
-                Evidence::SameBug => rate.add_run(true),
-                Evidence::OtherBug | Evidence::Passed => rate.add_run(false),
-                Evidence::Uncounted(_) | Evidence::Suspicious(_) => {}
-            }
-        }
-        rate
-    }
-
     /// Runs the case and its variations until the result is clear or `budget` runs out. At most one run is
     /// kept in `directory` as evidence, for example the run that failed.
+    ///
+    /// `long_faults` is the user's choice of whether to lengthen the faults in one run.
     pub fn recheck(
         &self,
         variations: &dyn Variations,
         directory: &Path,
         budget: Duration,
+        long_faults: Option<bool>,
     ) -> Result<Recheck, Refusal> {
         let started = Instant::now();
         let is_over = AtomicBool::new(false);
         let first_failure = OnceLock::new();
         let must_stop = || is_over.load(Ordering::Relaxed) || is_interrupted() || started.elapsed() >= budget;
-        let (long, long_fault) = variations.with_long_faults().unzip();
+        let mut long = variations.with_long_faults();
+        let mut recheck = Recheck::new(self);
+        if !long_faults.unwrap_or(!variations.is_external()) && long.take().is_some() {
+            let why = if long_faults.is_some() { SkippedLongRun::Waived } else { SkippedLongRun::NotAllowed };
+            recheck.skipped_long_run = Some(why);
+        }
+        let (long, long_fault) = long.unzip();
+        recheck.long_fault = long_fault;
+        recheck.awaits_long_run = long.is_some();
         let needs_long_run = AtomicBool::new(long.is_some());
         let long_runs = AtomicU64::new(1);
         let choose = |is_long| if is_long { long.unwrap_or(variations) } else { variations };
@@ -228,7 +194,6 @@ impl SavedFinding {
         // Count results in variation order, not as they finish. If fast runs were counted first, their passes
         // could end the recheck while a slow run was about to fail.
         let board = Board::new();
-        let mut recheck = Recheck::new(self, long_fault);
         let mut printed_reasons = BTreeSet::new();
         let flow = run_seeds(0..u64::MAX, variations.threads(), &run, &mut |number, result| {
             let ending = match result {
@@ -264,18 +229,18 @@ impl SavedFinding {
             recheck.ending = recheck.count(run).expect("a failure ends a recheck");
         }
 
+        if recheck.verdict() == Verdict::Valid {
+            let must_stop = || is_interrupted() || started.elapsed() >= budget;
+            recheck.run_controls(variations, directory, &must_stop)?;
+        }
+
         // Delete all run directories except the one that is kept as evidence. If the bug is fixed, no run is
         // kept.
         if recheck.verdict() == Verdict::Valid {
             recheck.kept = None;
             recheck.notes = variations.notes();
         }
-        let kept = recheck.kept.as_ref().map(|kept| directory_of(directory, kept.number));
-        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-        entries
-            .map(|entry| entry.path())
-            .filter(|path| Some(path) != kept.as_ref())
-            .for_each(|path| remove(&path));
+        remove_all_but(directory, recheck.kept.as_ref());
         if recheck.verdict() == Verdict::Invalid
             && let Some(FinishedRun { number, is_long, outcome, .. }) = &mut recheck.kept
         {
@@ -364,6 +329,16 @@ impl Recheck {
 
 fn directory_of(parent: &Path, number: u64) -> PathBuf {
     parent.join(format!("try-{number}"))
+}
+
+/// Removes the run directories in `parent`, except that of the `kept` run.
+fn remove_all_but(parent: &Path, kept: Option<&FinishedRun>) {
+    let kept = kept.map(|kept| directory_of(parent, kept.number));
+    for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
+        if Some(entry.path()) != kept {
+            remove(&entry.path());
+        }
+    }
 }
 
 /// Removes a directory. Errors are ignored, because a leftover directory only wastes space.

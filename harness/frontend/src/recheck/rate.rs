@@ -13,8 +13,6 @@ use serde::{Deserialize, Serialize};
 const MAX_RISK: f64 = 0.005;
 /// The chance that the true failure rate is below its lower bound.
 const BOUND_RISK: f64 = 0.05;
-/// The failure rate to assume if none was measured.
-pub(super) const ASSUMED_RATE: f64 = 0.1;
 /// The maximum run count that a saved finding may claim. It limits the time to compute the bound, which is
 /// linear in the number of failures.
 pub(super) const MAX_RUNS: u64 = 100_000;
@@ -105,6 +103,5 @@ mod tests {
         let passes = |failed, runs| required_passes(FailureRate { failed, runs }.lower_bound());
         assert_eq!([passes(5, 5), passes(3, 5), passes(3, 10)], [Some(7), Some(26), Some(59)]);
         assert_eq!(passes(0, 30), None);
-        assert_eq!(required_passes(ASSUMED_RATE), Some(51));
     }
 }

@@ -7,18 +7,22 @@ use engine::{Finding, Folder, Synopsis, Verdict};
 use serde_json::{Value, json};
 
 use super::FinishedRun;
-use super::rate::{ASSUMED_RATE, FailureRate, required_passes};
+use super::rate::required_passes;
 use super::saved::SavedFinding;
 use crate::TerminalSummary;
 use crate::flags::count;
 use crate::formats::TestCase;
 
+/// The number of runs to make if the failure rate is unknown or 0. They can't confirm a fix, but may still
+/// reproduce the bug.
+const RUNS_WITHOUT_RATE: u64 = 50;
+
 /// The result of rechecking one finding.
 #[derive(Debug)]
 pub struct Recheck {
     pub(super) saved: SavedFinding,
-    /// The number of runs that must pass to confirm a fix. `None` if the measured failure rate is 0, so that
-    /// no number is enough.
+    /// The number of runs that must pass to confirm a fix. `None` if the failure rate is unknown or 0, so
+    /// that no number is enough.
     required: Option<u64>,
     pub(super) ending: Ending,
     /// The number of finished runs.
@@ -34,6 +38,7 @@ pub struct Recheck {
     pub(super) long_fault: Option<Duration>,
     /// True while the recheck still needs a result from a run with lengthened faults.
     pub(super) awaits_long_run: bool,
+    pub(super) skipped_long_run: Option<SkippedLongRun>,
     pub(super) suspicious: u64,
     /// The run to keep as evidence: the failed run, or else the first undecided run, or else the first that
     /// could not have exposed the bug.
@@ -44,7 +49,7 @@ pub struct Recheck {
 }
 
 /// The reason why a recheck made no more runs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(PartialEq, Eq, Debug)]
 pub(super) enum Ending {
     SameBug,
     OtherBug,
@@ -53,21 +58,38 @@ pub(super) enum Ending {
     NothingTested,
     OutOfTime,
     Interrupted,
+    /// The variations passed, but so did each attempt of a control in which `victims` lost their data.
+    ControlPassed {
+        attempts: u64,
+        victims: String,
+    },
+    /// The recheck only measured the failure rate.
+    Measured,
+}
+
+/// The reason why a recheck has no run with lengthened faults, although the case has faults.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum SkippedLongRun {
+    /// The user accepts a fix without that run.
+    Waived,
+    /// The cluster is external, and the user has not decided.
+    NotAllowed,
 }
 
 impl Recheck {
-    pub(super) fn new(saved: &SavedFinding, long_fault: Option<Duration>) -> Recheck {
+    pub(super) fn new(saved: &SavedFinding) -> Recheck {
         Recheck {
             saved: saved.clone(),
-            required: required_passes(saved.rate.map_or(ASSUMED_RATE, FailureRate::lower_bound)),
+            required: saved.rate.and_then(|rate| required_passes(rate.lower_bound())),
             ending: Ending::Interrupted,
             runs: 0,
             passed: 0,
             uncounted: 0,
             uncounted_streak: 0,
             uncounted_long_runs: 0,
-            long_fault,
-            awaits_long_run: long_fault.is_some(),
+            long_fault: None,
+            awaits_long_run: false,
+            skipped_long_run: None,
             suspicious: 0,
             kept: None,
             notes: Vec::new(),
@@ -75,10 +97,14 @@ impl Recheck {
         }
     }
 
-    /// Returns the number of passing runs after which the recheck ends. If `required` is `None`, the number
-    /// is derived from `ASSUMED_RATE`: those runs can't confirm a fix, but may still reproduce the bug.
+    /// Returns the number of passing runs after which the recheck ends.
     pub(super) fn planned_passes(&self) -> u64 {
-        self.required.or(required_passes(ASSUMED_RATE)).expect("the assumed rate is positive")
+        self.required.unwrap_or(RUNS_WITHOUT_RATE)
+    }
+
+    /// Returns the finding with its new failure rate, if that was measured and the bug appeared.
+    pub fn measured(&self) -> Option<&SavedFinding> {
+        (self.ending == Ending::Measured && self.required.is_some()).then_some(&self.saved)
     }
 
     pub(super) fn progress(&self) -> String {
@@ -87,9 +113,13 @@ impl Recheck {
 
     /// *Valid* if the finding is fixed, and *invalid* if any bug has appeared.
     pub(super) fn verdict(&self) -> Verdict {
+        let has_doubt = self.required.is_none()
+            || self.suspicious > 0
+            || self.skipped_long_run == Some(SkippedLongRun::NotAllowed);
         match self.ending {
             Ending::SameBug | Ending::OtherBug => Verdict::Invalid,
-            Ending::Completed if self.required.is_some() && self.suspicious == 0 => Verdict::Valid,
+            Ending::Measured if self.measured().is_some() => Verdict::Invalid,
+            Ending::Completed if !has_doubt => Verdict::Valid,
             _ => Verdict::Unknown,
         }
     }
@@ -97,8 +127,8 @@ impl Recheck {
     fn status(&self) -> &'static str {
         match self.verdict() {
             Verdict::Valid => "fixed",
-            Verdict::Invalid if self.ending == Ending::SameBug => "still-fails",
-            Verdict::Invalid => "other-bug",
+            Verdict::Invalid if self.ending == Ending::OtherBug => "other-bug",
+            Verdict::Invalid => "still-fails",
             Verdict::Unknown => "unknown",
         }
     }
@@ -133,14 +163,49 @@ impl Recheck {
             }
             return synopsis;
         }
-        let mut synopsis =
-            if self.verdict() == Verdict::Valid { self.explain_fix() } else { self.explain_doubt() };
-        if self.saved.rate.is_none() {
-            let percent = 100.0 * ASSUMED_RATE;
-            synopsis.add_sentence(&format!(
-                "This finding has no measured failure rate, so the recheck assumes that {percent}% of its runs fail."
-            ));
+        match &self.ending {
+            Ending::Measured => self.explain_measurement(),
+            Ending::ControlPassed { attempts, victims } => self.explain_control(*attempts, victims),
+            _ if self.verdict() == Verdict::Valid => self.explain_fix(),
+            _ => self.explain_doubt(),
         }
+    }
+
+    fn explain_measurement(&self) -> Synopsis {
+        if let (Some(rate), Some(required)) = (self.saved.rate, self.required) {
+            let mut synopsis = Synopsis::new(format!("the bug appeared in {rate}"));
+            let runs = count(required, "run");
+            synopsis.add_sentence(&format!("This rate is now saved, and a fix has to pass {runs}."));
+            return synopsis;
+        }
+        let (why, hint) = match self.saved.rate {
+            None => ("it was interrupted".to_owned(), "let the measurement finish"),
+            Some(rate) if rate.runs == 0 => (
+                "the runs could not have shown the bug".to_owned(),
+                "recheck the finding without --measure to see why",
+            ),
+            Some(rate) => (
+                format!("the bug appeared in {rate}"),
+                "measure the system without your fix, or raise --for if the bug is rare",
+            ),
+        };
+        let mut synopsis = Synopsis::new(format!("no failure rate was saved, because {why}"));
+        synopsis.hint = Some(hint.to_owned());
+        synopsis
+    }
+
+    fn explain_control(&self, attempts: u64, victims: &str) -> Synopsis {
+        let mut synopsis = Synopsis::new("the test doesn't fail even if the data in {data} is lost");
+        synopsis.add_sentence(&format!(
+            "{} passed, but no loss was detected in {} in which {victims} lost every write to {{data}}.",
+            count(self.passed, "run"),
+            count(attempts, "control run")
+        ));
+        synopsis.hint = Some(
+            "keep the data in {data}, because disk faults can't reach other files; if it is there, add an \
+             invariant that detects its loss"
+                .to_owned(),
+        );
         synopsis
     }
 
@@ -152,6 +217,8 @@ impl Recheck {
         if let Some(length) = self.long_fault {
             let seconds = length.as_secs_f64();
             synopsis.add_sentence(&format!("A run with a fault that lasted {seconds:.1} s passed too."));
+        } else if self.skipped_long_run.is_some() {
+            synopsis.add_sentence("Longer faults were not tested, because of --long-faults no.");
         } else if self.uncounted_long_runs > 0 {
             synopsis.add_sentence("No run with longer faults counted, so a raised timeout may hide the bug.");
         }
@@ -166,6 +233,7 @@ impl Recheck {
     fn explain_doubt(&self) -> Synopsis {
         let passes =
             format!("{} of the required {} passed", self.passed, count(self.planned_passes(), "run"));
+        let no_failure = format!("0 of {} failed", count(self.passed, "run"));
         let (headline, hint) = match self.ending {
             _ if self.suspicious > 0 => (
                 format!("{} of {} may hide a bug", self.suspicious, count(self.runs, "run")),
@@ -176,12 +244,19 @@ impl Recheck {
                 "if your change rules this situation out on purpose, test it with a new search",
             ),
             Ending::Interrupted => (format!("interrupted after {passes}"), "let the recheck finish"),
+            _ if self.saved.rate.is_none() => (
+                format!("{no_failure}, but it is not known how often they failed before"),
+                "run this command with --measure on the system without your fix, and then recheck the fix",
+            ),
             _ if self.required.is_none() => (
-                format!(
-                    "0 of {} failed, but none of its variations failed before either",
-                    count(self.passed, "run")
-                ),
-                "the failure needs exact timing; to test a fix, repeat the search that found it",
+                format!("{no_failure}, but none of its variations failed before either"),
+                "run this command with --measure on the system without your fix; if the bug doesn't appear, \
+                 it needs exact timing, so test the fix with a new search",
+            ),
+            Ending::Completed => (
+                format!("{no_failure}, but a raised timeout would pass them too"),
+                "longer faults tell a fix from a raised timeout, but this is an external cluster; pass \
+                 `--long-faults yes` for faults of a minute or more, or `--long-faults no` to do without",
             ),
             _ => (format!("time ran out after {passes}"), "raise --for"),
         };

@@ -38,6 +38,10 @@ pub struct SavedFinding {
     /// The roles that lost unsynced data in a power failure of the failed run.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub damaged_roles: BTreeSet<String>,
+    /// The damaged roles that hold data which the checks depend on. Only measured if disk faults hit several
+    /// roles.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub data_roles: BTreeSet<String>,
     /// The requests between roles at which the failed run injected a fault.
     #[serde(default, skip_serializing_if = "RequestTable::is_empty")]
     pub requests: RequestTable,
@@ -49,6 +53,9 @@ pub struct SavedFinding {
     pub(crate) needs_failover: bool,
     /// How often reruns of the failing case reproduced the bug, if that was measured.
     pub rate: Option<FailureRate>,
+    /// True if the reducer has tried to remove each fault. See [`SavedFinding::is_reduced`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reduced: Option<bool>,
     /// The thread count of the command that saved the finding. It is kept because a server with a fixed port
     /// can't be rerun with more parallelism.
     pub threads: usize,
@@ -99,10 +106,12 @@ impl SavedFinding {
             faults: effective.map(|(kind, _)| kind.to_owned()).collect(),
             targets: BTreeMap::new(),
             damaged_roles: BTreeSet::new(),
+            data_roles: BTreeSet::new(),
             requests: RequestTable::default(),
             retried_ops: BTreeSet::new(),
             needs_failover: coverage.has_failover(),
             rate: None,
+            reduced: None,
             threads: threads::count(),
             command: None,
             setup: Value::Null,
@@ -152,6 +161,12 @@ impl SavedFinding {
             .map_err(|error| Refusal::wrong(format_args!("{}: `setup`: {error}", SavedFinding::FILE)))
     }
 
+    /// True if the finding's faults are known to be necessary. Earlier releases didn't record this, but they
+    /// only measured the failure rate after reducing.
+    pub fn is_reduced(&self) -> bool {
+        self.reduced.unwrap_or(self.rate.is_some_and(|rate| rate.runs > 0))
+    }
+
     /// True if `finding` has the saved name, and `run` had the kinds of fault and the failover that the saved
     /// finding needs. The caller must compare the [targets](SavedFinding::targets).
     pub fn explains(&self, finding: &Finding, run: &Outcome) -> bool {
@@ -168,7 +183,10 @@ impl SavedFinding {
         if self.name.is_empty() {
             return run.findings().find(|finding| finding.verdict() == Verdict::Invalid);
         }
-        run.recurrence_of(&self.name, self.naming)
+        // Whether damage such as a flipped bit comes before a finding can differ from run to run.
+        let follows_damage =
+            |finding: &&Finding| finding.verdict() == Verdict::Invalid && finding.plain_name() == self.name;
+        run.recurrence_of(&self.name, self.naming).or_else(|| run.findings().find(follows_damage))
     }
 
     /// Explains why `run` could not have exposed the bug: a required fault had no effect, or a required

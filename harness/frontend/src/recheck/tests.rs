@@ -66,7 +66,7 @@ fn lost_write(rate: Option<(u64, u64)>) -> SavedFinding {
 /// Returns the result as JSON, and the names of the directories that were kept.
 fn recheck(rate: Option<(u64, u64)>, runs: &'static str) -> (Value, Vec<String>) {
     let directory = tempfile::tempdir().unwrap();
-    let recheck = lost_write(rate).recheck(&Scripted(runs), directory.path(), Duration::MAX).unwrap();
+    let recheck = lost_write(rate).recheck(&Scripted(runs), directory.path(), Duration::MAX, None).unwrap();
     let kept =
         fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     (recheck.object(), kept.collect())
@@ -139,7 +139,8 @@ fn fix_must_pass_a_run_with_long_faults() {
     ] {
         let scratch = tempfile::tempdir().unwrap();
         let runs = WithLongFaults(Scripted(normal), Scripted(long));
-        let result = lost_write(Some((5, 5))).recheck(&runs, scratch.path(), Duration::MAX).unwrap().object();
+        let result =
+            lost_write(Some((5, 5))).recheck(&runs, scratch.path(), Duration::MAX, None).unwrap().object();
         assert_eq!(result["status"], status, "{result}");
         assert!(result["reason"].as_str().unwrap().contains(reason), "{result}");
         assert!(status != "fixed" || result["long_fault_s"].is_number(), "{result}");
@@ -152,7 +153,7 @@ fn simulation_is_fixed_without_claiming_long_faults_that_had_no_effect() {
     let mut saved = lost_write(Some((5, 5)));
     saved.engine = SavedEngine::Sim;
     let runs = WithLongFaults(Scripted("p"), Scripted("n"));
-    let result = saved.recheck(&runs, scratch.path(), Duration::MAX).unwrap().object();
+    let result = saved.recheck(&runs, scratch.path(), Duration::MAX, None).unwrap().object();
     assert_eq!((&result["status"], &result["long_fault_s"]), (&"fixed".into(), &Value::Null));
     assert!(result["reason"].as_str().unwrap().contains("No run with longer faults counted"), "{result}");
 }
@@ -166,18 +167,132 @@ fn failover_is_required_only_if_every_failure_had_one() {
         let failed = Scripted(before).run(0, scratch.path(), &|| false).unwrap().unwrap();
         let mut saved = SavedFinding::new(SavedEngine::Run, "lost write", &failed.coverage);
         saved.measure(&Scripted(before), scratch.path(), 10, Duration::MAX).unwrap();
-        let result = saved.recheck(&Scripted(after), scratch.path(), Duration::MAX).unwrap().object();
+        let result = saved.recheck(&Scripted(after), scratch.path(), Duration::MAX, None).unwrap().object();
         assert_eq!(result["status"], status, "{before} {after}: {result}");
     }
 }
 
 #[test]
-fn missing_rate_is_assumed_and_mentioned() {
+fn finding_without_a_rate_can_fail_but_is_never_fixed() {
     let (result, _) = recheck(None, "p");
-    assert_eq!(
-        result["reason"],
-        "0 of 51 runs failed. This finding has no measured failure rate, so the recheck assumes that 10% of its runs fail."
-    );
+    assert_eq!(result["status"], "unknown");
+    assert_eq!(result["reason"], "0 of 50 runs failed, but it is not known how often they failed before.");
+    assert_eq!(recheck(None, "pppsp").0["status"], "still-fails");
+}
+
+#[test]
+fn later_measurement_allows_a_fix_but_is_kept_only_if_the_bug_appeared() {
+    let scratch = tempfile::tempdir().unwrap();
+    let measure = |runs| lost_write(None).remeasure(&Scripted(runs), scratch.path(), Duration::ZERO).unwrap();
+    for runs in ["p", "n", "ssx"] {
+        let result = measure(runs);
+        assert!(result.measured().is_none() && result.object()["status"] == "unknown", "{runs}");
+    }
+
+    let result = measure("s");
+    assert_eq!(result.object()["status"], "still-fails");
+    let saved = result.measured().unwrap();
+    assert!(!saved.is_reduced());
+    let fixed = saved.recheck(&Scripted("p"), scratch.path(), Duration::MAX, None).unwrap();
+    assert_eq!(fixed.object()["status"], "fixed");
+}
+
+/// Passing runs on an external cluster, and the script for its runs with long faults.
+struct External(Scripted);
+
+impl Variations for External {
+    fn run(
+        &self,
+        number: u64,
+        out: &Path,
+        stop: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Option<Outcome>, Refusal> {
+        Scripted("p").run(number, out, stop)
+    }
+
+    fn with_long_faults(&self) -> Option<(&dyn Variations, Duration)> {
+        Some((&self.0, Duration::from_secs(20)))
+    }
+
+    fn is_external(&self) -> bool {
+        true
+    }
+
+    fn threads(&self) -> usize {
+        1
+    }
+}
+
+#[test]
+fn faults_on_an_external_cluster_are_lengthened_only_on_request() {
+    for (choice, status) in [(None, "unknown"), (Some(true), "still-fails"), (Some(false), "fixed")] {
+        let scratch = tempfile::tempdir().unwrap();
+        let runs = External(Scripted("s"));
+        let result = lost_write(Some((5, 5))).recheck(&runs, scratch.path(), Duration::MAX, choice).unwrap();
+        assert_eq!(result.object()["status"], status, "{choice:?}");
+        assert_eq!(result.object()["long_fault_s"].is_number(), choice == Some(true));
+    }
+}
+
+struct ScriptedControl(&'static str);
+
+impl Control for ScriptedControl {
+    fn run(
+        &self,
+        number: u64,
+        out: &Path,
+        stop: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Option<Outcome>, Refusal> {
+        Scripted(self.0).run(number - 1, out, stop)
+    }
+
+    fn is_expected(&self, finding: &Finding) -> bool {
+        finding.kind == Kind::History
+    }
+
+    fn victims(&self) -> String {
+        "all nodes".to_owned()
+    }
+}
+
+/// Passing runs, and the script of each control.
+struct WithControls(&'static [&'static str]);
+
+impl Variations for WithControls {
+    fn run(
+        &self,
+        number: u64,
+        out: &Path,
+        stop: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Option<Outcome>, Refusal> {
+        Scripted("p").run(number, out, stop)
+    }
+
+    fn controls(&self) -> Vec<Box<dyn Control + '_>> {
+        self.0.iter().map(|script| Box::new(ScriptedControl(script)) as Box<dyn Control>).collect()
+    }
+
+    fn threads(&self) -> usize {
+        1
+    }
+}
+
+#[test]
+fn fix_counts_only_if_each_control_fails() {
+    for (controls, status) in [
+        (&["s"][..], "fixed"),
+        (&["ppm"], "fixed"),
+        (&["o"], "unknown"),
+        (&["p"], "unknown"),
+        (&["u"], "unknown"),
+        (&["px"], "unknown"),
+        (&["s", "p"], "unknown"),
+    ] {
+        let scratch = tempfile::tempdir().unwrap();
+        let runs = WithControls(controls);
+        let result = lost_write(Some((5, 5))).recheck(&runs, scratch.path(), Duration::MAX, None).unwrap();
+        assert_eq!(result.object()["status"], status, "{controls:?}");
+    }
 }
 
 #[test]

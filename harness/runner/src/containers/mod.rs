@@ -28,6 +28,7 @@ mod secrets;
 mod service;
 #[cfg(test)]
 pub(crate) mod tests;
+mod variables;
 mod yaml;
 
 use std::collections::BTreeMap;
@@ -44,6 +45,7 @@ pub(crate) use self::images::Image;
 pub(crate) use self::mounts::{Mount, Source};
 pub(crate) use self::project::{Prepared, Project};
 pub(crate) use self::service::{Condition, HealthCheck, Service};
+pub use self::variables::{ComposeVariable, ComposeVariables};
 
 /// A Compose project, and the mapping from its services to the run's nodes.
 #[derive(Debug)]

@@ -17,6 +17,7 @@ use super::images::{self, Image};
 use super::mounts::{self, Source};
 use super::secrets;
 use super::service::{Condition, Service};
+use super::variables::ComposeVariables;
 use super::yaml::{self, entries, text, texts};
 
 const TOP_LEVEL_KEYS: [&str; 7] =
@@ -41,6 +42,7 @@ pub(crate) struct Project {
     /// Warnings about ways in which the test differs from the Compose file, such as dropped privileges.
     pub(crate) warnings: Vec<String>,
     pub(crate) compose: Compose,
+    pub(crate) variables: ComposeVariables,
     /// The Compose files, including an override file.
     files: Vec<PathBuf>,
     /// The top-level `secrets`, which builds can refer to.
@@ -99,6 +101,7 @@ impl Project {
         let compose = Compose::find(secrets::of_variables(directory))?;
         let config = compose.config(&files, &source.profiles)?;
         let mut project = Project { files, ..Project::from_config(&config, source, compose, reject)? };
+        project.variables = ComposeVariables::read(&project.files, &project.services);
         let is_used = |profile: &str| {
             entries(&config["services"])
                 .any(|(_, service)| texts(&service["profiles"]).iter().any(|own| own == profile))
@@ -164,6 +167,7 @@ impl Project {
             subnet: subnet(&config["networks"]),
             warnings,
             compose,
+            variables: ComposeVariables::default(),
             files: source.files.clone(),
             build_secrets: config["secrets"].clone(),
             prepared: OnceLock::new(),

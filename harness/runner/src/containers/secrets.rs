@@ -35,6 +35,11 @@ pub(super) fn variables(directory: &Path) -> Vec<(String, String)> {
 /// Returns the secrets that these services are given, with the longest first. `variables` is the result of
 /// [`of_variables`], reduced to the values that the project uses.
 pub(super) fn of_services(services: &[&Service], variables: &[String]) -> Vec<String> {
+    scan_services(services, variables).distinctive(true)
+}
+
+/// Like [`of_services`], but returns the classifier, which also knows the short and trivial secrets.
+pub(super) fn scan_services(services: &[&Service], variables: &[String]) -> Classifier {
     let mut classifier = Classifier::default();
     for secret in variables.iter().chain(services.iter().flat_map(|service| &service.secret_values)) {
         classifier.add("", secret);
@@ -49,7 +54,7 @@ pub(super) fn of_services(services: &[&Service], variables: &[String]) -> Vec<St
             classifier.scan_command(words);
         }
     }
-    classifier.distinctive(true)
+    classifier
 }
 
 /// Replaces each of the secrets in `text` with `[redacted]`.

@@ -26,7 +26,9 @@ pub(crate) enum Reason {
     StepNeverFired,
     /// A kind of fault that the user named had no effect, although other faults did.
     KindUntested,
-    /// A schedule step that waits for a call or an output line never fired, or had no effect.
+    /// The call or output line that a schedule step waits for never came.
+    TriggerMissing,
+    /// A schedule step that waits for a call or an output line fired, but had no effect.
     StepUntested,
     /// A requested disk fault only hit nodes that keep no data on the faulty disk.
     DiskBypassed,
@@ -96,6 +98,7 @@ impl Reason {
                 (Inconclusive, "a requested fault was not tested")
             }
             Reason::StepNeverFired | Reason::StepUntested => (Inconclusive, "a step never fired"),
+            Reason::TriggerMissing => (Inconclusive, "the trigger of a step never occurred"),
             Reason::TooFewOps => (Inconclusive, "the run proves too little"),
             Reason::LossAllowed => (Inconclusive, "the faults erased all copies of the data"),
             Reason::ElectionCutShort => (Undecided, "the run ended during an election"),
@@ -134,7 +137,9 @@ impl Reason {
             Reason::KindUntested => {
                 "raise --time-limit, or remove the fault from --nemesis if it can't affect this system"
             }
-            Reason::StepUntested => "check the step's `on` key, or give it more time with --time-limit",
+            Reason::TriggerMissing | Reason::StepUntested => {
+                "check the step's `on` key, or give it more time with --time-limit"
+            }
             Reason::DiskBypassed => {
                 "keep the nodes' data in {data}; for nodes that store nothing, use `kill` instead"
             }

@@ -191,6 +191,7 @@ impl RequiredFault {
                 let is_bypassed = played.bypassed_kinds.contains(name.as_str());
                 if is_bypassed { Reason::DiskBypassed } else { Reason::KindUntested }
             }
+            RequiredFault::Step { .. } if reasons.is_empty() => Reason::TriggerMissing,
             RequiredFault::Step { .. } => Reason::StepUntested,
         };
         Some(reason.because(sentence))

@@ -43,7 +43,12 @@ impl Commands {
         // Offer no `same_faults` command for a run with a script of operations, because flags can't express
         // the script.
         let can_repeat_faults = settings.has_faults() && settings.overrides.script.is_none();
-        Commands::new(repeat, can_repeat_faults, &flags, folder)
+        let mut commands = Commands::new(repeat, can_repeat_faults, &flags, folder);
+        let variables = settings.layout.compose_variables().shell_prefix();
+        for command in commands.same_faults.iter_mut().chain([&mut commands.repeat]) {
+            command.insert_str(0, &variables);
+        }
+        commands
     }
 
     /// Builds the commands. `flags` must reproduce all of the run's settings except its faults.

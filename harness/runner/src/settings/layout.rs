@@ -152,6 +152,11 @@ impl Layout {
         self.containers.as_ref().map_or_default(|deployment| deployment.project.paths())
     }
 
+    /// Returns the variables that the Compose project uses.
+    pub fn compose_variables(&self) -> crate::containers::ComposeVariables {
+        self.containers.as_ref().map_or_default(|deployment| deployment.project.variables.clone())
+    }
+
     /// Returns the name and a description of each invariant in the system file. The description includes the
     /// invariant's query or command.
     pub fn requirements(&self) -> impl Iterator<Item = (&str, &str)> {

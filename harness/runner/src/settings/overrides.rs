@@ -61,6 +61,8 @@ pub struct Overrides {
     pub mounts_disks: bool,
     /// True if a power failure can also lose what nodes wrote before the clients started.
     pub loses_startup_writes: bool,
+    /// True if a power failure loses everything that a node has written since the clients started.
+    pub loses_synced_writes: bool,
     /// The password for a system that the plan names by URL.
     pub password: Option<Password>,
     /// Whether the run uses virtual time. It must then execute under the [tracer](crate::virtual_time).

@@ -51,6 +51,8 @@ pub struct Mirror {
     files: BTreeMap<u64, RealFile>,
     startup: Startup,
     syncs: u64,
+    /// The files that every power failure restores, if set.
+    checkpoint: Option<Image>,
     /// The current time since the Unix epoch, and the times of the last periodic tasks.
     now: Duration,
     last_housekeeping: Duration,
@@ -102,6 +104,7 @@ impl Mirror {
             files,
             startup: Startup::default(),
             syncs: 0,
+            checkpoint: None,
             now,
             last_housekeeping: now,
             last_store_search: now,
@@ -308,11 +311,21 @@ impl Mirror {
             }
         }
 
+        let checkpoint = self.checkpoint.take();
+        if let Some(checkpoint) = &checkpoint {
+            outcome.image = checkpoint.clone();
+        }
         fs::remove_dir_all(&self.top)?;
         outcome.image.save(&self.top)?;
-        *self = Mirror { syncs: self.syncs, ..Mirror::open(&self.top, self.settings, self.now)? };
+        *self = Mirror { syncs: self.syncs, checkpoint, ..Mirror::open(&self.top, self.settings, self.now)? };
         self.end_startup();
         Ok(outcome)
+    }
+
+    /// Makes every later power failure restore the current files, and so lose even synced writes.
+    pub fn set_checkpoint(&mut self) -> io::Result<()> {
+        self.checkpoint = Some(Image::load(&self.top, self.settings.capacity)?);
+        Ok(())
     }
 
     fn collect_all_stores(&mut self) -> io::Result<()> {

@@ -293,7 +293,7 @@ impl Readme<'_> {
         let system =
             self.manifest.system.as_ref().map(|file| format!(" --system {}", quote(&format!("./{file}"))));
         let system = system.unwrap_or_default();
-        let can_show_fix = self.report.saved.rate.is_none_or(|rate| rate.failed > 0);
+        let can_show_fix = self.report.saved.rate.is_some_and(|rate| rate.failed > 0);
         let on_fixed_system = if can_show_fix { ". On a fixed system, it exits with 0" } else { "" };
         out.block(
             &format!("In this directory, this command repeats the test until it fails, and then exits with 1{on_fixed_system}:"),

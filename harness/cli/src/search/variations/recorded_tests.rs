@@ -44,7 +44,7 @@ fn assert_status(before: &str, after: &[&str], status: &str) {
     saved.measure(&Playback(&[before], saved.clone()), scratch.path(), 5, Duration::MAX).unwrap();
 
     let result =
-        saved.recheck(&Playback(after, saved.clone()), scratch.path(), Duration::MAX).unwrap().object();
+        saved.recheck(&Playback(after, saved.clone()), scratch.path(), Duration::MAX, None).unwrap().object();
     assert_eq!(result["status"], status, "{result}");
 }
 

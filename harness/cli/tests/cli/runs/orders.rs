@@ -63,9 +63,14 @@ impl Project {
 
     /// Returns a project with this mistake, and with its bug report in `known/`.
     fn with_bug_report(mistake: Mistake) -> Project {
-        let project = Project::with_failed_run(mistake);
         // The schedule is already minimal, so the reducer only confirms it and measures its failure rate.
-        project.harness("reduce latest --for 1ms").assert_verdict("invalid");
+        Project::with_reduced_run(mistake, "1ms")
+    }
+
+    /// Like `with_bug_report`, but gives the reducer this much time.
+    fn with_reduced_run(mistake: Mistake, time: &str) -> Project {
+        let project = Project::with_failed_run(mistake);
+        project.harness(&format!("reduce latest --for {time}")).assert_verdict("invalid");
         project.move_to_known("histories/runs/latest/reduced");
         project
     }
@@ -220,7 +225,7 @@ fn tenfold_timeout_still_fails() {
 #[test]
 #[ignore = "night: a bug report takes many real runs"]
 fn known_outbox_bug_does_not_hide_the_worker_bug() {
-    let project = Project::with_bug_report(NO_OUTBOX);
+    let project = Project::with_reduced_run(NO_OUTBOX, "3m");
     // First check that `--known` recognizes the outbox bug. Otherwise, a bug report that matches nothing
     // would pass this test.
     project.assert_known(NO_OUTBOX);

@@ -112,6 +112,39 @@ fn assert_report_works_without_the_project_and_its_password(project: TempDir) {
 }
 
 #[test]
+#[ignore = "night: a recheck makes many runs"]
+fn power_failure_needs_a_measured_rate_and_data_on_the_faulty_disk() {
+    if is_skipped() || !is_installed("redis-server") {
+        return;
+    }
+    let schedule = SCHEDULE.replace("kill", "power");
+    let config = format!("{CONFIG}appendonly yes\nappendfsync no\n");
+    let project =
+        test_dir(&[("system.toml", SYSTEM), ("server.conf", &config), ("schedule.toml", &schedule)]);
+    Run::of(&mut harness(project.path(), RUN)).assert_verdict("invalid");
+    fs::rename(
+        project.path().join("histories/runs/latest").canonicalize().unwrap(),
+        project.path().join("known"),
+    )
+    .unwrap();
+
+    let fix = "--set appendfsync=always";
+    assert_recheck(&project, fix, 2, "unknown");
+    assert_recheck(&project, "--measure", 1, "still-fails");
+    assert_recheck(&project, fix, 0, "fixed");
+
+    // Move the data next to `{data}`, and keep syncing a log there.
+    let start = r#"start = ["sh", "-c", """
+        while echo >>{data}/log; do sync {data}/log; sleep 0.1; done &
+        exec redis-server {config}/server.conf --bind {host} --port {port} --dir {data}/.."""]"#;
+    let moved = SYSTEM.lines().map(|line| if line.starts_with("start") { start } else { line });
+    fs::write(project.path().join("system.toml"), moved.collect::<Vec<_>>().join("\n")).unwrap();
+    let recheck = Run::of(&mut harness(project.path(), "recheck known"));
+    recheck.assert_verdict("unknown");
+    assert!(recheck.report["findings"][0]["reason"].as_str().unwrap().contains("control runs"), "{recheck}");
+}
+
+#[test]
 #[ignore = "night: a search repeats its new findings in real time"]
 fn known_finding_is_not_reduced_and_hides_none_with_other_faults() {
     const SEARCH: &str = "search --system system.toml --virtual-time --nemesis kill --interval 1,1 \

@@ -79,6 +79,14 @@ impl Backing {
         }
     }
 
+    /// Makes every later power failure restore the current files.
+    pub(super) fn set_checkpoint(&mut self) {
+        match self {
+            Backing::Mounted(disk) => disk.set_checkpoint(),
+            Backing::Traced(disk) => disk.notify(DiskRequest::SetCheckpoint),
+        }
+    }
+
     pub(super) fn spared_startup_files(&self) -> Vec<String> {
         match self {
             Backing::Mounted(disk) => disk.spared_startup_files(),

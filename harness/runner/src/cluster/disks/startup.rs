@@ -26,6 +26,13 @@ impl MountedDisks {
         }
     }
 
+    /// Makes every power failure return a disk to its current state, as in the control run of a recheck.
+    pub(crate) fn set_checkpoints(&mut self) {
+        for own in self.nodes.values_mut() {
+            own.disk.set_checkpoint();
+        }
+    }
+
     /// Names the files that survived a power failure although the nodes never synced them.
     pub(crate) fn note_on_startup_files(&self, may_lose_writes: bool) -> Option<String> {
         let files =

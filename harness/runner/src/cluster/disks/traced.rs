@@ -21,6 +21,8 @@ pub(crate) enum DiskRequest {
     EndStartup,
     /// Marks all writes so far as synced.
     Settle,
+    /// Makes every later power failure restore the current files.
+    SetCheckpoint,
     /// Returns the files that were written at startup and never synced, but have become durable anyway.
     SparedFiles,
     /// Simulates a power failure, and returns the [`Damage`](super::damage::Damage). Saves a copy of the

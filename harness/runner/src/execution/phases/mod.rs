@@ -419,6 +419,9 @@ impl Run {
 
         // The nemesis takes ownership of the cluster, and runs on its own thread.
         cluster.mounted.end_startup(self.settings.overrides.loses_startup_writes);
+        if self.settings.overrides.loses_synced_writes {
+            cluster.mounted.set_checkpoints();
+        }
         let limit = Time::default().after(self.settings.plan.time_limit);
         let player = Player {
             nemesis: nemesis_of(&self.settings, &*self.system, limit),
