@@ -99,6 +99,19 @@ fn period(step: &AnyStep) -> Option<Range<Time>> {
     Some(at..step.until()?)
 }
 
+/// Moves every fault that has a fixed time by `delay`.
+pub(crate) fn postpone(schedule: &mut AnySchedule, delay: Duration) {
+    for step in &mut schedule.steps {
+        if let Start::At(at) = &mut step.start {
+            *at = at.after(delay);
+        }
+        if let End::Until(until) = &mut step.end {
+            *until = until.after(delay);
+        }
+    }
+    schedule.until = schedule.until.map(|until| until.after(delay));
+}
+
 pub(crate) fn span(length: Duration) -> Span {
     Span(Time::default().after(length).0)
 }

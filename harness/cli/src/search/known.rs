@@ -105,7 +105,7 @@ impl KnownFindings {
         self.matches_by(case, outcome, Identity::matches)
     }
 
-    /// Like [`KnownFindings::matches`], but `is_same_system` compares the saved identity with that of the run.
+    /// Like [`KnownFindings::matches`], but compares the identities with `is_same_system`.
     fn matches_by(
         &self,
         case: &Case,
@@ -350,8 +350,8 @@ impl KnownFindings {
     }
 }
 
-/// Returns the error for a finding whose faults may not all be necessary. It would hide any other bug that one
-/// of them triggers.
+/// Returns the error for a finding whose faults may not all be necessary. It would hide any other bug that
+/// one of them triggers.
 fn unreduced_error(directory: &Path, saved: &SavedFinding) -> Refusal {
     let harness = program();
     let path = directory.to_string_lossy();

@@ -16,7 +16,7 @@ use engine::{Finding, Kind, Outcome};
 use frontend::Board;
 use frontend::exit::Refusal;
 use frontend::recheck::{Control, SavedFinding, Variations};
-use nemesis::{AnySchedule, AnyStep, End, Start};
+use nemesis::{AnySchedule, AnyStep};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use runner::{Observed, Password, RealRun};
@@ -32,7 +32,7 @@ use crate::args::{KeepArg, RecheckArgs, RunFlags, parse_schedule};
 use crate::case::Case;
 use crate::conditions;
 use crate::conditions::requests::injects;
-use crate::long_faults::LongFaults;
+use crate::long_faults::{LongFaults, postpone};
 use crate::plan::{Settings, resolve};
 use crate::run::Job;
 use crate::saved_findings::Located;
@@ -348,18 +348,6 @@ fn count_harmless_faults(outcome: &mut Outcome, run: &RealRun) {
     let findings: Vec<Finding> =
         outcome.findings().filter(|doubt| doubt.signature != FAULT_NOT_TESTED).cloned().collect();
     outcome.set_findings(findings);
-}
-
-fn postpone(schedule: &mut AnySchedule, delay: Duration) {
-    for step in &mut schedule.steps {
-        if let Start::At(at) = &mut step.start {
-            *at = at.after(delay);
-        }
-        if let End::Until(until) = &mut step.end {
-            *until = until.after(delay);
-        }
-    }
-    schedule.until = schedule.until.map(|until| until.after(delay));
 }
 
 impl Variations for RunVariations {

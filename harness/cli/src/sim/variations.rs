@@ -11,7 +11,7 @@ use std::time::Duration;
 use engine::{Folder, Outcome};
 use frontend::exit::Refusal;
 use frontend::flags::{of, program, quote};
-use frontend::recheck::{SavedEngine, SavedFinding, Variations};
+use frontend::recheck::{FIRST_LONG_RUN, SavedEngine, SavedFinding, Variations};
 use frontend::series::Engine as _;
 use frontend::signals::stop_on_signal;
 use nemesis::{Kind, Kinds, Schedule};
@@ -22,7 +22,7 @@ use suite::simulated::faults_flag;
 use super::arguments::{Arguments, RATE};
 use super::failure::{REPLAY_FILE, SMALL_SCHEDULE_FILE, investigate};
 use crate::args::Changes;
-use crate::long_faults::LongFaults;
+use crate::long_faults::{LongFaults, postpone};
 
 /// The maximum number of runs for measuring a failure rate, within `MEASURING_TIME`.
 const MAX_MEASURED_RUNS: u64 = 1000;
@@ -30,6 +30,9 @@ const MEASURING_TIME: Duration = Duration::from_secs(10);
 /// The time that a variation gets beyond the reduced run's duration. Its operations are random, so they take
 /// longer to trigger the bug.
 const EXTRA_TIME: Duration = Duration::from_secs(2);
+/// The time by which long faults are postponed if they tested nothing. A reduced run may inject its faults
+/// before the first write, where they can't affect a fixed system.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The flags of the original `harness sim` command, and the seed that failed.
 #[derive(Clone, Serialize, Deserialize)]
@@ -54,6 +57,8 @@ struct Simulations {
     /// The arguments for variations that inject only the reduced run's faults. `None` if the run wasn't
     /// reduced.
     focused: Option<Arguments>,
+    /// The arguments for the runs with long faults after the first, whose faults come `RETRY_DELAY` later.
+    postponed: Option<Arguments>,
     /// The reduced run's replay file and its path. `None` if there is no such file, or if `--bug` or `--set`
     /// changed the system.
     replay: Option<(ReplayFile, PathBuf)>,
@@ -94,9 +99,12 @@ pub(crate) fn variations(
         .as_ref()
         .map(|file| sweep.focused_on(file).arguments(Some(directory.join(SMALL_SCHEDULE_FILE))));
     let mut long = None;
-    if let Some((sweep, length)) = replay.as_ref().and_then(|file| sweep.focused_on(file).with_long_faults())
+    if let Some(file) = &replay
+        && let Some((early, length)) = sweep.focused_on(file).with_long_faults(Duration::ZERO)
+        && let Some((late, _)) = sweep.focused_on(file).with_long_faults(RETRY_DELAY)
     {
-        long = Some((Box::new(Simulations::new(&sweep, saved)?), length));
+        let postponed = Some(late.arguments(None)?);
+        long = Some((Box::new(Simulations { postponed, ..Simulations::new(&early, saved)? }), length));
     }
     let is_changed = changes.bugs().is_some() || !changes.settings.is_empty();
     Ok(Box::new(Simulations {
@@ -175,12 +183,13 @@ impl Sweep {
     }
 
     /// Returns these flags with a schedule of much longer faults, and the duration of the longest fault.
-    /// Returns `None` if there are no scheduled faults.
-    fn with_long_faults(mut self) -> Option<(Sweep, Duration)> {
+    /// The faults start `delay` later. Returns `None` if there are no scheduled faults.
+    fn with_long_faults(mut self, delay: Duration) -> Option<(Sweep, Duration)> {
         let schedule = Schedule::parse(self.schedule.as_ref()?, &nemesis::cluster(self.nodes)).ok()?;
-        let long = LongFaults::new(schedule.into())?;
+        let mut long = LongFaults::new(schedule.into())?;
+        postpone(&mut long.schedule, delay);
         self.schedule = Some(long.schedule.to_toml());
-        self.time_limit += long.extra_time;
+        self.time_limit += long.extra_time + delay;
         Some((self, long.longest))
     }
 
@@ -217,6 +226,7 @@ impl Simulations {
             seed: sweep.seed,
             original: sweep.arguments(None)?,
             focused: None,
+            postponed: None,
             replay: None,
             long: None,
             threads: saved.threads,
@@ -226,6 +236,11 @@ impl Simulations {
     /// Returns the plan and the seed of a variation.
     fn variation(&self, number: u64) -> (&Arguments, u64) {
         let seed = self.seed.wrapping_add(number);
+        if let Some(postponed) = &self.postponed
+            && number > FIRST_LONG_RUN
+        {
+            return (postponed, seed);
+        }
         match &self.focused {
             Some(focused) if number % 2 == 1 => (focused, seed),
             _ => (&self.original, seed),

@@ -56,7 +56,7 @@ const MAX_UNCOUNTED_STREAK: u64 = 15;
 const MAX_SUSPICIOUS_RUNS: u64 = 3;
 /// The number of the first variation that may use lengthened faults. Normal runs go first, because they
 /// usually expose an unfixed bug sooner.
-const FIRST_LONG_RUN: u64 = 2;
+pub const FIRST_LONG_RUN: u64 = 2;
 /// A recheck gives up after this many runs with long faults that could not have exposed the bug.
 const MAX_UNCOUNTED_LONG_RUNS: u64 = 5;
 
@@ -304,17 +304,9 @@ impl Recheck {
             }
         }
 
-        // Give up if the runs with long faults repeatedly can't expose the bug. For the simulator, drop the
-        // long-fault requirement instead. Its reduced cases may inject faults before the first write, where
-        // they can't affect a fixed system, and its normal variations already have faults of many lengths.
-        let long_runs_test_nothing =
-            self.uncounted_long_runs >= MAX_UNCOUNTED_LONG_RUNS && self.awaits_long_run;
-        if long_runs_test_nothing && self.saved.engine != SavedEngine::Sim {
-            return Some(Ending::NothingTested);
-        }
-        if long_runs_test_nothing {
-            self.awaits_long_run = false;
-            self.long_fault = None;
+        // Give up if the runs with long faults repeatedly can't expose the bug.
+        if self.uncounted_long_runs >= MAX_UNCOUNTED_LONG_RUNS && self.awaits_long_run {
+            return Some(Ending::LongFaultsUntested);
         }
 
         // Stop when enough runs have passed, or when more runs are unlikely to give a clear result.

@@ -56,6 +56,8 @@ pub(super) enum Ending {
     /// The planned number of variations has passed.
     Completed,
     NothingTested,
+    /// No run with lengthened faults could have exposed the bug.
+    LongFaultsUntested,
     OutOfTime,
     Interrupted,
     /// The variations passed, but so did each attempt of a control in which `victims` lost their data.
@@ -219,8 +221,6 @@ impl Recheck {
             synopsis.add_sentence(&format!("A run with a fault that lasted {seconds:.1} s passed too."));
         } else if self.skipped_long_run.is_some() {
             synopsis.add_sentence("Longer faults were not tested, because of --long-faults no.");
-        } else if self.uncounted_long_runs > 0 {
-            synopsis.add_sentence("No run with longer faults counted, so a raised timeout may hide the bug.");
         }
         if self.uncounted > 0 {
             let runs = count(self.uncounted, "other run");
@@ -242,6 +242,10 @@ impl Recheck {
             Ending::NothingTested => (
                 "the runs could not have shown the bug".to_owned(),
                 "if your change rules this situation out on purpose, test it with a new search",
+            ),
+            Ending::LongFaultsUntested => (
+                "the runs with longer faults could not have shown the bug".to_owned(),
+                "if your change doesn't raise a timeout, skip these runs with `--long-faults no`",
             ),
             Ending::Interrupted => (format!("interrupted after {passes}"), "let the recheck finish"),
             _ if self.saved.rate.is_none() => (

@@ -148,17 +148,6 @@ fn fix_must_pass_a_run_with_long_faults() {
 }
 
 #[test]
-fn simulation_is_fixed_without_claiming_long_faults_that_had_no_effect() {
-    let scratch = tempfile::tempdir().unwrap();
-    let mut saved = lost_write(Some((5, 5)));
-    saved.engine = SavedEngine::Sim;
-    let runs = WithLongFaults(Scripted("p"), Scripted("n"));
-    let result = saved.recheck(&runs, scratch.path(), Duration::MAX, None).unwrap().object();
-    assert_eq!((&result["status"], &result["long_fault_s"]), (&"fixed".into(), &Value::Null));
-    assert!(result["reason"].as_str().unwrap().contains("No run with longer faults counted"), "{result}");
-}
-
-#[test]
 fn failover_is_required_only_if_every_failure_had_one() {
     for (before, after, status) in
         [("S", "p", "unknown"), ("S", "P", "fixed"), ("SSsS", "p", "fixed"), ("SSmS", "p", "unknown")]

@@ -23,10 +23,11 @@ use nemesis::{
 };
 use runner::Plan;
 
-use super::{MAX_DELAY_MILLIS, RunVariations, postpone};
+use super::{MAX_DELAY_MILLIS, RunVariations};
 use crate::args::parse_schedule;
 use crate::case::Case;
 use crate::conditions::is_data_loss;
+use crate::long_faults::postpone;
 use crate::plan::Settings;
 use crate::search::candidate::Candidate;
 
