@@ -153,11 +153,9 @@ pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool 
     if synced.iter().any(is_relevant) {
         return false;
     }
-    // Report no bypass if a power failure took effect and the finding is not a data loss. Such a bug can be
-    // fixed without syncing: for example, a crash on a damaged file is fixed by discarding the file.
-    if !is_data_loss(saved)
-        && run.faults.iter().any(|fault| fault.kind == power && fault.took_effect == Some(true))
-    {
+    // Report no bypass if a power failure lost something and the finding is not a data loss. Such a bug can
+    // be fixed without syncing: for example, a crash on a damaged file is fixed by discarding the file.
+    if !is_data_loss(saved) && !run.details.damaged_nodes.is_empty() {
         return false;
     }
     // If power failures lost nothing in the original failed run either, the node may simply be stateless.

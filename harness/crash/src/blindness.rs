@@ -1,8 +1,8 @@
 //! Finds out whether a check that passed every state could have noticed a lost write.
 //!
-//! A check that reads the program's output is meant to test that acknowledged writes survive. It tests nothing
-//! if the acknowledgements are missing or arrive late, or if it accepts their loss. This module looks for
-//! evidence of that by running the check on states that no power failure would leave.
+//! A check that reads the program's output is meant to test that acknowledged writes survive. It tests
+//! nothing if the acknowledgements are missing or arrive late, or if it accepts their loss. This module looks
+//! for evidence of that by running the check on states that no power failure would leave.
 
 use frontend::exit::Refusal;
 

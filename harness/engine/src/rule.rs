@@ -27,8 +27,8 @@ use crate::verdict::Verdict;
 
 /// The default value of [`Rule::enough_runs`].
 pub const ENOUGH_RUNS: u64 = 100;
-/// The value of [`Rule::enough_runs`] if the user has named the kinds of fault. Each seed samples only some of
-/// them, so a single run, which usually repeats a failure, can't be required to have them all.
+/// The value of [`Rule::enough_runs`] if the user has named the kinds of fault. Each seed samples only some
+/// of them, so a single run, which usually repeats a failure, can't be required to have them all.
 pub const ENOUGH_RUNS_FOR_NAMED_KINDS: u64 = 2;
 
 /// The requirements that a series of runs must meet to be valid, beyond finding no violation.

@@ -191,8 +191,7 @@ pub(super) fn check_whole<O: Operation>(
     assessment.verdict = with_impossible_answer(assessment.verdict, &remarks);
     assessment.names = run.map_or_default(RunRecord::names);
     let verdict = &assessment.verdict;
-    let valid = matches!(verdict, Verdict::Valid { .. });
-    let unproven = if valid {
+    let unproven = if matches!(verdict, Verdict::Valid { .. }) {
         nil_doubt.or_else(|| doubt_about_valid(&history, unchecked.clone(), &remarks))
     } else {
         doubt_about_invalid(checker.name(), args, verdict, lines, &remarks)
@@ -216,15 +215,7 @@ pub(super) fn check_whole<O: Operation>(
         }
     }
     notes.extend(of_checker.iter().cloned());
-    if let Verdict::Invalid { witness } = verdict
-        && args.initial.is_none()
-        && checker.name().ends_with("register")
-    {
-        notes.extend(initial_value_hint(&history.untyped(), witness));
-    }
-    if valid && unchecked.is_none() {
-        notes.extend(unanswered_writes_note(&history));
-    }
+    notes.extend(note_on_writes(checker.name(), args, &history, verdict, unchecked.is_some()));
     let diagnosis = if matches!(verdict, Verdict::Invalid { .. }) {
         Diagnosis::from_assessment(&history.untyped(), &assessment, run.map(RunRecord::leadership))
     } else {
@@ -262,6 +253,23 @@ pub(super) fn doubt_about_valid<O: Operation>(
     match unproven(history) {
         Some(why) if !remarks.ambiguous_reads.is_empty() => Some(nil_reads::explain_unproven(&why)),
         why => why.or(unchecked).or_else(|| guesses::truncation(remarks)),
+    }
+}
+
+/// Returns a hint about a missing initial value, or a note about writes that never got a response.
+fn note_on_writes<O: Operation>(
+    model: &str,
+    args: &CheckArgs,
+    history: &History<O, O::Ret>,
+    verdict: &Verdict,
+    has_unchecked_results: bool,
+) -> Option<String> {
+    match verdict {
+        Verdict::Invalid { witness } if args.initial.is_none() && model.ends_with("register") => {
+            initial_value_hint(&history.untyped(), witness)
+        }
+        Verdict::Valid { .. } if !has_unchecked_results => unanswered_writes_note(history),
+        _ => None,
     }
 }
 

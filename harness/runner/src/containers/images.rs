@@ -68,8 +68,8 @@ impl Image {
         }))
     }
 
-    /// True if both images run the same program on the same files. Their IDs can differ anyway, because Compose
-    /// labels each image with its project.
+    /// True if both images run the same program on the same files. Their IDs can differ anyway, because
+    /// Compose labels each image with its project.
     pub(super) fn has_contents_of(&self, other: &Image) -> bool {
         self.layers == other.layers
             && self.environment == other.environment

@@ -71,12 +71,7 @@ pub(crate) fn conclude(
 
     let played = ending.played;
     let mut coverage_notes = ending.coverage_notes;
-    coverage_notes.extend(note_on_leader(&ending.leaders, layout, &played));
-    // Mention an unfinished election only if there are no findings, because a finding such as a crash is more
-    // informative.
-    if findings.is_empty() {
-        coverage_notes.extend(played.elections.unfinished.clone());
-    }
+    coverage_notes.extend(notes_on_leaders(&ending.leaders, layout, &played, !findings.is_empty()));
     coverage_notes.extend(ending.shortage);
     coverage_notes.extend(note_on_service(&ending.nodes_without_service));
     coverage_notes.extend(note_on_durability(layout, &played));
@@ -225,6 +220,21 @@ fn keep_data(folder: &Folder, is_kept: bool, has_findings: bool) -> Result<Optio
         folder.drop_data()?;
     }
     Ok(folder.data())
+}
+
+fn notes_on_leaders(
+    leaders: &[LeaderChange],
+    layout: &Layout,
+    played: &Played,
+    has_findings: bool,
+) -> Vec<String> {
+    let mut notes = Vec::from_iter(note_on_leader(leaders, layout, played));
+    // Mention an unfinished election only if there are no findings, because a finding such as a crash is more
+    // informative.
+    if !has_findings {
+        notes.extend(played.elections.unfinished.clone());
+    }
+    notes
 }
 
 /// Returns a note if faults targeted the leader of a multi-node cluster, but the leader was only assumed or

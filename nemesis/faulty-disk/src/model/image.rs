@@ -16,8 +16,8 @@ pub struct Image {
     /// The pages of each file that are all zeros but aren't holes. Only set for an image loaded from a
     /// directory.
     pub(crate) zeroed: BTreeMap<Inode, BTreeSet<u64>>,
-    /// For each file with preallocated space, the number of bytes at its start that count as reserved. Only set
-    /// for an image loaded from a directory.
+    /// For each file with preallocated space, the number of bytes at its start that count as reserved. Only
+    /// set for an image loaded from a directory.
     pub(crate) reserved: BTreeMap<Inode, u64>,
 }
 

@@ -134,7 +134,8 @@ impl Chain {
         self.memory() >= BUFFER && (!may_grow || self.is_congested(now))
     }
 
-    /// True if some data has waited for longer than the latency explains, for example behind a bandwidth limit.
+    /// True if some data has waited for longer than the latency explains, for example behind a bandwidth
+    /// limit.
     fn is_congested(&self, now: Duration) -> bool {
         let stages = || self.stages.iter().map(|(_, stage)| stage);
         let latency = stages().map(Stage::max_latency).fold(Duration::ZERO, Duration::saturating_add);

@@ -386,6 +386,14 @@ impl Run {
         }
     }
 
+    /// Returns the record in which the player collects the faults of a schedule that ends at `limit`.
+    fn new_record_of_faults(&self, observer: &Observer, limit: Time) -> Played {
+        let voters = self.settings.layout.roles.default_role().nodes().clone();
+        let elections = ElectionWatch::new(election_timeout(&self.settings, &*self.system), voters, limit);
+        let retries = Retries::new(&self.settings, &*self.system, limit);
+        Played::new(self.failovers(), elections, retries, observer.other_roles.clone(), self.ends_at_crash())
+    }
+
     /// Runs the main phase, the heal and the final reads.
     async fn work(
         &mut self,
@@ -440,16 +448,7 @@ impl Run {
         let runtime = Handle::current();
         let _stops_when_dropped = stop.clone().drop_guard();
         let stopped = stop.clone();
-        let voters = self.settings.layout.roles.default_role().nodes().clone();
-        let elections = ElectionWatch::new(election_timeout(&self.settings, &*self.system), voters, limit);
-        let retries = Retries::new(&self.settings, &*self.system, limit);
-        let played = Played::new(
-            self.failovers(),
-            elections,
-            retries,
-            observer.other_roles.clone(),
-            self.ends_at_crash(),
-        );
+        let played = self.new_record_of_faults(observer, limit);
         let play = move || player.play_with(played, &runtime, &stopped, &cancel);
         let mut nemesis = tokio::task::spawn_blocking(play);
 

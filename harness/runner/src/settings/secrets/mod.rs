@@ -194,7 +194,9 @@ impl Secrets {
         };
         match value {
             Value::Array(elements) => {
-                elements.iter_mut().for_each(|element| self.conceal_passwords_in(field, element));
+                for element in elements {
+                    self.conceal_passwords_in(field, element);
+                }
             }
             Value::Object(fields) => {
                 for (name, mut inner) in mem::take(fields) {
