@@ -17,7 +17,7 @@ const EARLIER_PART: &str = include_str!("stored/earlier-part.json");
 #[test]
 fn sim_says_what_it_has_tested_and_what_to_change() {
     let mut transcript = Transcript::new();
-    transcript.run("sim --nemesis partition,kill --time-limit 5 --seeds 0..4");
+    transcript.run("sim --nemesis partition,kill --time-limit 5 --seeds 0..6");
     // `bit-flip` only acts while a node is down. These runs are too short for that, so the fault has no
     // effect.
     transcript.run("sim --nemesis bit-flip --time-limit 0.1 --rate 300 --seeds 0..4");
