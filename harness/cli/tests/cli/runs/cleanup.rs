@@ -24,7 +24,7 @@ fn signal(pid: u32, signal: Signal) {
 /// A run in progress.
 struct Run {
     harness: Child,
-    /// The PIDs of the harness's children: first the nodes, then the cleanup helper.
+    /// The PIDs of the harness's children: first the nodes, then the cleanup helpers.
     nodes: Vec<u32>,
     stderr: Option<BufReader<ChildStderr>>,
     out: TempDir,
@@ -39,7 +39,7 @@ impl Run {
         assert!(becomes_true(busy), "clients work");
         let (nodes, others): (Vec<u32>, Vec<u32>) =
             children(run.harness.id()).into_iter().partition(|child| is_node(*child));
-        assert_eq!((nodes.len(), others.len()), (3, 1), "expected three nodes and the cleanup helper");
+        assert_eq!((nodes.len(), others.len()), (3, 2), "expected three nodes and two cleanup helpers");
         run.nodes = nodes.into_iter().chain(others).collect();
         assert!(run.nodes.iter().all(|node| runs(*node)));
         run

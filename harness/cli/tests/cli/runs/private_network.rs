@@ -72,9 +72,17 @@ fn nodes_that_never_agree_are_a_finding() {
         return;
     }
     let out = redis(
-        "[ {node} = n2 ] && set -- --replicaof n1 6379; redis-server --protected-mode no --repl-diskless-sync-delay 0 $@",
+        "[ {node} = n1 ] || set -- --replicaof n1 6379; redis-server --protected-mode no --repl-diskless-sync-delay 0 $@",
     );
-    let run = decided(&out, "--system system.toml --concurrency 1 --time-limit 1 --rate 300");
+    // The nodes start as one cluster, and a fault that is never undone splits it.
+    let fault =
+        "\n[fault.promote]\nbegin = ['redis-cli', '-h', '{host}', 'replicaof', 'no', 'one']\nheal = ['true']";
+    let file = out.path().join("system.toml");
+    fs::write(&file, fs::read_to_string(&file).unwrap() + fault).unwrap();
+    let step = "step = [{ at = '0s', lasting = '200ms', fault = 'promote', nodes = ['n3'] }]";
+    fs::write(out.path().join("steps.toml"), step).unwrap();
+    let run =
+        decided(&out, "--system system.toml --schedule steps.toml --concurrency 1 --time-limit 1 --rate 300");
     run.assert_verdict("invalid");
     let disagreement = run.report["failings"]["disagreement"].as_str().unwrap();
     assert!(disagreement.ends_with("client traffic: both n1 and n3 are primaries"), "{run}");

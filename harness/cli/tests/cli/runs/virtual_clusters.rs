@@ -1,6 +1,7 @@
 //! Tests of `harness run --virtual-time`, which runs a whole cluster deterministically by intercepting its
 //! system calls.
 
+use std::fs;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
@@ -177,6 +178,9 @@ fn nodes_share_neither_tmp_nor_shared_memory() {
     let create_segment = "import ctypes; assert ctypes.CDLL(None).shmget(7, 1, 0o3600) >= 0";
     let dir =
         one_node(&format!(r#"mkdir /tmp/own /dev/shm/own && python3 -c "{create_segment}" && {REDIS}"#));
+    // Skip the check that the servers form one cluster.
+    let file = dir.path().join("system.toml");
+    fs::write(&file, fs::read_to_string(&file).unwrap() + "\nagree = ['true']").unwrap();
     let run =
         run(&dir, "--virtual-time --system system.toml --nodes 2 --workload set --time-limit 1 --seed 1");
 
