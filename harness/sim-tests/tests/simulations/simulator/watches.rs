@@ -44,10 +44,8 @@ fn clients_detect_the_bugs_of_watches_and_leases() {
 fn each_situation_shows_its_bug() {
     for &bug in AddedBug::ALL {
         let (workload, expected) = match bug {
-            AddedBug::IgnoreRenewal | AddedBug::ExpireRenewedLease => {
-                (Name::Lock, "after its last grant or renewal")
-            }
-            AddedBug::KeepKeyInOldLease => (Name::Lock, "still held lock"),
+            AddedBug::ExpireRenewedLease => (Name::Lock, "after its last grant or renewal"),
+            AddedBug::IgnoreRenewal | AddedBug::KeepKeyInOldLease => (Name::Lock, "still held lock"),
             AddedBug::ExpireInLaterTerm => (Name::Lock, "after the start of term"),
             AddedBug::SkipInheritedLeases => (Name::Lock, "does not expire"),
             AddedBug::WatchRangeAsPrefix | AddedBug::SkipChangeOfOneKey => (Name::Watch, "but not revision"),
