@@ -5,10 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
-use std::fs::File;
-use std::io::{self, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
+use frontend::series::checksum_of;
 use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
@@ -76,7 +75,7 @@ impl Environment {
             }
         }
         // Skip programs that can no longer be read, such as temporary executables that the run created.
-        for (path, hash) in programs.iter().filter_map(|path| Some((path, hash(path).ok()?))) {
+        for (path, hash) in programs.iter().filter_map(|path| Some((path, checksum_of(path).ok()?))) {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             environment.programs.entry(name).or_default().insert(format!("{hash:08x}"));
         }
@@ -106,13 +105,6 @@ impl Environment {
         };
         differences.iter().filter(|(_, names)| !names.is_empty()).map(describe).collect()
     }
-}
-
-fn hash(path: &Path) -> io::Result<u32> {
-    let mut reader = BufReader::with_capacity(1 << 18, File::open(path)?);
-    let mut checksum = crc32c::Crc32cWriter::new(io::sink());
-    io::copy(&mut reader, &mut checksum)?;
-    Ok(checksum.crc32c())
 }
 
 #[cfg(test)]

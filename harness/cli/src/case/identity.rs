@@ -89,8 +89,8 @@ impl Identity {
         self.matches_chosen(run) && (has_all_settings || !self.requires_sampled)
     }
 
-    /// Replaces the sampled settings of `case` with those of this saved case. Keeping the others could
-    /// reproduce a second bug that one of them causes.
+    /// Gives `case` exactly the sampled settings of this saved case. Any other sampled setting could
+    /// reproduce a second bug.
     pub(crate) fn apply_sampled_settings(&self, case: &mut Case) {
         case.generated.settings.clear();
         for (name, value) in self.settings.iter().filter(|(name, _)| !self.chosen.contains(name)) {

@@ -323,7 +323,7 @@ fn directory_of(parent: &Path, number: u64) -> PathBuf {
     parent.join(format!("try-{number}"))
 }
 
-/// Removes the run directories in `parent`, except that of the `kept` run.
+/// Removes the run directories in `parent`, except the `kept` run's directory.
 fn remove_all_but(parent: &Path, kept: Option<&FinishedRun>) {
     let kept = kept.map(|kept| directory_of(parent, kept.number));
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {

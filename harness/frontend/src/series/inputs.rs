@@ -242,7 +242,8 @@ fn small_text(path: &Path) -> Option<String> {
     history::read_text(path).ok().filter(|text| !text.contains('\0'))
 }
 
-fn checksum_of(path: &Path) -> io::Result<u32> {
+/// Returns the CRC-32C of a file.
+pub fn checksum_of(path: &Path) -> io::Result<u32> {
     let mut reader = BufReader::with_capacity(1 << 18, File::open(path)?);
     let mut checksum = crc32c::Crc32cWriter::new(io::sink());
     io::copy(&mut reader, &mut checksum)?;

@@ -30,7 +30,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use engine::{Example, Folder, Outcome, Totals, run_seeds, stamp};
 
-pub use self::inputs::Inputs;
+pub use self::inputs::{Inputs, checksum_of};
 pub use self::merge::{MergeArgs, merge};
 use self::part::length;
 pub use self::part::{Part, PartArgs};

@@ -63,7 +63,7 @@ pub(crate) struct Seeds {
     pub(super) part: Option<Part>,
     pub(crate) rule: Rule,
     pub(super) replay: Option<CaseFile>,
-    /// True for a single `--seed`, whose run has to test the faults by itself.
+    /// True for a single `--seed`, whose one run has to test the faults.
     pub(super) is_alone: bool,
     pub(super) shrinks: bool,
     pub(crate) is_real_time: bool,

@@ -37,7 +37,7 @@ pub(crate) use self::transcript::{Reader, Transcript};
 
 /// The interval at which captured output is written to its file.
 const WRITE_INTERVAL: Duration = Duration::from_millis(20);
-/// The same interval in virtual time, where system calls are much more expensive.
+/// The write interval in virtual time, where system calls are much more expensive.
 const VIRTUAL_WRITE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A byte range of some text, and the string to write in its place.

@@ -182,7 +182,7 @@ impl Transcript {
         Ok(())
     }
 
-    /// Discards all further output, such as that of a background process that outlives its run.
+    /// Discards all further output, for example from a background process that outlives its run.
     pub(super) fn close(&self) {
         lock(&self.inbox).is_discarding = true;
     }

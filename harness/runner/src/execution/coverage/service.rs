@@ -79,7 +79,7 @@ pub(crate) enum Cause {
     NeverServed(NodeId, Instead),
 }
 
-/// What a node mostly does instead of serving its clients.
+/// The most common behavior of a node that doesn't serve its clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Instead {
     Fails,

@@ -253,7 +253,7 @@ impl Run {
         drive.run(Instant::now() + length, &self.cancel).await
     }
 
-    /// Returns those of `nodes` that the system file's `leader` check or a SQL database calls replicas. The
+    /// Returns the `nodes` that the system file's `leader` check or a SQL database calls replicas. The
     /// other protocols' probes are no use here, because the followers that they report do serve clients.
     fn replicas(&self, cluster: &Cluster, nodes: Nodes) -> impl Future<Output = Nodes> + use<> {
         let layout = &self.settings.layout;
