@@ -53,7 +53,6 @@ pub(crate) struct Entry {
 
 /// Why a list of faults is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum BadFaults {
     /// The list names an unknown or unsupported fault.
     #[error(transparent)]

@@ -34,7 +34,6 @@ const STARTUP: Duration = Duration::from_secs(1);
 
 /// A request or response that was selected for a fault. The proxy between the nodes holds its connection.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct RequestHit {
     /// Identifies the hit within its run.
     pub id: u64,

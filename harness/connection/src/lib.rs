@@ -7,7 +7,6 @@
 //!
 //! This crate doesn't implement the client protocols. URLs are parsed by the `system-url` crate.
 #![forbid(unsafe_code)]
-#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod error;
 mod grpc;

@@ -9,7 +9,6 @@ use crate::transport::Transport;
 
 /// A client's credentials, database and transport. The default is plain TCP without authentication.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Login {
     /// The user name, or empty if there is none.
     pub user: String,

@@ -17,7 +17,6 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An external cluster, given by a URL. Clones share one [`Transport`], including its routes.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Remote {
     /// The cluster's URL, with the same user and database as `login`.
     pub url: Url,

@@ -32,7 +32,6 @@ pub trait Duplex: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Duplex for T {}
 
 /// A connection that has completed its TLS handshake, if it uses TLS.
-#[non_exhaustive]
 pub struct Secured {
     /// The connection.
     pub stream: Stream,

@@ -17,7 +17,6 @@
 //! clusters. This crate doesn't test a second power failure during recovery. It also tests only the thread
 //! interleaving that was recorded.
 #![forbid(unsafe_code)]
-#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod args;
 mod blindness;

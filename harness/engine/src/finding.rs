@@ -20,7 +20,6 @@ use crate::verdict::Verdict;
 
 /// One reason why a run is not valid. The code that detects a problem creates its finding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Finding {
     /// The kind of problem.
     pub kind: Kind,
@@ -74,7 +73,6 @@ pub struct Finding {
 /// The category of a [`Finding`], which determines its verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Kind {
     /// Clients saw results that a correct system could not have returned.
     History,
@@ -145,7 +143,6 @@ impl Finding {
 
 /// The result of one run. An engine leaves the fields that don't apply to it at their defaults.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Outcome {
     /// The seed of the run.
     pub seed: u64,
@@ -184,7 +181,6 @@ pub struct Outcome {
 
 /// A finding that the user already knows about, and the runs in which it occurred.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Known {
     /// The signature of the finding.
     pub name: String,

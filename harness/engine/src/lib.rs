@@ -13,7 +13,6 @@
 //! - The [`Reducer`] makes a failing case smaller.
 //! - [`Folder`] is the directory that holds the files of a run.
 #![forbid(unsafe_code)]
-#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod coverage;
 mod crash;

@@ -21,7 +21,6 @@ pub struct RequestTable(Vec<RequestCounts>);
 /// Totals for faults that target requests, as shown in a summary such as
 /// `93 of 104 faults at 26 distinct requests`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct RequestTotals {
     /// The number of (request, kind of fault) pairs that were injected at least once.
     pub tested_faults: u64,

@@ -33,7 +33,6 @@ pub const ENOUGH_RUNS_FOR_NAMED_KINDS: u64 = 2;
 
 /// The requirements that a series of runs must meet to be valid, beyond finding no violation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Rule {
     /// True if the requested faults must take effect for the series to be valid.
     pub requires_faults: bool,
@@ -63,12 +62,10 @@ impl Default for Rule {
 
 /// A reason why the verdict of a series is unknown, even though no run found a violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Doubt {
     /// This kind of fault was requested but never took effect.
     NoEffect(String),
     /// Most runs were inconclusive, which means that they could not have detected a violation.
-    #[non_exhaustive]
     Inconclusive {
         /// The number of inconclusive runs.
         runs: u64,
@@ -78,7 +75,6 @@ pub enum Doubt {
         why: Option<String>,
     },
     /// Too few runs were valid.
-    #[non_exhaustive]
     TooFewRuns {
         /// The number of valid runs.
         valid: u64,

@@ -23,7 +23,6 @@ pub struct Folder {
 /// An error writing a run directory or one of its files.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {source}", path.display())]
-#[non_exhaustive]
 pub struct FolderError {
     /// The path of the directory or file.
     pub path: PathBuf,

@@ -16,7 +16,6 @@ const VARIABLE: &str = "HARNESS_RUN_LOG";
 /// The kind of run that a log line records.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum RunKind {
     /// A run in real time that starts nodes.
     Real,

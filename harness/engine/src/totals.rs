@@ -15,7 +15,6 @@ use crate::finding::{Kind, Known};
 
 /// The aggregated results of several runs. [`Rule::count`](crate::Rule::count) returns the totals of one run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Totals {
     /// The number of runs.
     pub runs: u64,
@@ -58,7 +57,6 @@ pub struct Totals {
 
 /// A run that passed its checks, but tested too little to have revealed a bug.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Inconclusive {
     /// Its seed.
     pub seed: u64,
@@ -74,7 +72,6 @@ pub struct Inconclusive {
 
 /// How often a kind of fault or event occurred in a series of runs.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Tally {
     /// The number of runs in which it occurred.
     pub runs: u64,
@@ -84,7 +81,6 @@ pub struct Tally {
 
 /// A note that one or more runs reported under the same signature.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Note {
     /// The number of runs that reported this note.
     pub runs: u64,
@@ -96,7 +92,6 @@ pub struct Note {
 
 /// The runs whose findings have the same signature.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Group {
     /// The seeds of the runs in this group.
     pub seeds: BTreeSet<u64>,
@@ -106,7 +101,6 @@ pub struct Group {
 
 /// The run that reports show as the example of a finding.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Example {
     /// Its seed.
     pub seed: u64,

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 /// The conclusion of a test. Verdicts are ordered from best to worst, so `max` combines two of them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[expect(clippy::exhaustive_enums, reason = "the exit codes allow no other verdict")]
 pub enum Verdict {
     /// No violation was found, and the test exercised the system enough for that result to be meaningful.
     Valid,

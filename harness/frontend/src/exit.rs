@@ -21,7 +21,6 @@ pub const BROKEN: u8 = 255;
 
 /// The outcome of a command, which determines the process's exit code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[expect(clippy::exhaustive_enums, reason = "the enum was released as exhaustive")]
 pub enum Exit {
     /// The verdict is valid, or a command without a verdict succeeded.
     Valid,

@@ -13,7 +13,6 @@
 //! - [`TerminalSummary`] is the summary that a command prints last.
 //! - [`render`] prints other results, [`Board`] shows progress, and [`exit`] defines errors and exit codes.
 #![forbid(unsafe_code)]
-#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 pub mod bugs;
 pub mod crash_model;

@@ -20,7 +20,6 @@ const LOG_BUDGET: usize = 64 << 20;
 
 /// The messages and log lines of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Journal {
     /// The entries, in chronological order.
     pub entries: Vec<Entry>,
@@ -45,7 +44,6 @@ pub struct Journal {
 
 /// Counts of messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Traffic {
     /// The number of messages sent.
     pub sent: u64,
@@ -56,7 +54,6 @@ pub struct Traffic {
 /// An entry of the journal.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(untagged)]
-#[non_exhaustive]
 pub enum Entry {
     /// A message.
     Message(Sent),
@@ -66,7 +63,6 @@ pub enum Entry {
 
 /// A message and its delivery status. A duplicate gets its own entry with the same `id`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Sent {
     /// When it was sent.
     pub time: u64,
@@ -94,7 +90,6 @@ pub struct Sent {
 /// The delivery status of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Fate {
     /// The run ended before it arrived.
     InFlight,
@@ -112,7 +107,6 @@ pub enum Fate {
 
 /// A line that a node wrote to its standard error.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct LogLine {
     /// The time at which the harness read the line.
     pub time: u64,

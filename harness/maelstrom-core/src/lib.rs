@@ -15,7 +15,6 @@
 //! - `clients` and `services` implement the other participants in the network.
 //! - `run` drives the phases of a run. `check` applies Maelstrom's checks, plus stricter checks of our own.
 #![forbid(unsafe_code)]
-#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod activity;
 mod check;

@@ -45,7 +45,6 @@ pub trait Place {
 
 /// Output from a node, or its exit.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Event {
     /// The node wrote these bytes to standard output. They may contain partial lines.
     Stdout(Vec<u8>),
@@ -74,7 +73,6 @@ impl Observer for () {}
 
 /// An event that is reported to an [`Observer`].
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Notice<'a> {
     /// A phase begins, such as `final reads`.
     Phase(&'a str),

@@ -17,7 +17,6 @@ pub(crate) type ErrorCodes = BTreeMap<u64, i64>;
 
 /// Everything recorded during a run. Timestamps come from the clock of the [`Place`](crate::Place).
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 pub struct Record {
     /// The client ops and the faults. As in Maelstrom, errors 20 (key absent) and 22 (value differs) are
     /// recorded as `fail`.
@@ -39,7 +38,6 @@ pub struct Record {
 
 /// Why a run ended.
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 pub enum Ending {
     /// The run finished normally.
     Complete,
@@ -51,7 +49,6 @@ pub enum Ending {
 
 /// A violation of one of the checked rules, such as a crash or a non-linearizable history.
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 pub struct Finding {
     /// The name of the rule, such as `crash` or `linearizability`.
     pub rule: &'static str,
@@ -97,7 +94,6 @@ impl Finding {
 
 /// All occurrences of one kind of protocol error in messages to clients or services.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Complaint {
     /// The name of the violated rule.
     pub rule: &'static str,

@@ -13,7 +13,6 @@ use crate::MILLISECOND;
 /// The ops and faults of a run. [`Script::draw`] generates a script from the seed.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Script {
     /// The ops before the final reads, in time order. `None` if the workload generates them.
     pub ops: Option<Vec<PlannedOp>>,
@@ -25,7 +24,6 @@ pub struct Script {
 /// idle.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct PlannedOp {
     /// The scheduled invocation time, in nanoseconds since all nodes were initialized.
     pub time: u64,
@@ -44,7 +42,6 @@ pub struct PlannedOp {
 /// A fault, and how long it lasts.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct PlannedFault {
     /// When it begins.
     pub from: u64,
@@ -66,7 +63,6 @@ impl PlannedFault {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 #[strum(serialize_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Fault {
     /// Messages between different blocks are dropped.
     Partition {
@@ -82,7 +78,6 @@ pub enum Fault {
     Isolate,
     /// One leader after another is cut off, often in the middle of an election. It is recorded as the
     /// resulting partitions.
-    #[non_exhaustive]
     Chase {
         /// The typical time between two partitions, unless a message triggers the next one earlier.
         interval: u64,
@@ -90,7 +85,6 @@ pub enum Fault {
     /// Messages between nodes are held back. Each is treated as a reply, and may be released when its
     /// receiver sends the same type of request again after a quiet period. For example, a vote then arrives
     /// during a later election.
-    #[non_exhaustive]
     Hold {
         /// The percentage of messages to hold. Role-change messages, such as votes, may be held more often.
         percent: u32,

@@ -10,7 +10,6 @@ use crate::workloads::{Topology, Workload};
 
 /// The parameters that determine a run, apart from the program under test. Times are in nanoseconds.
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "each is a setting of its own")]
 pub struct Settings {
     /// The seed for all random choices.
@@ -121,7 +120,6 @@ impl Settings {
 )]
 #[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Distribution {
     /// All latencies are equal, so messages stay in order.
     Constant,
@@ -136,7 +134,6 @@ pub enum Distribution {
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::Display, strum::EnumString, strum::VariantNames,
 )]
 #[strum(serialize_all = "kebab-case")]
-#[non_exhaustive]
 pub enum FaultKind {
     /// The network is partitioned, in one of the four shapes that Maelstrom uses. `Script::draw_mixed` may
     /// also isolate every node.

@@ -15,7 +15,6 @@ use crate::{MILLISECOND, SECOND};
 
 /// A setting that can be generated from the seed if no flag sets it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Choice {
     /// The number of nodes in the cluster.
     NodeCount,

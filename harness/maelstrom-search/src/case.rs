@@ -114,7 +114,6 @@ impl Observer for Budget<'_> {
 
 /// The settings, ops and faults of a run.
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 pub struct Case {
     /// The settings, including the seed.
     pub settings: Settings,
@@ -123,7 +122,6 @@ pub struct Case {
 }
 
 /// A finished run.
-#[non_exhaustive]
 pub struct Run {
     /// The record of the run.
     pub record: Record,

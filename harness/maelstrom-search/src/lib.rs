@@ -7,7 +7,6 @@
 //! its [`Run`]. [`shrink`] can therefore rerun a case to find out which operations and faults are needed to
 //! reproduce a failure.
 #![forbid(unsafe_code)]
-#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod case;
 mod place;

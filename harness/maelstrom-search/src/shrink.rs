@@ -36,7 +36,6 @@ const SMALL_ENOUGH: usize = 8;
 const PRECISION: u64 = 100 * MILLISECOND;
 
 /// The result of a reduction: the smallest failing case that was found.
-#[non_exhaustive]
 pub struct Shrunk {
     /// The reduced case.
     pub case: Case,

@@ -10,7 +10,6 @@
 //! - `finding` explains a violation. `report` writes a run's summary and output files, and `serve` shows them
 //!   in a browser.
 #![forbid(unsafe_code)]
-#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod args;
 mod case;

@@ -20,7 +20,6 @@ pub const HTTP: &str = "http";
 
 /// The tables `[op.NAME]` and `[[invariant]]` of a system file.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Application {
     /// The custom ops. Empty if the file defines none.
     pub ops: Arc<Ops>,
@@ -36,7 +35,6 @@ pub struct Application {
 
 /// An invariant as the system file defines it.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct InvariantSpec {
     /// The name used in reports.
     pub name: String,
@@ -48,10 +46,8 @@ pub struct InvariantSpec {
 
 /// The check that decides whether an invariant holds.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Rule {
     /// A query that must return no row.
-    #[non_exhaustive]
     Query {
         /// The text of the query.
         sql: String,
@@ -63,7 +59,6 @@ pub enum Rule {
     /// A program that reads the history.
     Program(CommandLine),
     /// A program that models the application, and validates one step at a time.
-    #[non_exhaustive]
     Model {
         /// The command that starts the model program.
         command: CommandLine,
@@ -77,7 +72,6 @@ pub enum Rule {
 /// A durability check: each acknowledged write must appear in a listing at the end of the run. For example,
 /// the ID of every confirmed booking must be in the final list of bookings.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Durability {
     /// The op argument or result field whose value identifies a write, such as `book.id`.
     pub acknowledged: OpField,
@@ -91,10 +85,8 @@ pub struct Durability {
 
 /// The source of the final list of stored values, for a durability check.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Listing {
     /// The rows of a query.
-    #[non_exhaustive]
     Query {
         /// The text of the query.
         sql: String,
@@ -107,7 +99,6 @@ pub enum Listing {
 
 /// A part of an op's arguments or result, such as `book.seat`.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct OpField {
     /// The name of the op.
     pub op: String,
@@ -124,7 +115,6 @@ impl fmt::Display for OpField {
 
 /// The ops that a model checks, and how they are partitioned.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Scope {
     /// The names of the ops.
     pub ops: Vec<String>,

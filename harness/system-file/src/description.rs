@@ -23,7 +23,6 @@ pub const DISK_FAULTS: &[Kind] =
 
 /// A parsed and validated system file.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Description {
     /// The name used in titles and directory names.
     pub name: String,
@@ -107,7 +106,6 @@ impl Description {
 
 /// The keys of a system file that say how to read a Compose project.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct ComposeSource {
     /// The Compose files. Later files override earlier ones.
     pub files: Vec<PathBuf>,
@@ -138,7 +136,6 @@ impl ComposeSource {
 
 /// The protocol that clients use to talk to the system.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[expect(clippy::exhaustive_enums, reason = "it was released like this")]
 pub enum Speaks {
     /// The name of a built-in client, or `http`.
     Known(&'static str),
@@ -160,7 +157,6 @@ impl Speaks {
 /// The kind of network that connects the nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr, EnumString)]
 #[strum(serialize_all = "kebab-case")]
-#[expect(clippy::exhaustive_enums, reason = "it was released like this")]
 pub enum NetworkKind {
     /// All nodes are on loopback, and each link is a TCP proxy.
     Proxy,
@@ -178,7 +174,6 @@ impl NetworkKind {
 /// A role: a group of nodes with the same configuration.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent keys of a file")]
-#[non_exhaustive]
 pub struct RoleSpec {
     /// The name used in flags and placeholders.
     pub name: String,
@@ -294,7 +289,6 @@ impl RoleSpec {
 
 /// The source of a role's nodes.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Runs {
     /// The harness starts each node with this command, from the `start` key.
     Command(CommandLine),
@@ -308,7 +302,6 @@ pub enum Runs {
 
 /// A custom fault, defined by a `[fault.NAME]` table.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct FaultSpec {
     /// The commands, which run once for each target node.
     pub commands: FaultCommands<CommandLine>,
@@ -322,7 +315,6 @@ pub struct FaultSpec {
 
 /// The commands of a custom fault.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct FaultCommands<C> {
     /// Injects the fault.
     pub begin: C,
@@ -351,7 +343,6 @@ impl<C> FaultCommands<C> {
 
 /// A role that clients connect to.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Destination {
     /// The name of the role.
     pub role: String,
@@ -361,7 +352,6 @@ pub struct Destination {
 
 /// An option from the file's `options` table, which users can change with `--set`.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct OptionSpec {
     /// The value to use unless `--set` overrides it.
     pub default: String,
@@ -373,7 +363,6 @@ pub struct OptionSpec {
 
 /// A dependency that must be installed.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Need {
     /// The name used in messages.
     pub name: String,
@@ -386,12 +375,10 @@ pub struct Need {
 
 /// A check that a node passes or fails.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Check {
     /// Passes if the node accepts connections.
     Tcp,
     /// Passes if the URL responds with a status from 200 to 299.
-    #[non_exhaustive]
     Http {
         /// The URL, which begins with `http://`.
         url: String,

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 /// A program and its arguments, with placeholders.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct CommandLine {
     /// The program, followed by its arguments. Never empty.
     pub words: Vec<String>,
@@ -22,7 +21,6 @@ impl CommandLine {
 
 /// The location of a system file and of the files next to it, such as templates and scripts.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Files {
     /// Files in a user's directory.
     Folder(PathBuf),

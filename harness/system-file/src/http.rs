@@ -11,7 +11,6 @@ pub const LOGIN: &str = "login";
 
 /// The HTTP requests and session settings of a system file.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct HttpApi {
     /// The HTTP requests of each op, by op name, in the order in which they are sent.
     pub ops: BTreeMap<String, Vec<HttpRequest>>,
@@ -25,7 +24,6 @@ pub struct HttpApi {
 
 /// A request template. Its strings may contain placeholders.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct HttpRequest {
     /// The method, such as `POST`.
     pub method: Method,
@@ -49,7 +47,6 @@ pub struct HttpRequest {
 
 /// A header of a request.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct HttpHeader {
     /// The header name.
     pub name: HeaderName,
@@ -59,7 +56,6 @@ pub struct HttpHeader {
 
 /// The body of a request.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum HttpBody {
     /// A value that is sent as JSON.
     Json(Value),
@@ -71,7 +67,6 @@ pub enum HttpBody {
 
 /// Where the value of a placeholder comes from.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Origin {
     /// An argument of the op, or a value extracted from the response to one of its earlier requests.
     Op,
@@ -89,7 +84,6 @@ pub enum Origin {
 
 /// A value to extract from a response.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Take {
     /// A path of field names and list indexes in a JSON body.
     Field(Vec<String>),

@@ -11,7 +11,6 @@
 //!
 //! The `runner` crate finds a system by name, handles includes and starts the nodes.
 #![forbid(unsafe_code)]
-#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod application;
 mod description;

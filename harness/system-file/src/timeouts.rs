@@ -11,7 +11,6 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The timeouts of a system. `None` selects the default.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Timeouts {
     /// The time for a role's nodes to become ready, at startup and again after the last fault.
     pub start: Option<Duration>,

@@ -13,7 +13,6 @@ const MAX_HOSTS: usize = 15;
 
 /// The name or the IP address of a node, and its port.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Host {
     /// The host name or IP address. For a Unix socket, this is the socket's path, or its directory for
     /// PostgreSQL.

@@ -12,7 +12,6 @@
 //! This crate reads only the files that the URL or the caller's [`Environment`] refers to. The `connection`
 //! crate resolves host names and connects to the hosts.
 #![forbid(unsafe_code)]
-#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod clients;
 mod environment;

@@ -4,7 +4,6 @@ use std::fmt;
 
 /// The user, password and database with which clients log in. Empty fields aren't sent.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Account {
     /// The name of the user.
     pub user: String,
@@ -52,7 +51,6 @@ impl GivenLogin {
 
 /// Extra PostgreSQL startup parameters from a URL. Empty strings aren't sent.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Startup {
     /// Flags for the server, such as `-c search_path=scratch`.
     pub options: String,

@@ -21,7 +21,6 @@ const RESERVED_IN_VALUES: &AsciiSet = &RESERVED.remove(b'/');
 /// The settings for connecting to a system. The password is separate, because the URL is printed and
 /// recorded.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Resolved {
     /// The hosts, the user and all settings.
     pub url: Url,
@@ -47,7 +46,6 @@ pub struct Url {
 
 /// The settings for server verification and client certificates.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct TlsSettings {
     /// The CA certificates to trust instead of the system's.
     pub ca: Option<PathBuf>,

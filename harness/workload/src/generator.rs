@@ -154,7 +154,6 @@ impl<G: Generator + ?Sized> Generator for Box<G> {
 
 /// A workload's comment on a run, for the report.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Remark {
     /// An informational note that doesn't affect the verdict.
     Note(String),

@@ -10,7 +10,6 @@ use crate::model::{FileSystem, Inode, Op};
 
 /// A flipped bit.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Flip {
     /// The path of the corrupted file, relative to the root of the disk.
     pub path: String,

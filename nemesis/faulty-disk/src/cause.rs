@@ -78,7 +78,6 @@ const OLDER_CALLS: &[(libc::c_long, &str)] = &[];
 
 /// The process and system call that caused an op, as far as `/proc` reveals them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Cause {
     /// The PID and the name of the process.
     pub process: Option<(u32, String)>,

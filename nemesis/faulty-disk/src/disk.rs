@@ -19,7 +19,6 @@ use crate::trap::{Call, Trap};
 
 /// How a disk behaves without a fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Settings {
     /// The rules that determine which unsynced changes a power failure can lose.
     pub rules: Rules,
@@ -48,7 +47,6 @@ impl Default for Settings {
 
 /// Counters of a disk's activity since it was opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Counts {
     /// The number of programs that have mounted the disk.
     pub mounts: u64,

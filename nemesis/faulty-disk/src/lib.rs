@@ -21,7 +21,6 @@
 //! is in `sys`.
 //!
 //! Extended attributes, multiple file owners and the alignment rules of `O_DIRECT` aren't modeled.
-#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 #![cfg_attr(not(feature = "fuse"), allow(dead_code, reason = "only a mount uses most of the crate"))]
 
 mod bit_flip;

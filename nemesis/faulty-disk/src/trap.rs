@@ -11,7 +11,6 @@ use crate::state::Shared;
 
 /// The calls that a trap can wait for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Call {
     /// A sync of a file or directory.
     Sync,

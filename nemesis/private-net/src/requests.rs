@@ -34,7 +34,6 @@ const LINGER: Duration = Duration::from_secs(30);
 
 /// The way in which a held connection is released.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Release {
     /// The held frames arrive, and the connection continues.
     Resume,

@@ -7,7 +7,6 @@ use crate::schedule::moment::Activity;
 
 /// A fault that hits a single request from one node to a peer in another role.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub enum RequestFault {
     /// The peer executes the request, but the sender never gets the response.
     LoseResponse,

@@ -8,7 +8,6 @@ pub(crate) const MAINTENANCE: &str = "maintenance";
 
 /// Something that a fault requires from the environment in which the nodes run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Capability {
     /// Intercepting the traffic between nodes.
     Links,
@@ -45,7 +44,6 @@ pub(crate) enum Outage {
 
 /// The properties of one kind of fault, such as its name, requirements and wording in reports.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct KindSpec {
     /// The name in `--nemesis`, schedules and histories.
     pub name: &'static str,

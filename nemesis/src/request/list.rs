@@ -13,7 +13,6 @@ use crate::roles::names_links;
 
 /// The value of `--nemesis`. The empty list is written as `none`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct FaultList {
     /// The entries, in the user's order.
     pub entries: Vec<FaultEntry>,
@@ -21,7 +20,6 @@ pub struct FaultList {
 
 /// One entry of a [`FaultList`], such as `kill` or `kill:db.leader`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct FaultEntry {
     /// The name of a fault, or a keyword such as `all`.
     pub name: String,

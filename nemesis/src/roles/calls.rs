@@ -16,7 +16,6 @@ use crate::ids::{Link, NodeId, Nodes};
 
 /// The traffic that one node has sent to another, whether or not it arrived.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct LinkTraffic {
     /// True if the sender has opened a TCP connection or sent a UDP datagram, rather than only responding on
     /// the receiver's connections.

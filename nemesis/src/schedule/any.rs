@@ -24,7 +24,6 @@ use crate::span::Wait;
 
 /// A planned fault, either built-in or user-defined.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct AnyStep {
     /// The condition for injecting the fault.
     pub start: Start,
@@ -114,7 +113,6 @@ impl From<Step> for AnyStep {
 
 /// A plan of built-in and user-defined faults, made up of explicit steps and optional random faults.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct AnySchedule {
     /// The explicit steps, in the order they were listed.
     pub steps: Vec<AnyStep>,

@@ -21,7 +21,6 @@ const MARGIN: u32 = 2;
 /// Settings that adapt a generated chain of faults to the system under test. The default suits a system that
 /// fails over and recovers within a second or two.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct ChainStyle {
     /// The typical time from the loss of the leader until a write succeeds under a new leader.
     pub failover: Option<Duration>,

@@ -11,7 +11,6 @@ use crate::span::Span;
 /// The event that starts a step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display, strum::EnumString, strum::VariantNames)]
 #[strum(serialize_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Trigger {
     /// The previous step's fault was injected. This lets a step overlap that fault.
     PreviousBegan,
@@ -29,7 +28,6 @@ pub enum Trigger {
 
 /// A step's start condition: an event, followed by a delay.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct StartCue {
     /// The event to wait for.
     pub trigger: Trigger,
@@ -40,7 +38,6 @@ pub struct StartCue {
 /// A response of the system to a fault, which the fault's heal can wait for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display, strum::EnumString, strum::VariantNames)]
 #[strum(serialize_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Reaction {
     /// A new leader is seen.
     LeaderChanged,
@@ -50,7 +47,6 @@ pub enum Reaction {
 
 /// A condition for healing a fault before its step's end time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct HealCue {
     /// The reaction to wait for.
     pub reaction: Reaction,

@@ -22,7 +22,6 @@ pub(crate) const LITERAL_STAR: &str = r"\*";
 /// An action by a node that a step can wait for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display)]
 #[strum(serialize_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Activity {
     /// The node syncs a file or directory.
     Sync,
@@ -44,7 +43,6 @@ pub enum Activity {
 /// An event inside a node that triggers a fault, such as the third sync of `*.wal`. Occurrences are counted
 /// from when the step becomes due.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Moment {
     /// The action to wait for.
     pub activity: Activity,

@@ -23,7 +23,6 @@ const MIN_NODES: usize = 4;
 /// The node that a partition helps to win the next election.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display, strum::EnumString, strum::VariantNames)]
 #[strum(serialize_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Favorite {
     /// The node that the previous fault stopped or isolated. It is behind the others, and may have been the
     /// leader.

@@ -12,7 +12,6 @@ use crate::ids::{NodeId, Nodes, Time, list};
 
 /// The next action for the caller to take.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Turn {
     /// Inject this fault.
     Inject(AnyFault),

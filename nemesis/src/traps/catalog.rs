@@ -25,7 +25,6 @@ const SEPARATORS: [char; 3] = [' ', '/', ':'];
 /// Statistics for all requests with the same sender role, peer role and name, including the faults injected
 /// into them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RequestCounts {
     /// The sender's role.
     pub from: String,

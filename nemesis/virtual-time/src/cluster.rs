@@ -28,7 +28,6 @@ const HOSTS: &str = "/etc/hosts";
 
 /// The configuration of a simulated cluster: its hosts, and the latency of its network and disks.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Cluster {
     /// The name of each host, by address. The program passed to `Process::start_cluster` runs on the host
     /// with the highest address.

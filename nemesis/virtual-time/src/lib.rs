@@ -24,7 +24,6 @@
 //! system calls are never explored. The contents of files aren't virtualized. File timestamps, the statistics
 //! in `/proc` and the CPU's features are only virtualized in a [`Cluster`]. [`Process::leaks`] counts the
 //! system calls that are known to leak real time or real randomness into the program.
-#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 #![cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "there is no tracer"))]
 
 mod cluster;

@@ -46,7 +46,6 @@ impl Program {
 
 /// An output stream of a program.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Stream {
     /// Standard output.
     Stdout,
@@ -56,7 +55,6 @@ pub enum Stream {
 
 /// The data from one write to the program's stdout or stderr.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Output {
     /// The stream that was written to.
     pub stream: Stream,
@@ -66,7 +64,6 @@ pub struct Output {
 
 /// Why a program no longer runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum End {
     /// The program exited, or was killed by a signal.
     Exited(ExitStatus),

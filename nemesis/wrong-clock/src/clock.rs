@@ -29,7 +29,6 @@ pub struct Clock {
 
 /// Read statistics for a [`Clock`], recorded by the programs that use it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Readings {
     /// The number of readings since the file was created.
     pub count: u64,

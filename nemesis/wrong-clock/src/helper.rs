@@ -36,7 +36,6 @@ static HAS_HELPER: AtomicBool = AtomicBool::new(false);
 /// Selects the programs that get the skewed clock, among those that a helper starts directly or through
 /// scripts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Scope {
     /// All programs.
     All,

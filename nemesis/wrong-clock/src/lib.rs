@@ -17,7 +17,6 @@
 //! Only x86-64 is supported. The offset doesn't affect the monotonic clock, or programs that bypass the vDSO
 //! and read the time with a system call. The kernel also keeps using the real time, for example for file
 //! timestamps and absolute timeouts.
-#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 #![cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "there is no tracer"))]
 
 mod clock;

@@ -37,7 +37,6 @@ const ELEMENT_COST: usize = 16;
 
 /// One change to a store.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum Mutation {
     /// A change to a string, to a hash, or to a key as a whole.
     Key(Effect),

@@ -36,7 +36,6 @@ pub type Assignment = Vec<Vec<NodeId>>;
 
 /// The algorithm that assigns shards to nodes. It is chosen when a cluster is created.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-#[non_exhaustive]
 pub enum Strategy {
     /// Balances the shards exactly, while moving as few copies as possible. See [`place`].
     #[default]

@@ -53,7 +53,6 @@ pub struct Timers {
 
 /// The output of an event loop pass.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct PassOutput {
     /// The proposals to submit to Raft.
     pub proposals: Vec<Proposal>,

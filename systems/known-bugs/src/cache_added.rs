@@ -5,7 +5,6 @@
 
 crate::bugs! {
     /// A deliberate bug that can be enabled in the cache's list and set commands.
-    #[non_exhaustive]
     pub enum Bug;
 
     RepeatSpop "repeat-spop":

@@ -6,7 +6,6 @@
 
 crate::bugs! {
     /// A deliberate bug that can be enabled in the event store.
-    #[non_exhaustive]
     pub enum Bug;
 
     CheckpointAtLastAck "checkpoint-at-last-ack":

@@ -5,7 +5,6 @@
 
 crate::bugs! {
     /// A deliberate bug that can be enabled in the key-value store.
-    #[non_exhaustive]
     pub enum Bug;
 
     IgnoreRenewal "ignore-renewal":

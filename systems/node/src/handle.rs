@@ -45,7 +45,6 @@ pub(crate) type Reclaimed = oneshot::Sender<Result<(), wal::Failure>>;
 
 /// The error from `Handle::reclaim`, which frees disk space by taking a snapshot.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ReclaimError {
     /// The new snapshot could not be written. The node keeps running with its old files.
     #[error("cannot write a snapshot: {0}")]

@@ -14,7 +14,6 @@ use crate::replica::Replica;
 
 /// The reason for reclaiming disk space, which determines how much of the log is kept.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub enum Reclaim {
     /// The state has shrunk. A snapshot of the larger state that is still being written is cancelled. The log
     /// keeps its usual number of recent entries, so that a node that was down briefly can catch up.

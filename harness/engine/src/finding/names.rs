@@ -27,7 +27,6 @@ const TIMING_DEPENDENT: [(&str, &str); 4] = [
 /// A name can change its meaning. For example, `history: set` included aborted reads in 0.1.5, but no longer
 /// does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Naming {
     /// The naming rules of release 0.1.5. This is the default, because that release didn't save a `naming`
     /// key.

@@ -8,7 +8,6 @@ use serde_json::{Map, Value, json};
 
 /// A fault that was injected and healed. Its times are on the same clock as the findings' times.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RecordedFault {
     /// The kind of fault as `--nemesis` names it, or the name of a custom fault.
     #[serde(rename = "fault")]
@@ -35,7 +34,6 @@ pub struct RecordedFault {
 
 /// The targets of a fault. Both sets are empty if it affects random messages in the whole network.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Targets {
     /// The nodes whose process, clock or disk was hit.
     pub nodes: Nodes,

@@ -15,7 +15,6 @@ const NESTED_RECORD: &str = "record";
 
 /// The reason why a directory has no readable record. Each variant has the path of the results file.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum RecordError {
     /// The run hasn't finished, or this is not a run directory.
     #[error("{0}: there is no such file; `harness runs` lists the runs and shows which were interrupted")]

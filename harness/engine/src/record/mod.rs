@@ -71,7 +71,6 @@ pub struct RunRecord<Details = Map<String, Value>> {
 /// The engine that made a run or a finding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum SavedEngine {
     /// Real processes, in real or virtual time.
     Run,
@@ -86,7 +85,6 @@ pub enum SavedEngine {
 /// A node that took part in a run. Adding a node to the system can change other nodes' names, so `role` and
 /// `index` are the stable identity across runs.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RecordedNode {
     /// The ID by which this run's history, faults and findings refer to the node.
     pub name: NodeId,

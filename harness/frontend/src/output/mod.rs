@@ -16,7 +16,6 @@ use crate::exit::{Exit, Refusal};
 
 /// The flags for the results of a command.
 #[derive(Args, Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Output {
     /// Print the result as one JSON object, with no other text on standard output
     #[arg(long)]

@@ -28,7 +28,6 @@ const RUN_FILES: [&str; 4] = ["run.json", "case.json", "replay.json", "life.json
 
 /// The command that has created a directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum RunKind {
     /// A single run of any engine.
     Run,
@@ -54,7 +53,6 @@ impl RunKind {
 
 /// A run, search, series or part that was found in the output directory.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct PastRun {
     /// The path relative to the output directory. Commands accept it in place of a run directory.
     pub name: PathBuf,

@@ -29,7 +29,6 @@ const INTERRUPTION_SLACK: Duration = Duration::from_mins(1);
 
 /// The reason why a directory must not be deleted.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Protection {
     /// A process is writing to it.
     #[error("it is still running")]

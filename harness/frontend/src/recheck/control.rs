@@ -56,7 +56,6 @@ pub trait Control {
 
 /// The result of the runs of a [`Control`].
 #[derive(Debug)]
-#[expect(clippy::exhaustive_enums, reason = "only the harness uses it")]
 pub enum ControlResult {
     /// A run found an expected violation.
     Failed,

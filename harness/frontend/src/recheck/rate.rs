@@ -19,7 +19,6 @@ pub(super) const MAX_RUNS: u64 = 100_000;
 
 /// How often the variations of a case have failed.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FailureRate {
     /// The number of runs that reproduced the bug.
     pub failed: u64,

@@ -18,7 +18,6 @@ const FORMAT: u64 = 1;
 
 /// A finding, and what is known about reproducing it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SavedFinding {
     format: u64,
     /// The engine that reruns the failing case.
@@ -69,7 +68,6 @@ pub struct SavedFinding {
 
 /// A command line that the user ran. It may contain relative paths.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SavedCommand {
     /// The arguments, starting with the program name.
     pub words: Vec<String>,

@@ -37,7 +37,6 @@ const INTERIM_STEPS: u64 = 200_000;
 
 /// The result of checking a run.
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 pub enum Verdict {
     /// No rule was violated.
     Valid,
@@ -78,7 +77,6 @@ impl Verdict {
 
 /// The verdict and statistics of a run.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Results {
     /// The verdict on the run.
     pub verdict: Verdict,
@@ -116,7 +114,6 @@ pub struct Results {
 
 /// Op counts by outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Counts {
     /// The number of ops invoked.
     pub count: u64,

@@ -35,7 +35,6 @@ const MIN_STALL: (usize, u64) = (10, 2 * SECOND);
 
 /// A period at the end of a run in which some kind of op was no longer served.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Stall {
     /// The time at which the stalled kind of op was last served, relative to the end of setup. 0 if it never
     /// was.

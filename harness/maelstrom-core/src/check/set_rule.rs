@@ -21,7 +21,6 @@ use crate::record::PlainHistory;
 
 /// Statistics about the elements of a set.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct SetFigures {
     /// How many adds were invoked.
     pub attempted: u64,

@@ -25,7 +25,6 @@ pub(crate) const FINAL: &str = "final";
 #[strum(serialize_all = "kebab-case")]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Workload {
     /// Nodes echo a string back.
     Echo,

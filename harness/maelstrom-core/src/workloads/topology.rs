@@ -8,7 +8,6 @@ use serde_json::{Map, Value, json};
 #[strum(serialize_all = "lowercase")]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Topology {
     /// A square grid, in which each node has up to four neighbours.
     Grid,

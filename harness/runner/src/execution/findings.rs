@@ -170,7 +170,6 @@ impl fmt::Display for FaultReport {
 
 /// A custom fault that was injected and healed. The fields mean the same as in a [`FaultReport`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct OwnFaultReport {
     /// The fault's name in the system file.
     pub fault: String,

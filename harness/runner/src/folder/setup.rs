@@ -12,7 +12,6 @@ use serde::Deserialize;
 /// The parts of `run.json` that CLI commands need to know how an earlier run was started.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RunSetup {
     pub(crate) seed: Option<u64>,
     /// The value of `--system`.
@@ -30,7 +29,6 @@ pub struct RunSetup {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Node {
     pub program: PathBuf,
     /// The node's `argv[0]`, if it differs from `program`. For example, the `harness` binary runs as
@@ -42,7 +40,6 @@ pub struct Node {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Container {
     pub service: String,
     pub image: String,
@@ -51,7 +48,6 @@ pub struct Container {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Binary {
     pub path: PathBuf,
 }

@@ -128,7 +128,6 @@ impl Report {
 
 /// All results of a run.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Results {
     /// The verdict, its evidence, and statistics.
     pub report: Report,

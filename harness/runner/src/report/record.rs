@@ -90,7 +90,6 @@ pub struct Observed {
 /// The checksum of a run in virtual time, and its comparison with other runs of the same case.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "`docs/testing/results.md` describes each field, under the same name")]
 pub struct VirtualTime {
     pub checksum: String,

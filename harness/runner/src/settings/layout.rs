@@ -20,7 +20,6 @@ use crate::settings::secrets::Secrets;
 /// The method by which a run identifies the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "source", content = "node", rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum LeaderSource {
     /// The harness queries the nodes.
     Observed,

@@ -16,7 +16,6 @@ use crate::settings::plan::Plan;
 /// The user's overrides for the workload, roles, timeouts and disks. The plan and the system supply the
 /// defaults.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub struct Overrides {
     /// A workload from the registry, with its flags. Replaces the plan's workload.
@@ -88,7 +87,6 @@ pub struct Overrides {
 
 /// An op to invoke at a fixed time. It has the same fields as an `invoke` line of a history.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ScriptedOp {
     /// The time of the invocation, in nanoseconds since the start of the history.
     pub time: u64,

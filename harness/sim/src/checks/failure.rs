@@ -6,7 +6,6 @@ use crate::panics::Panic;
 
 /// One failed check.
 #[derive(Clone, PartialEq, Debug)]
-#[non_exhaustive]
 pub struct Failure {
     /// The outcome that the run would have if no other check had failed.
     pub outcome: RunOutcome,

@@ -143,7 +143,6 @@ pub struct RunResult {
 
 /// The result of a run and all of its failed checks.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct CheckedRun {
     /// The run's outcome and statistics.
     pub result: RunResult,

@@ -23,7 +23,6 @@ pub(crate) struct Variant {
 
 /// The reason that an option can't be set.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum OptionError {
     /// The system has no option of this name.
     #[error("unknown option; the only simulated options are `placement` and `unsharded`, for --system cache")]

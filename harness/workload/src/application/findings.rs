@@ -21,7 +21,6 @@ const MAX_SHOWN: usize = 24;
 /// Whether an invariant holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Ruling {
     /// The invariant holds.
     Valid,
@@ -34,7 +33,6 @@ pub enum Ruling {
 /// The kind of violation that a durability rule has found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Anomaly {
     /// An acknowledged write is missing everywhere.
     LostWrite,
@@ -57,7 +55,6 @@ impl fmt::Display for Anomaly {
 
 /// Counts how many of the writes that a durability rule checked were kept or lost.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Survival {
     /// The name of the op that writes.
     pub op: String,
@@ -71,7 +68,6 @@ pub struct Survival {
 
 /// The result of one invariant.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Finding {
     /// The invariant's name.
     pub name: String,

@@ -10,7 +10,6 @@ pub type Ops = BTreeMap<String, OpSpec>;
 
 /// One kind of op.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct OpSpec {
     /// The op's relative frequency. An op with weight 0 is never chosen at random.
     pub weight: u32,
@@ -31,7 +30,6 @@ pub struct OpSpec {
 
 /// The scope in which a service recognizes a repeated operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Idempotency {
     /// All clients that logged in with the same arguments, or all clients if there is no login.
     User,
@@ -41,7 +39,6 @@ pub enum Idempotency {
 
 /// Where the value of an argument comes from.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Argument {
     /// A number that is unique within the run.
     Unique,

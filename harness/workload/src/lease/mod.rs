@@ -55,7 +55,6 @@ pub(crate) fn definition() -> Definition<Leases> {
 
 /// A workload of locks with leases that are renewed, replaced and abandoned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Leases;
 
 impl Workload for Leases {

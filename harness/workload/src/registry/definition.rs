@@ -15,7 +15,6 @@ use crate::{redis, store};
 /// An interface through which a workload's ops can be sent to a system. Some clients use none of these
 /// interfaces, and handle the ops directly in their history format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Via {
     /// JSON lines sent to a user's client program.
     Program,

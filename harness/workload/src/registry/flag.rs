@@ -15,7 +15,6 @@ pub struct Flag {
 
 /// A flag's command-line syntax.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Form {
     /// `--NAME`.
     Switch,

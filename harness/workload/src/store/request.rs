@@ -11,7 +11,6 @@ use history::Key;
 /// Any call to a store. New kinds of call go here, because adding a variant to [`Request`] would break its
 /// API.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Call {
     /// A call that `Request` can express.
     Request(Request),

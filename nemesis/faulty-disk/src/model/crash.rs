@@ -40,7 +40,6 @@ enum Subject {
 
 /// How much unsynced data a power failure loses (rule 6 in `docs/testing/disks.md`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Pattern {
     /// Loses everything that is not synced.
     Everything,
@@ -54,7 +53,6 @@ pub enum Pattern {
 
 /// The state after a power failure, and what was lost.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Outcome {
     /// The files that survived.
     pub image: Image,
@@ -70,7 +68,6 @@ pub struct Outcome {
 
 /// How a file differs from what programs read before the power failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct LostData {
     /// The file's path before the power failure.
     pub path: String,

@@ -47,7 +47,6 @@ const INODE_SIZE: u64 = 1024;
 
 /// The configurable parts of the crash model.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Rules {
     /// The unit of atomic writes.
     pub sector: Sector,
@@ -57,7 +56,6 @@ pub struct Rules {
 
 /// The unit that a disk writes atomically.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub enum Sector {
     /// 512 bytes.
     Small,
@@ -78,7 +76,6 @@ impl Sector {
 
 /// The rule for when directory changes (creations, links, removals and renames) become durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub enum NameModel {
     /// Directory changes survive in order, as on ext4 and XFS. Syncing a file commits all changes up to the
     /// last change that involves the file.

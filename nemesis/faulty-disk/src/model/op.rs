@@ -16,7 +16,6 @@ impl Inode {
 
 /// The file type of an inode.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
 pub enum Kind {
     /// A regular file.
     File,
@@ -39,7 +38,6 @@ pub type Name = (Inode, OsString);
 /// An operation that has succeeded, or a sync that has failed. The same ops in the same order lead to the
 /// same state.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Op {
     /// Creates [the next inode](super::FileSystem::next_inode).
     Create {

@@ -51,7 +51,6 @@ type Link = (Ipv4Addr, Ipv4Addr);
 
 /// The effect that cutting a link has on its connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Cut {
     /// Traffic is held until the link is restored, as if packets were dropped and retransmitted.
     Hold,
@@ -61,7 +60,6 @@ pub enum Cut {
 
 /// Counts of the traffic that was blocked while a link was cut.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Stopped {
     /// The number of connections that were reset or rejected.
     pub refused: u64,

@@ -69,7 +69,6 @@ pub fn moves(current: &[Vec<NodeId>], next: &[Vec<NodeId>]) -> Vec<Move> {
 
 /// The amount of data that moves between two assignments.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Rebalance {
     /// The number of shards that are copied to at least one new node.
     pub shards: usize,

@@ -41,7 +41,6 @@ const MAX_STEP: Duration = Duration::from_millis(500);
 
 /// The state of a node's shutdown: whether the handover of its shards is in progress, done or blocked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum ShutdownPhase {
     /// The node's shards are being copied and handed over.
     HandingOver,
@@ -59,7 +58,6 @@ pub enum ShutdownPhase {
 
 /// The progress of a shutdown.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ShutdownStatus {
     /// Whether the handover of the node's shards is in progress, done or blocked.
     pub phase: ShutdownPhase,

@@ -27,7 +27,6 @@ pub struct Hello {
 
 /// A message after the handshake.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Frame {
     /// The updates from one pass of the sender's event loop.
     Batch(Parcel),
@@ -42,7 +41,6 @@ pub enum Frame {
 
 /// A batch: the updates for one receiver from one pass of the sender's event loop.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Parcel {
     /// The batch number, assigned by the sender.
     pub number: u64,
@@ -59,7 +57,6 @@ pub struct Parcel {
 
 /// A primary's update for one shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Update {
     /// The index of the shard to update.
     pub shard: u16,
@@ -71,7 +68,6 @@ pub struct Update {
 
 /// The payload of an update.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Action {
     /// The changes that the primary made to the shard in one event loop pass.
     Record {

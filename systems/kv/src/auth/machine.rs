@@ -26,7 +26,6 @@ pub struct AuthStore {
 
 /// The result of a request to an [`AuthStore`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum AuthReply {
     /// The caller was authorized, and the store has handled the request.
     Store(Reply),

@@ -7,7 +7,6 @@ use crate::command::Keys;
 
 /// The sender of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Caller {
     /// A client without credentials.
     Anonymous,
@@ -21,7 +20,6 @@ pub enum Caller {
 
 /// The operations that a permission allows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Mode {
     /// Reading, comparing and watching keys.
     Read,
@@ -33,7 +31,6 @@ pub enum Mode {
 
 /// The right to read or write some keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Permission {
     /// The key or key range that the permission covers.
     pub keys: Keys,
@@ -51,7 +48,6 @@ impl Permission {
 /// A change to the [`Access`](super::Access) rules. Where a variant names a user and a role, the user comes
 /// first.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Change {
     /// Turns authentication on. The user `root` must have the role `root`.
     Enable,
@@ -88,7 +84,6 @@ pub enum Change {
 /// The reason why a request was rejected without any effect. Messages that start with `etcdserver` must not
 /// change, because etcd clients match on them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum AuthError {
     /// The caller has no credentials, or a new user has no name.
     #[error("etcdserver: user name is empty")]

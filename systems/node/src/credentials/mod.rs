@@ -26,7 +26,6 @@ const ACCEPTED_COSTS: RangeInclusive<u32> = 4..=14;
 
 /// The reason why a password was not accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CredentialsError {
     /// The password is wrong, or the user doesn't exist.
     #[error("wrong user name or password")]

@@ -143,7 +143,6 @@ impl Node {
 
 /// The addresses and program path to insert into the example client commands that `cluster` prints.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Clients {
     /// The client addresses of all nodes, separated by commas.
     pub addresses: String,
@@ -158,7 +157,6 @@ pub struct Clients {
 
 /// The state that a node reports.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Observation {
     /// The node's values for [`Server::columns`].
     pub cells: Vec<String>,

@@ -37,7 +37,6 @@ const HANDSHAKE_RECORD: u8 = 22;
 
 /// The protocols that a port offers in the handshake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Protocols {
     /// HTTP/2, which gRPC needs, and HTTP/1.1.
     Http,

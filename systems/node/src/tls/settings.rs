@@ -17,7 +17,6 @@ impl BadTls {
 
 /// The TLS settings for one kind of port, such as the client port or the peer port.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Settings {
     /// The certificate and key to present. Required for a server, and optional for a client.
     pub identity: Option<Identity>,
@@ -42,7 +41,6 @@ pub struct Settings {
 
 /// A port's policy on client certificates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub enum Callers {
     /// Only callers with a valid certificate.
     #[default]
@@ -55,7 +53,6 @@ pub enum Callers {
 
 /// A version of TLS.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, clap::ValueEnum)]
-#[non_exhaustive]
 pub enum Version {
     /// TLS 1.2
     #[value(name = "TLS1.2", alias = "TLSv1.2")]

@@ -44,7 +44,6 @@ enum Writing {
 /// One verdict in a CI report. It can describe a run, a file, a group of runs with the same finding, or a
 /// whole series of runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct TestCase {
     /// The name of the thing that was tested, such as a seed or a file.
     pub name: String,
