@@ -49,7 +49,7 @@ pub trait Model: Sized + Send + Sync {
         op: &Self::Op,
         ret: Option<&RetOf<Self>>,
         when: Interval,
-        next: &mut SmallVec<[Self::State; 1]>,
+        next: &mut SmallVec<Self::State, 1>,
     ) {
         let mut state = state.clone();
         if self.advance(&mut state, op, ret, when).expect("a model has `step` or `advance`") {

@@ -25,7 +25,7 @@ pub(crate) type StateId = u32;
 /// The ID of a class of equivalent ops.
 pub(crate) type ClassId = u32;
 /// The states that an op can lead to. There is usually just one.
-pub(crate) type Next = SmallVec<[StateId; 1]>;
+pub(crate) type Next = SmallVec<StateId, 1>;
 
 /// An op as the search sees it, without any of the model's concrete types.
 #[derive(Clone, Copy, Debug)]

@@ -9,7 +9,7 @@
 //! This takes linear time and little code, however complex the search is.
 
 use history::{Attempt, History};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::interface::{Model, RetOf};
 use crate::span::{Span, by_key, spans};
@@ -72,7 +72,7 @@ pub(crate) fn verify_order<M: Model>(
     order: &[u32],
 ) -> Result<(), NotALinearization> {
     let mut placed = vec![false; spans.len()];
-    let mut states: SmallVec<[M::State; 1]> = smallvec![initial];
+    let mut states: SmallVec<M::State, 1> = SmallVec::from([initial]);
     let mut latest_start = 0;
     for &number in order {
         let span = &spans[number as usize];
@@ -94,7 +94,7 @@ pub(crate) fn verify_order<M: Model>(
 }
 
 /// Applies the op to `states`. Returns false if its result is impossible in all of them.
-fn apply<M: Model>(model: &M, states: &mut SmallVec<[M::State; 1]>, span: &Span<'_, M::Op>) -> bool {
+fn apply<M: Model>(model: &M, states: &mut SmallVec<M::State, 1>, span: &Span<'_, M::Op>) -> bool {
     if let [state] = &mut states[..]
         && let Some(fits) = model.advance(state, &span.attempt.op, span.ret(), span.when())
     {
@@ -105,7 +105,7 @@ fn apply<M: Model>(model: &M, states: &mut SmallVec<[M::State; 1]>, span: &Span<
 }
 
 /// Returns all states that the op can lead to from any of `states`.
-fn after<M: Model>(model: &M, states: &[M::State], span: &Span<'_, M::Op>) -> SmallVec<[M::State; 1]> {
+fn after<M: Model>(model: &M, states: &[M::State], span: &Span<'_, M::Op>) -> SmallVec<M::State, 1> {
     let mut left = SmallVec::new();
     for state in states {
         let mut next = SmallVec::new();

@@ -113,7 +113,7 @@ where
         let attempt = self.ops.attempts[position];
         let state = self.states.get(id);
         let mut can_stay = expect == Expect::MaybeNoEffect;
-        let mut changed: SmallVec<[State; 1]> = SmallVec::new();
+        let mut changed: SmallVec<State, 1> = SmallVec::new();
         self.ops.step.outcomes(state, &attempt.op, &mut self.scratch, |next, result| {
             if expect == Expect::RecordedResult && attempt.ret() != Some(&result) {
                 return;

@@ -35,7 +35,7 @@ struct Op {
 
 /// All ops so far, in the order of their invocation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) struct Ops(SmallVec<[Op; 4]>);
+pub(crate) struct Ops(SmallVec<Op, 4>);
 
 /// The maximum number of ops, limited by the width of the `before` bitmask.
 pub(crate) const MAX_OPS: usize = 8;

@@ -159,7 +159,7 @@ fn call(lua: &Lua, words: &MultiValue, raises: bool) -> Result<Value> {
         Value::String(text) => Some(Word::Text(text.as_bytes())),
         other => values::number(other).map(|number| Word::Number(values::with_digits(number, 17))),
     };
-    let words: Option<SmallVec<[Word; 6]>> = words.iter().map(word).collect();
+    let words: Option<SmallVec<Word, 6>> = words.iter().map(word).collect();
     let mut reply = with(|host, state| {
         let mut out = mem::take(&mut state.buffer);
         match words.as_deref() {
@@ -176,7 +176,7 @@ fn call(lua: &Lua, words: &MultiValue, raises: bool) -> Result<Value> {
                     Word::Text(text) => &**text,
                     Word::Number(text) => text.as_bytes(),
                 });
-                host.call(&words.collect::<SmallVec<[&[u8]; 6]>>(), state.speaks_resp3, &mut out);
+                host.call(&words.collect::<SmallVec<&[u8], 6>>(), state.speaks_resp3, &mut out);
             }
         }
         out

@@ -67,12 +67,12 @@ pub(crate) enum Capture {
 /// Searches a string for a pattern.
 pub(crate) struct Matcher<'a> {
     text: &'a [u8],
-    items: SmallVec<[Item<'a>; 16]>,
+    items: SmallVec<Item<'a>, 16>,
     /// The captures of the last match.
-    pub(crate) captures: SmallVec<[Capture; 4]>,
+    pub(crate) captures: SmallVec<Capture, 4>,
     is_anchored: bool,
     /// The backtracking stack: each repeated item's index, and the range that it currently matches.
-    choices: SmallVec<[(usize, Range<usize>); 8]>,
+    choices: SmallVec<(usize, Range<usize>), 8>,
     steps: usize,
     may_go_on: fn() -> Result<()>,
 }
@@ -152,7 +152,7 @@ fn parse_class(pattern: &[u8]) -> Parsed<'_, Class<'_>> {
 #[derive(Default)]
 struct Parser {
     count: usize,
-    unclosed: SmallVec<[usize; 4]>,
+    unclosed: SmallVec<usize, 4>,
 }
 
 impl Parser {

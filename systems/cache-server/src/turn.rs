@@ -151,7 +151,7 @@ fn resume(turn: &mut Turn<'_>) -> Option<Duration> {
 /// length is reported as 0.
 fn execute_next(turn: &mut Turn<'_>, bytes: &[u8], parked: Option<Duration>) -> Result<Found, Malformed> {
     let typed = request::is_typed(bytes).then(|| request::typed(bytes)).transpose()?;
-    let mut words = SmallVec::<[&[u8]; 8]>::new();
+    let mut words = SmallVec::<&[u8], 8>::new();
     let longest =
         if turn.connection.login.is_missing() { MAX_UNAUTHENTICATED } else { turn.server.engine.longest() };
     let found = match &typed {

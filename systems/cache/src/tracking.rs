@@ -121,7 +121,7 @@ impl Notices {
 }
 
 /// The clients that have read a key, in ascending order.
-type Readers = SmallVec<[ClientId; 2]>;
+type Readers = SmallVec<ClientId, 2>;
 
 /// The settings of a client that tracks keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -395,7 +395,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
     /// Adds the steps of a route to the trace.
     fn trace_route(&mut self, mut node: u32, route: Route) -> u32 {
         if self.nodes.is_some() {
-            let mut steps: SmallVec<[u32; 8]> = self.routes.steps(route).collect();
+            let mut steps: SmallVec<u32, 8> = self.routes.steps(route).collect();
             while let Some(class) = steps.pop() {
                 node = self.node(node, TraceStep::Unanswered(class));
             }
@@ -405,7 +405,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
 
     /// Returns the configurations after one more unanswered op of this class. The list is empty if all such
     /// ops have been used, or if the op can't change the state.
-    fn after_one_more(&mut self, class: usize, from: Config<W>) -> Result<SmallVec<[Config<W>; 1]>, Stop> {
+    fn after_one_more(&mut self, class: usize, from: Config<W>) -> Result<SmallVec<Config<W>, 1>, Stop> {
         let mut next = SmallVec::new();
         let number = small(class);
         let of = self.open.unanswered[class];

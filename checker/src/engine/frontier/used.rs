@@ -16,7 +16,7 @@ pub(crate) type UsedId = u32;
 pub(crate) const NONE_USED: UsedId = 0;
 
 /// Classes with their counts, sorted by class; no count is zero.
-type Counts = SmallVec<[(u32, u32); 4]>;
+type Counts = SmallVec<(u32, u32), 4>;
 
 pub(crate) struct UsedSets<'m> {
     reserved: Reserved<'m>,

@@ -90,7 +90,7 @@ const EMPTY: u32 = 0;
 /// The tokens that were put or appended. No token is a proper prefix of another.
 struct Tokens<'s> {
     /// The clusters of the ops that wrote each token, in invocation order.
-    clusters: FxHashMap<&'s [u8], SmallVec<[u32; 2]>>,
+    clusters: FxHashMap<&'s [u8], SmallVec<u32, 2>>,
     /// The distinct token lengths, in ascending order.
     lengths: Vec<usize>,
     /// The line of the first op that repeats a token.
@@ -99,7 +99,7 @@ struct Tokens<'s> {
 
 impl<'s> Tokens<'s> {
     /// The bytes needed per op: one entry in a hash table that may be half empty.
-    const BYTES: usize = 2 * (16 + size_of::<SmallVec<[u32; 2]>>());
+    const BYTES: usize = 2 * (16 + size_of::<SmallVec<u32, 2>>());
 
     /// Collects the tokens. Returns `None` if a token is empty or is a proper prefix of another.
     fn of(spans: &'s [Span<'_, Op>]) -> Option<Tokens<'s>> {

@@ -185,7 +185,7 @@ impl Model for Kv {
         Text::Known(Arc::default())
     }
 
-    fn step(&self, state: &Text, op: &Op, ret: Option<&Ret>, _: Interval, next: &mut SmallVec<[Text; 1]>) {
+    fn step(&self, state: &Text, op: &Op, ret: Option<&Ret>, _: Interval, next: &mut SmallVec<Text, 1>) {
         let after = match (op, ret, state) {
             (Op::Get, Some(Ret::Value(given)), Text::Known(text)) if **given == **text => state.clone(),
             (Op::Get, Some(Ret::Value(_)), _) => return,

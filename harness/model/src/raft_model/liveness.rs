@@ -60,7 +60,7 @@ impl RaftModel {
     }
 
     /// Runs the liveness check from these node states. Returns the interned failure if the cluster is stuck.
-    pub(super) fn stuck(&self, nodes: &SmallVec<[Handle; 3]>) -> Option<Handle> {
+    pub(super) fn stuck(&self, nodes: &SmallVec<Handle, 3>) -> Option<Handle> {
         self.liveness.get_or_compute(nodes.clone(), |nodes| {
             let spared = |node: &NodeId| self.profile.with_deaf_leader && self.can_spare(nodes, *node);
             let deaf = self.ids().filter(spared).map(Some);
@@ -68,7 +68,7 @@ impl RaftModel {
         })
     }
 
-    fn stuck_with(&self, nodes: &SmallVec<[Handle; 3]>, deaf: Option<NodeId>) -> Option<Handle> {
+    fn stuck_with(&self, nodes: &SmallVec<Handle, 3>, deaf: Option<NodeId>) -> Option<Handle> {
         let cluster = ClusterConfig { instant_writes: true, ..self.cluster.clone() };
         let mut phase = CalmPhase { model: self, cluster, nodes: nodes.clone(), in_flight: Vec::new(), deaf };
         let rounds = ROUNDS * self.profile.nodes;
@@ -95,7 +95,7 @@ impl RaftModel {
 struct CalmPhase<'a> {
     model: &'a RaftModel,
     cluster: ClusterConfig,
-    nodes: SmallVec<[Handle; 3]>,
+    nodes: SmallVec<Handle, 3>,
     in_flight: Vec<Handle>,
     /// A leader that receives no messages.
     deaf: Option<NodeId>,

@@ -120,7 +120,7 @@ impl fmt::Display for Failure {
 struct Transition {
     node: Handle,
     sent: Box<[Handle]>,
-    responses: SmallVec<[Response; 1]>,
+    responses: SmallVec<Response, 1>,
     reached: Milestones,
     failure: Option<Handle>,
     /// True if the input had no effect: the node didn't change, and sent nothing.
@@ -140,7 +140,7 @@ pub struct RaftModel {
     failures: Pool<Failure>,
     transitions: Memo<(Handle, Handle), Arc<Transition>>,
     invariant_checks: Memo<(Handle, Handle, Handle), Result<Handle, Handle>>,
-    liveness: Memo<SmallVec<[Handle; 3]>, Option<Handle>>,
+    liveness: Memo<SmallVec<Handle, 3>, Option<Handle>>,
     reached: Reached,
     /// True to drop in-flight messages from older terms that their receiver ignores, which reduces the number
     /// of states.

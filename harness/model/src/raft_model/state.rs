@@ -14,7 +14,7 @@ use crate::ops::Ops;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct State {
     /// The nodes, n1 first.
-    pub(super) nodes: SmallVec<[Handle; 3]>,
+    pub(super) nodes: SmallVec<Handle, 3>,
     /// The messages in flight. They are sorted by link if links are FIFO, and by handle otherwise.
     pub(super) in_flight: Box<[Handle]>,
     /// The state of the invariant checker.

@@ -124,7 +124,7 @@ impl Model for Fair {
         0
     }
 
-    fn step(&self, state: &u8, op: &Wheel, ret: Option<&u8>, _: Interval, next: &mut SmallVec<[u8; 1]>) {
+    fn step(&self, state: &u8, op: &Wheel, ret: Option<&u8>, _: Interval, next: &mut SmallVec<u8, 1>) {
         match op {
             Wheel::Spin => next.extend([1, 2, 3]),
             Wheel::Look if ret.is_none_or(|seen| seen == state) => next.push(*state),

@@ -56,7 +56,7 @@ const NODE_BYTES: usize = 400;
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Place {
     /// The acknowledged ops that may come next, because no unplaced op precedes them in real time.
-    ready: SmallVec<[u32; 8]>,
+    ready: SmallVec<u32, 8>,
     /// The number of acknowledged ops that are placed or ready.
     reached: usize,
     balances: Balances,
@@ -72,7 +72,7 @@ struct Node {
     debt: usize,
     /// The node that this node extends with the ops in `added`.
     parent: Option<usize>,
-    added: SmallVec<[u32; 2]>,
+    added: SmallVec<u32, 2>,
 }
 
 /// An entry in the priority queue: `(priority, node index, repair level)`. Level 0 places an op without
@@ -284,7 +284,7 @@ impl<'a> Search<'_, 'a> {
         let mut place = place.clone();
         let mut used = Rc::clone(used);
         let debt = debt + level;
-        let mut added: SmallVec<[u32; 2]> = SmallVec::new();
+        let mut added: SmallVec<u32, 2> = SmallVec::new();
         for &class in repair {
             let count = &mut Rc::make_mut(&mut used)[class];
             added.push(self.members[class][*count as usize]);

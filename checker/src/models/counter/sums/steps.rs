@@ -25,7 +25,7 @@ struct Positions {
     /// The first position that is not in the set.
     first_missing: usize,
     /// The later positions that are in the set, in ascending order.
-    later: SmallVec<[usize; 2]>,
+    later: SmallVec<usize, 2>,
 }
 
 impl Positions {
@@ -36,7 +36,7 @@ impl Positions {
     /// Returns a copy of the set that also contains all positions before `end`, and the positions in `more`.
     fn with(&self, end: usize, more: impl Iterator<Item = usize>) -> Positions {
         let mut first_missing = end.max(self.first_missing);
-        let mut later: SmallVec<[usize; 2]> = self.later.iter().copied().chain(more).collect();
+        let mut later: SmallVec<usize, 2> = self.later.iter().copied().chain(more).collect();
         later.sort_unstable();
         later.retain(|&mut position| {
             first_missing += usize::from(position == first_missing);

@@ -21,7 +21,7 @@ pub(super) struct Group {
 }
 
 /// Pairs of a group's index and the number of its adds that are in the subset.
-pub(super) type Subset = SmallVec<[(usize, u32); 8]>;
+pub(super) type Subset = SmallVec<(usize, u32), 8>;
 
 /// Finds at most `count` subsets with this sum, each with at most `max_timeouts` adds that timed out.
 pub(super) fn subsets(groups: &[Group], sum: i64, max_timeouts: u32, count: usize) -> Vec<Subset> {

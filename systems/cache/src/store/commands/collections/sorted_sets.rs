@@ -71,13 +71,13 @@ impl Options {
 pub(crate) fn zadd(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let mut options = Options { increments: call.spec.name == "zincrby", ..Options::default() };
     // Parse all scores first, so that an invalid one changes nothing.
-    let mut pairs = SmallVec::<[(&[u8], f64); 4]>::new();
+    let mut pairs = SmallVec::<(&[u8], f64), 4>::new();
     for [score, member] in options.parse(&arguments[1..])? {
         pairs.push((member, float::parse(score).ok_or(NO_FLOAT)?));
     }
 
     let target = call.target(arguments[0], Type::SortedSet)?;
-    let mut changed = SmallVec::<[(&[u8], f64); 4]>::new();
+    let mut changed = SmallVec::<(&[u8], f64), 4>::new();
     let mut added = 0;
     let mut new_score = Ok(None);
     call.edit(target, |set| {
