@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::identity::{SNAPSHOT, declared_name};
-use super::{Case, Environment, released, report};
+use super::{Case, Environment, report, stored};
 use crate::args::RunFlags;
 
 /// The name of the file in a run directory.
@@ -122,7 +122,7 @@ impl Case {
     /// [unresolved](Case::resolve_secrets).
     pub(crate) fn read(path: &Path) -> Result<Case, Refusal> {
         if path.is_dir() && !path.join(FILE).exists() && Folder::results_metadata(path).is_some() {
-            return released::case_of_old_run(path);
+            return stored::case_of_old_run(path);
         }
         let path = if path.is_dir() { path.join(FILE) } else { path.to_owned() };
         let wrong = |why: &dyn Display| Refusal::wrong(format_args!("{}: {why}", path.display()));
@@ -149,7 +149,7 @@ impl Case {
 
         let mut case = Case::default();
         if file.format < FORMAT {
-            case.chosen = released::parse_flags(file.flags.as_deref().unwrap_or_default())?;
+            case.chosen = stored::parse_flags(file.flags.as_deref().unwrap_or_default())?;
         } else {
             let layer = |object: &Option<Value>| object.as_ref().map(RunFlags::deserialize).transpose();
             case.chosen = layer(&file.chosen).map_err(not_a_case)?.unwrap_or_default();

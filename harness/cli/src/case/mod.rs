@@ -11,10 +11,10 @@
 mod environment;
 mod file;
 mod identity;
-mod released;
 pub(crate) mod report;
 mod roles;
 mod secrets;
+mod stored;
 mod variables;
 
 use std::collections::BTreeMap;

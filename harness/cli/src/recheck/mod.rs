@@ -5,7 +5,7 @@
 #[cfg(feature = "full")]
 mod programs;
 #[cfg(feature = "full")]
-mod released;
+mod stored;
 
 use std::fs;
 use std::path::Path;

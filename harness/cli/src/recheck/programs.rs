@@ -13,7 +13,7 @@ use maelstrom::NodeCase;
 use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 
-use super::released;
+use super::stored;
 use crate::args::Changes;
 use crate::saved_findings::Located;
 
@@ -38,7 +38,7 @@ pub(super) fn with_variations<T>(
     };
     let case = match case {
         Some(case) => case,
-        None => released::case_from_command(command).map_err(|error| wrong(&error.why()))?,
+        None => stored::case_from_command(command).map_err(|error| wrong(&error.why()))?,
     };
     let bin = changed_bin(changes)?;
 

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
 
-use super::{FORMAT, RunRecord, released};
+use super::{FORMAT, RunRecord, stored};
 use crate::{Folder, FolderError, Verdict};
 
 /// The key under which the summary of a multi-seed run holds the record of its failed run.
@@ -98,7 +98,7 @@ fn parse(mut object: Value) -> io::Result<RunRecord> {
         }
     }
     match object["format"].as_u64() {
-        None => Ok(released::convert(object)?),
+        None => Ok(stored::convert(object)?),
         Some(..=FORMAT) => Ok(RunRecord::deserialize(object)?),
         Some(format) => Err(io::Error::other(format!("format {format} needs a newer release"))),
     }

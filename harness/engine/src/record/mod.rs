@@ -5,12 +5,12 @@
 //! `details`, whose type that engine defines.
 //!
 //! The serialized record is also the output of `--json`, so its keys can't be renamed or removed. `file`
-//! stores records, and `released` converts the files of earlier releases.
+//! stores records, and `stored` converts the files of earlier releases.
 
 mod fault;
 mod file;
 mod findings;
-mod released;
+mod stored;
 #[cfg(test)]
 mod tests;
 
