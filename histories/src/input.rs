@@ -6,20 +6,7 @@
 //! Legacy code pages are not supported, because a file does not say which one it uses. The format's parser
 //! rejects such input as invalid UTF-8.
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
-use std::path::Path;
-
-/// Reads a UTF-8 or UTF-16 file, converting line endings to LF and removing any byte-order mark.
-///
-/// # Errors
-/// Fails if the file cannot be read or uses a different encoding.
-pub fn read_text(path: &Path) -> io::Result<String> {
-    let mut text = Vec::new();
-    Input::new(BufReader::new(File::open(path)?)).read_to_end(&mut text)?;
-    let other = |_| io::Error::new(io::ErrorKind::InvalidData, "the file is neither UTF-8 nor UTF-16");
-    String::from_utf8(text).map_err(other)
-}
+use std::io::{self, BufRead, Read};
 
 /// A reader that converts its source to UTF-8 with LF line endings and no byte-order mark.
 #[derive(Debug)]
