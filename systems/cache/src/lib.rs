@@ -19,6 +19,7 @@
 
 pub mod bug;
 pub mod command;
+mod decode_error;
 pub mod effect;
 pub mod events;
 mod float;
@@ -39,5 +40,6 @@ pub mod watches;
 
 pub use bug::{Bug, Bugs};
 pub use command::Command;
+pub use decode_error::DecodeError;
 pub use request::Requests;
 pub use store::{Millis, Store};

@@ -34,6 +34,7 @@ mod async_mode;
 mod features;
 mod machine;
 mod ring;
+mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

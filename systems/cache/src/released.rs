@@ -16,7 +16,7 @@ use crate::effect::{Effect, Journal};
 use crate::map::{Incarnation, Proposal};
 use crate::mutation::Mutation;
 use crate::policy::Policy;
-use crate::replication::message::{frame, whole};
+use crate::replication::message::frame;
 use crate::replication::{Frame, Node, Refused};
 use crate::reply::{self, Sink};
 use crate::store::Context;
@@ -113,8 +113,8 @@ impl Message {
         frame(self)
     }
 
-    pub fn decode(bytes: &[u8]) -> Result<Message, postcard::Error> {
-        whole(bytes)
+    pub fn decode(bytes: &[u8]) -> Result<Message, crate::DecodeError> {
+        Ok(postcard::from_bytes_exact(bytes)?)
     }
 }
 

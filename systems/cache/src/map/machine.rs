@@ -15,17 +15,17 @@
 //! | snapshot | 7, 8 | the fields of versions 3 and 4, for a cluster that has enabled streams |
 //! | snapshot | 9 | the fields of version 3, for an unsharded cluster |
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use raft::machine::Unreadable;
-use raft::{Entry, Index, Membership, NodeId, StateMachine};
+use raft::{Entry, Membership, StateMachine};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use super::ring::RingEntry;
-use super::{AsyncMode, Feature, Map, Placement, Proposal, Registered, Shard, round_robin};
+use super::{Feature, Map, Proposal, stored};
+use crate::DecodeError;
 use crate::bug::Bugs;
 use crate::placement::{Rebalance, Strategy};
 
@@ -50,40 +50,8 @@ const LATEST_SNAPSHOT: u8 = SNAPSHOTS[SNAPSHOTS.len() - 1].0;
 /// The feature level (protocol version) that introduced hash ring placement.
 const RING_LEVEL: u32 = 1;
 
-/// The layout of a cluster map snapshot in format version 1.
-#[derive(Deserialize)]
-struct First {
-    version: Index,
-    copies: usize,
-    min_in_sync: usize,
-    losses: u64,
-    founders: Option<usize>,
-    nodes: BTreeMap<NodeId, Registered>,
-    shards: Vec<Shard>,
-}
-
-impl From<First> for Map {
-    fn from(first: First) -> Map {
-        let First { version, copies, min_in_sync, losses, founders, nodes, shards } = first;
-        let all: Vec<NodeId> = nodes.keys().copied().collect();
-        // Version 1 didn't store the placement, so recompute the initial round-robin assignment. Nodes
-        // couldn't join later in that version.
-        let homes = if copies == 0 { Vec::new() } else { round_robin(&all, shards.len(), copies) };
-        let placement = Placement { homes, ..Placement::default() };
-        let map = Map::new(0);
-        Map { version, copies, min_in_sync, losses, founders, nodes, shards, placement, ..map }
-    }
-}
-
-/// Decodes a version 2 snapshot. That version predates async mode, so the result uses synchronous
-/// replication.
-fn second(fields: &[u8]) -> Result<Map, postcard::Error> {
-    // Fields are encoded back to back, so append a default for the missing last field.
-    postcard::from_bytes(&postcard::to_extend(&AsyncMode::default(), fields.to_vec())?)
-}
-
 /// Reads the fields of a snapshot of version 3 or later.
-fn current(fields: &[u8], version: u8) -> Result<Map, postcard::Error> {
+fn current(fields: &[u8], version: u8) -> Result<Map, DecodeError> {
     let (_, strategy, feature) = SNAPSHOTS[usize::from(version - SNAPSHOTS[0].0)];
     let (map, rest) = postcard::take_from_bytes::<Map>(fields)?;
     let last_rebalance = if rest.is_empty() { None } else { Some(postcard::from_bytes::<Rebalance>(rest)?) };
@@ -91,8 +59,9 @@ fn current(fields: &[u8], version: u8) -> Result<Map, postcard::Error> {
 }
 
 /// Appends a value to `bytes`.
-fn append(bytes: Vec<u8>, value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, bytes).expect("all types of the map can be serialized")
+pub(super) fn append(mut bytes: Vec<u8>, value: &impl Serialize) -> Vec<u8> {
+    postcard::to_extend(value, &mut bytes).expect("all types of the map can be serialized");
+    bytes
 }
 
 /// Decodes a log entry if it has this version.
@@ -103,10 +72,10 @@ fn decode<T: DeserializeOwned>(command: &[u8], version: u8) -> Option<T> {
 /// Fails if a log entry has an unknown variant or trailing bytes, which suggests that a later release wrote
 /// it.
 fn check_fields<T: DeserializeOwned>(fields: &[u8]) -> Result<(), Unreadable> {
-    match postcard::take_from_bytes::<T>(fields) {
+    match postcard::take_from_bytes::<T>(fields).map_err(DecodeError::from) {
         // Let a truncated entry pass. No release can decode it, so every node ignores it and the maps stay
         // equal.
-        Ok((_, [])) | Err(postcard::Error::DeserializeUnexpectedEnd) => Ok(()),
+        Ok((_, [])) | Err(DecodeError::Truncated) => Ok(()),
         Ok((_, rest)) => Err(unreadable_entry(&format!("has {} bytes too many", rest.len()))),
         Err(_) => Err(unreadable_entry("is of an unknown kind")),
     }
@@ -277,8 +246,8 @@ impl StateMachine for Machine {
         let why = match bytes.split_first() {
             Some((version @ 1..=LATEST_SNAPSHOT, fields)) => {
                 let read = match version {
-                    1 => postcard::from_bytes::<First>(fields).map(Map::from),
-                    2 => second(fields),
+                    1 => stored::version_1(fields),
+                    2 => stored::version_2(fields),
                     _ => current(fields, *version),
                 };
                 match read {

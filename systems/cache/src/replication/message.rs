@@ -7,6 +7,7 @@ use bytes::Bytes;
 use raft::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
+use crate::DecodeError;
 use crate::map::Incarnation;
 use crate::mutation::Mutation;
 
@@ -117,8 +118,8 @@ impl Hello {
     ///
     /// # Errors
     /// The bytes are not exactly one handshake.
-    pub fn decode(bytes: &[u8]) -> Result<Hello, postcard::Error> {
-        whole(bytes)
+    pub fn decode(bytes: &[u8]) -> Result<Hello, DecodeError> {
+        Ok(postcard::from_bytes_exact(bytes)?)
     }
 }
 
@@ -141,23 +142,16 @@ impl Frame {
     ///
     /// # Errors
     /// The bytes are not exactly one message.
-    pub fn decode(bytes: &[u8]) -> Result<Frame, postcard::Error> {
-        whole(bytes)
+    pub fn decode(bytes: &[u8]) -> Result<Frame, DecodeError> {
+        Ok(postcard::from_bytes_exact(bytes)?)
     }
 }
 
 pub(crate) fn frame(value: &impl Serialize) -> Vec<u8> {
     // Reserve space for the length up front, because inserting it later would move a potentially large
     // message.
-    let mut bytes = postcard::to_stdvec(&([0_u8; 4], value)).expect("all messages can be serialized");
+    let mut bytes = postcard::to_vec(&([0_u8; 4], value)).expect("all messages can be serialized");
     let length = u32::try_from(bytes.len() - 4).expect("a message is smaller than 4 GiB");
     bytes[..4].copy_from_slice(&length.to_le_bytes());
     bytes
-}
-
-pub(crate) fn whole<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, postcard::Error> {
-    match postcard::take_from_bytes(bytes)? {
-        (value, []) => Ok(value),
-        _ => Err(postcard::Error::SerdeDeCustom),
-    }
 }

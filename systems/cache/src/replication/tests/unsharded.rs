@@ -119,8 +119,7 @@ fn only_changes_outside_database_0_select_a_database() {
         cluster.run(database, command);
     }
     let record = &cluster.first_node().shards[0].lead.as_ref().unwrap().effects;
-    let encoded: Vec<Vec<u8>> =
-        record.iter().map(|mutation| postcard::to_stdvec(mutation).unwrap()).collect();
+    let encoded: Vec<Vec<u8>> = record.iter().map(|mutation| postcard::to_vec(mutation).unwrap()).collect();
     assert_eq!(encoded, [vec![5], vec![12, 0, 3], vec![5], vec![12, 0, 0], vec![12, 1, 1, 2]]);
     let decoded: Vec<Mutation> = encoded.iter().map(|bytes| postcard::from_bytes(bytes).unwrap()).collect();
     assert_eq!(decoded, *record);
