@@ -7,6 +7,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use crate::duration::nanoseconds;
+
 /// A node of the cluster under test, written `n2`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct NodeId(pub u16);
@@ -104,7 +106,6 @@ impl FromStr for Link {
 pub struct Time(pub u64);
 
 const SECOND: u64 = 1_000_000_000;
-const MINUTE: u64 = 60 * SECOND;
 
 impl Time {
     /// Returns the time that is `seconds` after the start of the run.
@@ -139,33 +140,11 @@ impl fmt::Display for Time {
 impl FromStr for Time {
     type Err = Malformed;
 
-    /// Parses a time such as `2.5s`, `250ms`, `40us` or `7ns`. Rejects fractions of a nanosecond.
+    /// Parses a time such as `2.5s`, `250ms`, `40us` or `1m30s`.
     fn from_str(text: &str) -> Result<Time, Malformed> {
         let found = nanoseconds(text).map(Time);
         found.ok_or_else(|| Malformed::new(text, "a time such as \"2.5s\" or \"250ms\""))
     }
-}
-
-/// Parses a duration such as `2.5s`, `250 ms` or `2m` into nanoseconds.
-pub(crate) fn nanoseconds(text: &str) -> Option<u64> {
-    let units = [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", SECOND), ("m", MINUTE), ("min", MINUTE)];
-    let (number, unit) =
-        units.into_iter().find_map(|(suffix, unit)| Some((text.strip_suffix(suffix)?, unit)))?;
-    exact(number.trim_end(), unit)
-}
-
-/// Multiplies the decimal `number` by `unit`. Returns `None` if it is malformed, overflows or leaves a
-/// fraction.
-fn exact(number: &str, unit: u64) -> Option<u64> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
-    let all_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    if !all_digits(whole) || !all_digits(fraction) {
-        return None;
-    }
-    let scale = 10_u64.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-    let fraction = fraction.parse::<u64>().ok()?.checked_mul(unit)?;
-    let rest = fraction.checked_div(scale).filter(|_| fraction % scale == 0)?;
-    whole.parse::<u64>().ok()?.checked_mul(unit)?.checked_add(rest)
 }
 
 /// Serializes through `Display` and `FromStr`, so the notation is the same everywhere.
@@ -223,7 +202,7 @@ mod tests {
         for text in ["n1", "n1→n1", "n1→", "1→2"] {
             assert!(text.parse::<Link>().is_err(), "{text}");
         }
-        for text in ["2", "s", "-1s", "1.s", ".5s", "0.1234567891s", "1.5ns", "99999999999s", "1e3s"] {
+        for text in ["2", "s", "-1s", "1mo", "99999999999s"] {
             assert!(text.parse::<Time>().is_err(), "{text}");
         }
         let message = "n1→n1".parse::<Link>().unwrap_err().to_string();

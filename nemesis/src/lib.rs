@@ -21,6 +21,7 @@
 #![forbid(unsafe_code)]
 
 pub mod aim;
+pub mod duration;
 pub mod fault;
 pub mod ids;
 mod released;
@@ -33,6 +34,7 @@ mod traps;
 pub use aim::route::Route;
 pub use aim::shape::{Impossible, Shape};
 pub use aim::{Aim, Unresolved, Who};
+pub use duration::{DurationError, parse_duration};
 pub use fault::at_request::RequestFault;
 pub use fault::conditions::LinkConditions;
 pub use fault::effect::{Effect, Met, effect_of};

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use rand::{Rng, RngExt};
 
-use crate::ids::{Malformed, as_text, nanoseconds};
+use crate::duration::nanoseconds;
+use crate::ids::{Malformed, as_text};
 
 /// A duration in nanoseconds, written in the largest unit that gives a number of at least 1: `40ms`, `2.5s`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -60,7 +61,7 @@ impl FromStr for Span {
     fn from_str(text: &str) -> Result<Span, Malformed> {
         let found = nanoseconds(text).map(Span);
         found.ok_or_else(|| {
-            Malformed::new(text, "a duration such as \"2.5s\" or \"40ms\", in m, s, ms, us or ns")
+            Malformed::new(text, "a duration such as \"2.5s\" or \"40ms\", in d, h, m, s, ms, us or ns")
         })
     }
 }
@@ -93,8 +94,12 @@ impl FromStr for Shift {
 
     /// Parses a shift such as `+2.5s` or `-300ms`. The plus sign is optional.
     fn from_str(text: &str) -> Result<Shift, Malformed> {
-        let malformed =
-            || Malformed::new(text, "a shift in time such as \"+2.5s\" or \"-300ms\", in m, s, ms, us or ns");
+        let malformed = || {
+            Malformed::new(
+                text,
+                "a shift in time such as \"+2.5s\" or \"-300ms\", in d, h, m, s, ms, us or ns",
+            )
+        };
         let (sign, size) = match text.strip_prefix('-') {
             Some(size) => (-1, size),
             None => (1, text.strip_prefix('+').unwrap_or(text)),
