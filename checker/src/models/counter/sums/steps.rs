@@ -38,7 +38,7 @@ impl Positions {
         let mut first_missing = end.max(self.first_missing);
         let mut later: SmallVec<usize, 2> = self.later.iter().copied().chain(more).collect();
         later.sort_unstable();
-        later.retain(|&mut position| {
+        later.retain(|&position| {
             first_missing += usize::from(position == first_missing);
             position > first_missing
         });
