@@ -146,7 +146,7 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         Command::Clean(args) => runs::clean(&args),
         Command::Check(args) => check::check(&args),
         #[cfg(feature = "full")]
-        Command::Crash(args) => crash::crash(args, &words),
+        Command::Crash(args) => crash::crash(args),
         #[cfg(feature = "full")]
         Command::Maelstrom(args) => maelstrom::maelstrom(args, &words),
         #[cfg(feature = "full")]

@@ -63,8 +63,8 @@ use crate::work::Work;
 /// kind for each state.
 const MAX_KINDS: usize = 8;
 
-/// Runs `harness crash`. The command line `_argv` is ignored.
-pub fn crash(args: CrashArgs, _argv: &[String]) -> Result<Exit, Refusal> {
+/// Runs `harness crash`.
+pub fn crash(args: CrashArgs) -> Result<Exit, Refusal> {
     let settings = Settings::new(args.case, args.out, args.output)?;
     frontend::threads::use_threads(settings.case.threads)?;
     faulty_disk::check_machine().map_err(Refusal::broken)?;

@@ -22,7 +22,6 @@ mod reducer;
 mod requests;
 mod rule;
 mod run_directory;
-#[doc(hidden)]
 pub mod run_log;
 mod seeds;
 mod totals;

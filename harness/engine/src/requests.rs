@@ -70,7 +70,6 @@ impl RequestTable {
     }
 
     /// Returns the column headings, followed by the cells of each request. The text is not escaped.
-    #[doc(hidden)]
     pub fn cells(&self) -> Vec<Vec<String>> {
         let faults = self.0.iter().flat_map(|row| row.faults.keys()).unique().sorted().collect_vec();
         let mut headings = Vec::from(["request", "from", "to", "seen"].map(str::to_owned));
@@ -90,7 +89,6 @@ impl RequestTable {
 
     /// Returns a summary phrase split after its first number, such as
     /// `(93, "of 104 faults at 26 distinct requests")`. Returns `None` if no fault was injected.
-    #[doc(hidden)]
     pub fn tested(&self) -> Option<(u64, String)> {
         let RequestTotals { tested_faults: tested, possible_faults: all, distinct_requests } = self.totals();
         let requests = count(distinct_requests, "distinct request");

@@ -17,14 +17,12 @@
 pub mod bugs;
 pub mod crash_model;
 pub mod exit;
-#[doc(hidden)]
 pub mod flag_words;
 pub mod flags;
 mod output;
 pub mod past_runs;
 pub mod recheck;
 pub mod references;
-mod released;
 mod scratch;
 pub mod series;
 pub mod signals;

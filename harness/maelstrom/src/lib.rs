@@ -20,7 +20,6 @@ mod finding;
 mod live;
 mod pipes;
 mod program;
-mod released;
 mod report;
 mod seeds;
 mod serve;

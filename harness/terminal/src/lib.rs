@@ -9,12 +9,6 @@
 
 pub mod live;
 pub mod memory;
-mod released;
 #[cfg(feature = "simulated")]
 pub mod simulated;
 pub mod source;
-
-#[doc(hidden)]
-pub use frontend::{bugs, crash_model, exit, flags, overwrite, render, signals, threads};
-#[doc(hidden)]
-pub use released::build_server;

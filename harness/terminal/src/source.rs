@@ -4,6 +4,7 @@ mod compressed;
 mod infer;
 mod options;
 mod remarks;
+mod stored;
 mod together;
 mod untimed;
 
@@ -22,9 +23,6 @@ use serde::Deserialize;
 use workload::registry::{self, Choice, Entry};
 use workload::{Isolation, Name};
 
-use crate::released;
-#[doc(hidden)]
-pub use crate::released::Ops;
 use compressed::{COMPRESSIONS, Compression};
 use frontend::exit::Refusal;
 use infer::Inference;
@@ -445,7 +443,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
         || failure.is_some_and(|failure| failure.sort == "history");
     // Determine whether the run's checker ran out of time or memory. If so, a new check with higher limits
     // may still reach a verdict.
-    let gave_up = record.details.checker_gave_up.unwrap_or_else(|| released::gave_up(reason.as_deref()));
+    let gave_up = record.details.checker_gave_up.unwrap_or_else(|| stored::gave_up(reason.as_deref()));
 
     // The redelivery time of our event store is known, but simulated and old runs don't record it.
     let is_event_store = setup.as_ref().is_none_or(|setup| setup.system == "event-store");
@@ -474,8 +472,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
     }))
 }
 
-/// Returns the workloads that have no [`Model`] variant, because they were added after that enum was
-/// released. Their names are accepted as model names.
+/// Returns the workloads that have no [`Model`] variant. Their names are accepted as model names.
 pub fn workloads_without_model() -> impl Iterator<Item = &'static Entry> {
     registry::entries().iter().filter(|entry| entry.name().parse::<Name>().is_err())
 }

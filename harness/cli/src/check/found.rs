@@ -9,12 +9,12 @@ use checker::draw::html::RunSummary;
 use checker::proof::unproven;
 use checker::{Assessment, Budget, By, Caveat, Checker, Diagnosis, Property, TimeUse, Verdict, Witness};
 use frontend::exit::Refusal;
+use frontend::{overwrite, threads};
 use history::{
     Asked, Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn, Untyped,
 };
 use runner::report::html_of_stored_run;
 use terminal::source::{self, Remarks, RunRecord, Source};
-use terminal::{overwrite, threads};
 
 use super::initial_hint::initial_value_hint;
 use super::online::{self, Lag};

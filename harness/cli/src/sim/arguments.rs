@@ -10,7 +10,7 @@ use frontend::flags::{count, of, quote, writable_folder};
 use frontend::series::seeds;
 use nemesis::{Kind, Kinds, LinkConditions, Schedule};
 use sim::{AnyPlan, Plan, System};
-use suite::simulated::command_of;
+use terminal::simulated::command_of;
 
 use crate::args::{Common, SimArgs, left_out_of_all};
 

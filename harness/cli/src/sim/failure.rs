@@ -12,7 +12,7 @@ use frontend::signals::stop_on_signal;
 use nemesis::{Schedule, Step};
 use serde_json::{Value, json};
 use sim::{NotShrunk, RecordedRun, RunOptions, RunOutcome, RunResult, Shrunk};
-use suite::simulated::faults_flag;
+use terminal::simulated::faults_flag;
 
 use super::arguments::Arguments;
 use super::page::{Context, page};

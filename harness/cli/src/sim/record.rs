@@ -5,7 +5,7 @@ use engine::{RecordedFault, RunRecord, SavedEngine, Targets, Verdict};
 use nemesis::{AppliedFault, Time};
 use serde_json::{Value, json};
 use sim::{Failure, RunResult};
-use suite::simulated::only;
+use terminal::simulated::only;
 
 use super::arguments::Arguments;
 use super::{findings, series};

@@ -8,7 +8,7 @@ use frontend::exit::Refusal;
 use frontend::series::{Definition, Engine};
 use frontend::signals::stop_on_signal;
 use sim::{CheckedRun, RunOutcome, RunResult, System};
-use suite::simulated::{command_of, flags_of, only};
+use terminal::simulated::{command_of, flags_of, only};
 
 use super::arguments::{Arguments, possible_faults};
 use super::failure::investigate;

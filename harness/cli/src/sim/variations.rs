@@ -17,7 +17,7 @@ use frontend::signals::stop_on_signal;
 use nemesis::{Kind, Kinds, Schedule};
 use serde::{Deserialize, Serialize};
 use sim::{AnyPlan, Plan, ReplayFile, RunOptions, System};
-use suite::simulated::faults_flag;
+use terminal::simulated::faults_flag;
 
 use super::arguments::{Arguments, RATE};
 use super::failure::{REPLAY_FILE, SMALL_SCHEDULE_FILE, investigate};

@@ -59,7 +59,6 @@ impl Lines {
     }
 
     /// Adds the same evidence as [`Lines::add_evidence_after`], for a witness that is drawn elsewhere.
-    #[doc(hidden)]
     pub fn add_evidence_without_diagram(&mut self, start: &str, witness: &Witness) {
         self.add(format_args!("{start}{}", witness.sentence));
         add_facts(self, witness);
