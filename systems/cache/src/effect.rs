@@ -7,7 +7,6 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::request::{LONGEST, LONGEST_IN_CLUSTER};
 use crate::store::Millis;
 
 /// A change to a string, a hash or a whole key.
@@ -118,9 +117,6 @@ impl Effect {
 
 /// Records the effects of commands.
 pub trait Journal {
-    /// The longest value that can be sent to replicas, in bytes.
-    const LONGEST: usize;
-
     /// Records an effect. The effect is passed as a closure, so that a journal that discards it needn't build
     /// it.
     fn note(&mut self, effect: impl FnOnce() -> Effect);
@@ -133,8 +129,6 @@ pub trait Journal {
 
 /// A journal that discards all effects, for a process without replicas.
 impl Journal for () {
-    const LONGEST: usize = LONGEST;
-
     fn note(&mut self, _: impl FnOnce() -> Effect) {}
 }
 
@@ -150,14 +144,6 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Collects the keys that the effects change.
-    pub fn of(effects: &[Effect]) -> Changes {
-        let mut changes = Changes::default();
-        for effect in effects {
-            changes.add(effect);
-        }
-        changes
-    }
 
     /// Adds the key of an effect.
     pub fn add(&mut self, effect: &Effect) {
@@ -174,28 +160,7 @@ impl Changes {
 
 /// A journal that collects only the changed keys, for client tracking in a process without replicas.
 impl Journal for Changes {
-    const LONGEST: usize = LONGEST;
-
     fn note(&mut self, effect: impl FnOnce() -> Effect) {
         self.add(&effect());
-    }
-}
-
-/// An optional journal. `None` discards the effects.
-impl Journal for Option<&mut Vec<Effect>> {
-    const LONGEST: usize = LONGEST;
-
-    fn note(&mut self, effect: impl FnOnce() -> Effect) {
-        if let Some(effects) = self {
-            effects.push(effect());
-        }
-    }
-}
-
-impl Journal for Vec<Effect> {
-    const LONGEST: usize = LONGEST_IN_CLUSTER;
-
-    fn note(&mut self, effect: impl FnOnce() -> Effect) {
-        self.push(effect());
     }
 }

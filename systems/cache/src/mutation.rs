@@ -213,8 +213,6 @@ impl Log<'_> {
 }
 
 impl Journal for Log<'_> {
-    const LONGEST: usize = crate::request::LONGEST;
-
     fn note(&mut self, effect: impl FnOnce() -> Effect) {
         self.push(|| Mutation::Key(effect()));
     }

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::Bytes;
 
 /// The maximum string length on a standalone server, in bytes.
 pub const LONGEST: usize = 512 << 20;
@@ -33,56 +33,6 @@ pub struct Malformed {
 impl Malformed {
     const fn new(what: &'static str) -> Malformed {
         Malformed { what, got: None }
-    }
-}
-
-/// A buffer of unparsed input from a client.
-#[derive(Debug, Default)]
-pub struct Requests {
-    /// The received bytes.
-    pub bytes: BytesMut,
-    /// The minimum length of the next request. Parsing isn't retried until this many bytes have arrived.
-    min_length: usize,
-    /// The positions in `bytes` of the next request's words, as far as they have been parsed.
-    words: Vec<Range<usize>>,
-}
-
-impl Requests {
-    /// Parses the next request into the command name and its arguments. Returns an empty list for an empty
-    /// line, and `None` if the request is incomplete.
-    ///
-    /// # Errors
-    /// The bytes are not a valid request.
-    pub fn read(&mut self) -> Result<Option<Vec<Bytes>>, Malformed> {
-        if self.bytes.is_empty() || self.bytes.len() < self.min_length {
-            return Ok(None);
-        }
-        if is_typed(&self.bytes) {
-            let line = typed(&self.bytes)?;
-            return Ok(line.map(|(words, length)| {
-                self.bytes.advance(length);
-                words
-            }));
-        }
-        match find(&self.bytes, LONGEST, &mut self.words)? {
-            Found::Whole(length) => {
-                self.min_length = 0;
-                let request = self.bytes.split_to(length).freeze();
-                Ok(Some(self.words.drain(..).map(|word| request.slice(word)).collect()))
-            }
-            Found::Part(min_length) => {
-                self.min_length = min_length;
-                self.bytes.reserve(min_length.saturating_sub(self.bytes.len()).min(MAX_INLINE_BYTES));
-                Ok(None)
-            }
-        }
-    }
-
-    /// Drops all bytes that were not parsed.
-    pub fn clear(&mut self) {
-        self.bytes.advance(self.bytes.len());
-        self.min_length = 0;
-        self.words.clear();
     }
 }
 
@@ -276,9 +226,24 @@ mod tests {
 
     use super::*;
 
-    fn all(bytes: &[u8]) -> Result<Vec<Vec<Bytes>>, Malformed> {
-        let mut requests = Requests { bytes: bytes.into(), ..Requests::default() };
-        std::iter::from_fn(|| requests.read().transpose()).collect()
+    /// Parses all complete requests in `bytes`.
+    fn all(mut bytes: &[u8]) -> Result<Vec<Vec<Bytes>>, Malformed> {
+        let mut requests = Vec::new();
+        while let Some((words, length)) = first(bytes)? {
+            requests.push(words);
+            bytes = &bytes[length..];
+        }
+        Ok(requests)
+    }
+
+    /// Parses the first request. Returns its words and its length in bytes.
+    fn first(bytes: &[u8]) -> Result<Option<(Vec<Bytes>, usize)>, Malformed> {
+        if !bytes.is_empty() && is_typed(bytes) {
+            return typed(bytes);
+        }
+        let mut words = Vec::new();
+        let Found::Whole(length) = find(bytes, LONGEST, &mut words)? else { return Ok(None) };
+        Ok(Some((words.into_iter().map(|word| Bytes::copy_from_slice(&bytes[word])).collect(), length)))
     }
 
     /// Parses the first request with the `redis_protocol` crate. Returns its words and its length in bytes.
@@ -352,15 +317,22 @@ mod tests {
                     bytes.extend(b"\r\n");
                 }
             }
-            let (mut requests, mut read) = (Requests::default(), Vec::new());
+            let mut read = Vec::new();
+            let mut words = Vec::new();
             let mut cuts = cuts.into_iter().cycle();
             let mut rest = &bytes[..];
+            let mut arrived = 0;
             while !rest.is_empty() {
-                let (piece, later) = rest.split_at(cuts.next().unwrap_or(1).min(rest.len()));
-                requests.bytes.extend_from_slice(piece);
-                rest = later;
-                while let Some(request) = requests.read().unwrap() {
-                    read.push(request.iter().map(|word| word.to_vec()).collect::<Vec<_>>());
+                match find(&rest[..arrived], LONGEST, &mut words).unwrap() {
+                    Found::Whole(length) => {
+                        read.push(words.drain(..).map(|word| rest[word].to_vec()).collect::<Vec<_>>());
+                        rest = &rest[length..];
+                        arrived -= length;
+                    }
+                    Found::Part(min_length) => {
+                        prop_assert!(arrived < min_length && min_length <= rest.len());
+                        arrived = rest.len().min(min_length + cuts.next().unwrap_or(1) - 1);
+                    }
                 }
             }
             prop_assert_eq!(read, sent);

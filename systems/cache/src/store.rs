@@ -226,19 +226,12 @@ impl Store {
 
     /// Executes a parsed command, and writes its reply. The caller must handle server and connection commands
     /// itself.
-    #[expect(clippy::needless_pass_by_value, reason = "the signature is part of the public API")]
-    pub fn execute(&mut self, command: Command, now: Millis, out: &mut Vec<u8>) {
+    pub fn execute(&mut self, command: &Command, now: Millis, out: &mut Vec<u8>) {
         command.as_call(now, out, |spec, words, context| self.run(spec, words, context, None));
     }
 
     /// Evicts keys until the store is within its memory limit or the per-command maximum is reached. Records
-    /// each removal in the journal.
-    pub fn shrink(&mut self, now: Millis, journal: &mut impl Journal) {
-        self.make_room(now, journal);
-    }
-
-    /// Evicts keys like [`shrink`](Store::shrink). Returns false if the store is over its limit and no key
-    /// can be evicted.
+    /// each removal in the journal. Returns false if the store is over its limit and no key can be evicted.
     pub fn make_room(&mut self, now: Millis, journal: &mut impl Journal) -> bool {
         for _ in 0..EVICTED {
             if !self.is_over() {

@@ -12,8 +12,6 @@ use raft::NodeId;
 use crate::bug::Bug;
 use crate::map::Proposal;
 use crate::policy::Policy;
-#[doc(hidden)]
-pub use crate::released::Sent;
 use crate::replication::{Frame, Node};
 use crate::store::Millis;
 

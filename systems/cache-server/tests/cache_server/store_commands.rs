@@ -17,7 +17,7 @@ fn run_steps(steps: &[(&str, &str)]) {
             command.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
         let mut out = Vec::new();
         match Command::parse(&words, now) {
-            Ok(command) => store.execute(command, now, &mut out),
+            Ok(command) => store.execute(&command, now, &mut out),
             Err(refused) => cache::reply::error(&mut out, &refused.to_string()),
         }
         assert_eq!(String::from_utf8(out).unwrap().replace("\r\n", "~"), *expected, "{command}");
@@ -155,7 +155,7 @@ fn expired_keys_are_removed_without_a_read() {
         let words = [format!("SET k{key} 1 PX {}", 10 + key)];
         let words: Vec<Bytes> =
             words[0].split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
-        store.execute(Command::parse(&words, Millis(0)).unwrap(), Millis(0), &mut out);
+        store.execute(&Command::parse(&words, Millis(0)).unwrap(), Millis(0), &mut out);
     }
     store.expire(Millis(14), 3);
     assert_eq!(store.len(), 7, "one call removes at most the given number of keys");
@@ -172,7 +172,7 @@ fn store_keeps_no_request_in_memory() {
         let request = Bytes::copy_from_slice(command.as_bytes());
         let words: Vec<Bytes> =
             request.split(|byte| *byte == b' ').map(|word| request.slice_ref(word)).collect();
-        store.execute(Command::parse(&words, Millis(0)).unwrap(), Millis(0), &mut Vec::new());
+        store.execute(&Command::parse(&words, Millis(0)).unwrap(), Millis(0), &mut Vec::new());
         drop(words);
         assert!(request.is_unique(), "{command}");
     }

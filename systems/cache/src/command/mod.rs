@@ -81,10 +81,6 @@ pub enum Command {
     CommandCount,
     /// Describe the named commands.
     CommandInfo(Vec<Bytes>),
-    /// Count the replicas that have acknowledged the earlier commands. The parser never produces this
-    /// variant, because it parses `WAIT` as [`WaitFor`](Command::WaitFor).
-    #[doc(hidden)]
-    Wait,
     /// Wait until enough replicas have acknowledged the earlier commands, or until the timeout.
     WaitFor {
         /// The number of replicas.

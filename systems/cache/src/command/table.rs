@@ -11,7 +11,6 @@ pub use self::list::TABLE;
 pub use super::help::{Help, help};
 use super::options::StreamRead;
 use super::{Refused, integer, options, shown};
-pub use crate::released::{COMMANDS, Known, known};
 use crate::store::commands::collections::streams;
 use crate::store::commands::{Call, Done, keys};
 
@@ -80,9 +79,10 @@ const UNSUPPORTED: [(&str, &str); 5] = [
 pub struct Spec {
     /// The name, in lower case.
     pub name: &'static str,
-    /// The number of words in a request. See [`Known::arity`].
+    /// The number of words in a request, including the name. A negative number is a minimum.
     pub arity: i64,
-    /// The positions of the keys. See [`Known::keys`].
+    /// The positions of the first and the last key (counted from the end if negative), and the distance
+    /// between keys.
     pub positions: [i64; 3],
     flags: u16,
     /// The component that executes the command.

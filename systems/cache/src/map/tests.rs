@@ -147,6 +147,18 @@ fn log_and_snapshot_formats_are_stable() {
     assert_eq!(refused.unwrap_err().0, "the map of the cache: version 10, and this build reads 1 to 9");
 }
 
+/// Every release ignores a truncated entry. An unknown variant or trailing bytes suggest a later release.
+#[test]
+fn only_truncated_entries_pass_the_check() {
+    let machine = Machine::new(1, Bugs::none());
+    let entry = register(1, 10, Some(5)).encode();
+    for length in 0..=entry.len() {
+        assert!(machine.check(&entry.slice(..length)).is_ok(), "{length}");
+    }
+    assert!(machine.check(&[&entry[..], &[0]].concat().into()).is_err());
+    assert!(machine.check(&Bytes::from_static(&[1, 127])).is_err());
+}
+
 /// Restores a version 1 snapshot of a cluster with three nodes and two shards.
 #[test]
 fn first_snapshot_format_is_migrated() {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use super::*;
 use crate::bug::Bugs;
 use crate::map::{Incarnation, Map, Shard};
-use crate::replication::{Message, Outcome, Progress, Refused, Wait};
+use crate::replication::{Frame, Outcome, Progress, Refused, Wait};
 use crate::slots::{SLOTS, slot};
 use crate::{Command, Millis};
 
@@ -26,7 +26,7 @@ struct Process {
     node: Node,
     policy: Policy,
     /// The messages in flight from each node, as `(arrival time, sender's incarnation, message)`.
-    arriving: BTreeMap<NodeId, VecDeque<(u64, Incarnation, Message)>>,
+    arriving: BTreeMap<NodeId, VecDeque<(u64, Incarnation, Frame)>>,
     /// The pending command of each shard: the time at which it was executed, and the condition for sending
     /// its reply.
     asked: BTreeMap<usize, (u64, Wait)>,
@@ -144,10 +144,10 @@ impl TestCluster {
         }
         for (from, messages) in &mut process.arriving {
             while !is_deaf
-                && messages.front().is_some_and(|(at, _, message)| *at <= now && !process.node.holds(message))
+                && messages.front().is_some_and(|(at, _, message)| *at <= now && !process.node.must_hold(message))
             {
                 let (_, incarnation, message) = messages.pop_front().unwrap();
-                match process.node.receive(*from, incarnation, message) {
+                match process.node.receive_frame(*from, incarnation, message) {
                     Ok(()) => {}
                     Err(Refused::Missing(why)) => panic!("nothing was lost: {why}"),
                     Err(Refused::Fault(why)) => panic!("{why}"),
@@ -162,7 +162,7 @@ impl TestCluster {
             proposals = process.policy.tick(&mut process.node, time);
         }
         let mut out = Vec::new();
-        process.node.flush(phase % 50 < self.step_millis, &mut out);
+        process.node.flush_frames(Duration::ZERO, phase % 50 < self.step_millis, &mut out);
         let from = process.node.incarnation();
         let map = Arc::clone(process.node.map());
         self.log.extend(proposals.into_iter().map(|proposal| (now + DECIDED, proposal)));

@@ -77,8 +77,6 @@ use crate::effect::Changes;
 use crate::events::{Classes, Event};
 use crate::map::{Change, Incarnation, Map};
 use crate::mutation::Mutation;
-#[doc(hidden)]
-pub use crate::released::{Batch, Message, Part, Record, What};
 use crate::slots::slot;
 use crate::store::{Snapshot, Store};
 

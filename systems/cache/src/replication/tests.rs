@@ -4,10 +4,10 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::Millis;
 use crate::command::Command;
 use crate::effect::Effect;
 use crate::map::Proposal;
+use crate::{DecodeError, Millis};
 
 mod copy;
 mod early;
@@ -282,7 +282,7 @@ fn message_encoding_is_stable() {
     assert_eq!(Hello::decode(&bytes[4..]), Ok(hello));
     let key = || Bytes::from_static(b"k");
     let value = Bytes::from_static(b"v");
-    let effects = vec![
+    let effects = [
         Effect::Put { key: key(), value: value.clone(), expires: Some(Millis(7)) },
         Effect::Append { key: key(), more: value },
         Effect::Expires { key: key(), at: None },
@@ -290,25 +290,27 @@ fn message_encoding_is_stable() {
         Effect::Expired(key()),
         Effect::Cleared,
     ];
+    let effects = effects.map(Mutation::Key).to_vec();
     let all = [0, 1, b'k', 1, b'v', 1, 7, 1, 1, b'k', 1, b'v', 2, 1, b'k', 0, 3, 1, b'k', 4, 1, b'k', 5];
-    let part = |what| Part { shard: 9, since: Index(8), what };
+    let part = |what| Update { shard: 9, since: Index(8), what };
     let batch = |what| {
-        Message::Batch(Batch { number: 4, previous: 3, map: Index(2), confirmed: 1, parts: vec![part(what)] })
+        Frame::Batch(Parcel { number: 4, previous: 3, map: Index(2), confirmed: 1, parts: vec![part(what)] })
     };
-    let record = What::Record { seq: 1, effects: effects.clone() };
-    let takeover = What::Takeover { base: 2, tail: vec![vec![Effect::Cleared], vec![]] };
-    let copy = What::Copy { seq: 3, piece: 1, content: effects, last: true };
+    let record = Action::Record { seq: 1, effects: effects.clone() };
+    let takeover = Action::Takeover { base: 2, tail: vec![vec![Mutation::Key(Effect::Cleared)], vec![]] };
+    let copy = Action::Copy { seq: 3, piece: 1, content: effects, last: true };
     let begin = [0, 4, 3, 2, 1, 1, 9, 8];
     for (message, bytes) in [
-        (Message::Ack { number: 1, map: Index(128) }, vec![1, 1, 0x80, 1]),
+        (Frame::Ack { number: 1, map: Index(128) }, vec![1, 1, 0x80, 1]),
         (batch(record), [&begin[..], &[0, 1, 6], &all].concat()),
         (batch(takeover), [&begin[..], &[1, 2, 2, 1, 5, 0]].concat()),
         (batch(copy), [&begin[..], &[2, 3, 1, 6], &all, &[1]].concat()),
     ] {
-        let framed = message.frame();
+        let framed = message.encode();
         assert_eq!(framed[..4], u32::try_from(bytes.len()).unwrap().to_le_bytes());
         assert_eq!(framed[4..], bytes, "{message:?}");
-        assert_eq!(Frame::decode(&bytes).map(|frame| frame.encode()), Ok(framed));
-        assert_eq!(Message::decode(&bytes), Ok(message));
+        assert_eq!(Frame::decode(&bytes), Ok(message));
+        assert_eq!(Frame::decode(&bytes[..bytes.len() - 1]), Err(DecodeError::Truncated));
+        assert_eq!(Frame::decode(&[&bytes[..], &[0]].concat()), Err(DecodeError::TrailingBytes));
     }
 }

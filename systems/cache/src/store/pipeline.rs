@@ -6,11 +6,9 @@
 
 use std::array;
 
+use super::Store;
 use super::table::Table;
-use super::{Context, Millis, Store};
-use crate::command::table;
 use crate::mutation::{DatabaseEffect, DatabaseOp, Mutation};
-use crate::reply::Sink;
 
 /// The number of requests or mutations whose keys are prefetched together.
 pub(super) const AHEAD: usize = 16;
@@ -19,8 +17,6 @@ pub(super) const AHEAD: usize = 16;
 #[derive(Clone, Copy, Default)]
 struct Request<'a> {
     key: &'a [u8],
-    /// The value for a `SET`, or `None` for a `GET`.
-    value: Option<&'a [u8]>,
     end: usize,
 }
 
@@ -64,29 +60,6 @@ impl Store {
                 }
             }
         }
-    }
-
-    /// Executes a `GET` or `SET` without options. Returns false for any other request.
-    #[doc(hidden)]
-    pub fn execute_plain(&mut self, words: &[&[u8]], now: Millis, out: &mut impl Sink) -> bool {
-        let spec = matches!(words.len(), 2 | 3).then(|| table::find(words).ok()).flatten();
-        let plain = spec.filter(|spec| matches!(spec.name, "get" | "set"));
-        plain.map(|spec| Context::plain(now, out, |context| self.run(spec, words, context, None))).is_some()
-    }
-
-    /// Executes the `GET` and `SET` requests without options at the start of `bytes`, until `out` exceeds
-    /// `most` bytes. Returns the number of input bytes consumed.
-    #[doc(hidden)]
-    pub fn execute_pipeline(&mut self, bytes: &[u8], now: Millis, most: usize, out: &mut Vec<u8>) -> usize {
-        let mut done = 0;
-        while let Some(Request { key, value, end }) = parse(bytes, done).filter(|_| out.len() <= most) {
-            match value {
-                Some(value) => self.execute_plain(&[b"set", key, value], now, out),
-                None => self.execute_plain(&[b"get", key], now, out),
-            };
-            done = end;
-        }
-        done
     }
 
     /// Prefetches the keys of pipelined requests like [`read_ahead`], but from one database of this store.
@@ -138,9 +111,8 @@ fn parse(bytes: &[u8], from: usize) -> Option<Request<'_>> {
         _ => return None,
     };
     let (key, rest) = word(rest)?;
-    let (value, rest) =
-        if sets { word(rest).map(|(value, rest)| (Some(value), rest))? } else { (None, rest) };
-    Some(Request { key, value, end: bytes.len() - rest.len() })
+    let rest = if sets { word(rest)?.1 } else { rest };
+    Some(Request { key, end: bytes.len() - rest.len() })
 }
 
 /// Parses a bulk string of less than 10,000 bytes, and returns it with the remaining input.

@@ -5,18 +5,21 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use proptest::prelude::*;
 
+use super::pipeline::AHEAD;
 use super::{Limit, Millis, Policy, Store};
 use crate::Command;
 use crate::command::Expires;
 use crate::effect::Effect;
+use crate::mutation::{Log, Mutation};
 
 const NOW: Millis = Millis(1 << 20);
 
 /// Executes a command, given as words, and returns the reply.
-fn run(store: &mut Store, journal: &mut Vec<Effect>, now: Millis, words: &[&[u8]]) -> String {
+fn run(store: &mut Store, journal: &mut Vec<Mutation>, now: Millis, words: &[&[u8]]) -> String {
     let words: Vec<Bytes> = words.iter().map(|word| Bytes::copy_from_slice(word)).collect();
     let mut out = Vec::new();
-    store.execute_noting(Command::parse(&words, now).expect("a valid command"), now, &mut out, journal);
+    let command = Command::parse(&words, now).expect("a valid command");
+    command.as_call(now, &mut out, |spec, words, context| store.run(spec, words, context, Some(journal)));
     String::from_utf8_lossy(&out).into_owned()
 }
 
@@ -95,11 +98,9 @@ proptest! {
                 }
                 Step::Pass { time } => now.0 += time,
             }
-            store.expire_noting(now, usize::MAX, &mut journal);
+            store.expire_noting(now, usize::MAX, &mut Log(Some(&mut journal)));
             expected.retain(|_, (_, until)| until.is_none_or(|until| until > now.0));
-            for effect in journal {
-                copy.apply(effect);
-            }
+            copy.apply_mutations(&journal);
         }
         let mut found = BTreeMap::new();
         for entry in store.keys.iter() {
@@ -115,14 +116,14 @@ proptest! {
         prop_assert_eq!(store.keys.bytes() - store.keys.index_bytes(), 0, "removed entries take no memory");
     }
 
-    /// A pipeline gets the same replies as individual requests, no matter where its bytes are split.
+    /// Prefetching covers the complete requests of a pipeline, no matter where its bytes are cut off.
     #[test]
-    fn pipeline_equals_single_requests(
-        requests in prop::collection::vec((0..20_u8, proptest::option::of(0..1200_usize), any::<bool>()), 1..80),
+    fn read_ahead_covers_complete_requests(
+        requests in prop::collection::vec((0..20_u8, proptest::option::of(0..1200_usize), any::<bool>()), 1..30),
         cut in any::<prop::sample::Index>(),
     ) {
-        let (mut store, mut single) = (Store::default(), Store::default());
-        let (mut bytes, mut expected, mut ends) = (Vec::new(), Vec::new(), vec![0]);
+        let mut bytes = Vec::new();
+        let mut ends = Vec::new();
         for (key, length, lower) in &requests {
             let (key, value) = (vec![b'k'; (*key).into()], length.map(|length| vec![b'\r'; length]));
             let name = match (&value, lower) {
@@ -137,27 +138,22 @@ proptest! {
             for word in &words {
                 bytes.extend([format!("${}\r\n", word.len()).as_bytes(), word, b"\r\n"].concat());
             }
-            prop_assert!(single.execute_plain(&words, NOW, &mut expected));
             ends.push(bytes.len());
         }
-        let (cut, mut out) = (cut.index(bytes.len() + 1), Vec::new());
-        let done = store.execute_pipeline(&bytes[..cut], NOW, usize::MAX, &mut out);
-        prop_assert_eq!(Some(&done), ends.iter().rfind(|end| **end <= cut), "all complete requests are executed");
-        prop_assert_eq!(done + store.execute_pipeline(&bytes[done..], NOW, usize::MAX, &mut out), bytes.len());
-        prop_assert_eq!(out, expected);
+        let cut = cut.index(bytes.len() + 1);
+        let complete = ends.iter().filter(|end| **end <= cut).count();
+        prop_assert_eq!(Store::default().read_ahead(0, &bytes[..cut]), complete.min(AHEAD));
     }
 }
 
 #[test]
-fn pipeline_stops_at_other_requests_and_long_replies() {
-    let mut store = Store::default();
+fn read_ahead_stops_at_other_requests() {
+    let store = Store::default();
     let set = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$3\r\nxyz\r\n";
     let get = b"*2\r\n$3\r\nGET\r\n$1\r\na\r\n";
-    let mut out = Vec::new();
-    let all = [&set[..], b"*1\r\n$4\r\nPING\r\n", get].concat();
-    assert_eq!(store.execute_pipeline(&all, NOW, 100, &mut out), set.len());
-    assert_eq!(store.execute_pipeline(&get.repeat(100), NOW, 50, &mut out), get.len() * 6);
-    assert_eq!(out.len(), 5 + 9 * 6);
+    let all = [&set[..], get, b"*1\r\n$4\r\nPING\r\n", get].concat();
+    assert_eq!(store.read_ahead(0, &all), 2);
+    assert_eq!(store.read_ahead(0, &get.repeat(100)), AHEAD);
 }
 
 #[test]
@@ -230,7 +226,7 @@ fn allkeys_lru_removes_keys_that_are_not_used() {
     let old = (100..3000).filter(|key| has(&store, *key)).count();
     assert!(old < 100, "{old} old keys are left");
     assert_eq!(store.evicted(), 6000 - store.len() as u64);
-    let evicted = journal.iter().filter(|effect| matches!(effect, Effect::Evicted(_))).count();
+    let evicted = journal.iter().filter(|change| matches!(change, Mutation::Key(Effect::Evicted(_)))).count();
     assert!(evicted > 0 && evicted == journal.len(), "replicas learn which keys were removed");
 }
 
@@ -314,10 +310,8 @@ fn renamed_hash_is_not_sent_again() {
         execute(&[b"HSTRLEN", b"copied", b"field"]) + &execute(&[b"TTL", b"renamed"]),
         ":1000\r\n:100\r\n"
     );
-    assert!(journal.iter().map(Effect::size).sum::<usize>() < 2 * long.len());
-    for effect in journal {
-        copy.apply(effect);
-    }
+    assert!(journal.iter().map(Mutation::size).sum::<usize>() < 2 * long.len());
+    copy.apply_mutations(&journal);
     assert_eq!(store, copy);
     assert_eq!(run(&mut store, &mut Vec::new(), NOW, &[b"DEL", b"a", b"renamed", b"copied"]), ":2\r\n");
     assert_eq!(store.keys.bytes(), store.keys.index_bytes(), "removed entries take no memory");

@@ -121,8 +121,6 @@ pub const TABLE: &[Spec] = &[
     spec("subscribe", -2, NO_KEY, SUBSCRIBES, Runner::Server),
     spec("unsubscribe", -1, NO_KEY, SUBSCRIBES, Runner::Server),
     spec("wait", 3, NO_KEY, NO_SCRIPT, Runner::Server),
-    // Add new commands only below this line. The public constant `COMMANDS` consists of the first 100
-    // entries, which must not change.
     spec("role", 1, NO_KEY, FAST | NO_SCRIPT, Runner::Server),
     spec("acl", -2, NO_KEY, NO_SCRIPT, Runner::Server),
     // Bitmaps

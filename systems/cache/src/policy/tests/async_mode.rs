@@ -20,7 +20,7 @@ struct Server {
     timers: Timers,
     /// The messages in flight from each node, as `(arrival time, receiver's incarnation, sender's
     /// incarnation, message)`.
-    arriving: BTreeMap<NodeId, VecDeque<(u64, Incarnation, Incarnation, Message)>>,
+    arriving: BTreeMap<NodeId, VecDeque<(u64, Incarnation, Incarnation, Frame)>>,
     waiting: Vec<(Append, Wait)>,
     /// The time until which the process is paused. `cut` is the time until which it is partitioned.
     paused: u64,
@@ -149,9 +149,9 @@ impl Cluster {
             let is_cut = cut.contains(&id) || cut.contains(from);
             let node = &mut server.node;
             while let Some((_, to, incarnation, message)) =
-                messages.pop_front_if(|(at, .., message)| !is_cut && *at <= now && !node.holds(message))
+                messages.pop_front_if(|(at, .., message)| !is_cut && *at <= now && !node.must_hold(message))
             {
-                if to == node.incarnation() && node.receive(*from, incarnation, message).is_err() {
+                if to == node.incarnation() && node.receive_frame(*from, incarnation, message).is_err() {
                     return false;
                 }
             }
@@ -169,7 +169,7 @@ impl Cluster {
                 }
             }
         }
-        let sent = server.timers.end_pass(&mut server.node, &mut server.policy, time, Millis(now));
+        let sent = server.timers.finish_pass(&mut server.node, &mut server.policy, time, Millis(now));
         let (node, answered) = (&mut server.node, &mut self.answered);
         server.waiting.retain(|(append, wait)| match node.release(wait, time) {
             Progress::Free => {
