@@ -85,7 +85,6 @@ pub struct Cursor {
 
 /// A client's read request.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Request {
     /// All events, a stream, or a stream of computed [links](crate::links).
     pub source: Source,

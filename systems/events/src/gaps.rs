@@ -34,7 +34,6 @@ pub(crate) struct Gap {
 /// The gap would make positions too large for some clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("positions would exceed {MAX_POSITION}")]
-#[non_exhaustive]
 pub struct PositionOverflowError;
 
 impl Store {

@@ -21,7 +21,6 @@ use crate::view::View;
 /// recent events, the request is a retry. It then succeeds without effect, even if its conditions no longer
 /// hold.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct MultiAppend {
     /// Each event with the name of its stream.
     pub events: Vec<(Bytes, NewEvent)>,
@@ -32,7 +31,6 @@ pub struct MultiAppend {
 
 /// A condition on the state of a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Condition {
     /// The expected state, as in a single-stream append, except that a tombstoned stream is treated as
     /// nonexistent.

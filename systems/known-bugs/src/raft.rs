@@ -222,18 +222,6 @@ impl Bug {
     }
 }
 
-/// Method names kept for compatibility with earlier releases.
-#[doc(hidden)]
-impl Bug {
-    pub fn room(self) -> &'static str {
-        self.crate_name()
-    }
-
-    pub fn story(self) -> &'static str {
-        self.description()
-    }
-}
-
 #[cfg(test)]
 #[test]
 fn numbers_have_no_gaps() {

@@ -117,8 +117,5 @@ pub use start::{Hooks, StartError, start, start_secured, start_with};
 pub use status::{BasicLogin, ClusterStatus, StatusError};
 pub use table::table;
 
-/// The name that earlier releases used for `Listeners`.
-#[doc(hidden)]
-pub use config::Listeners as Doors;
 pub use unserved::{Named, Names};
 pub use wire::peer::About;

@@ -21,7 +21,6 @@ use crate::storage::{self, Storage};
 
 /// The progress of a rebuild on one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum RebuildState {
     /// The rebuild is in progress, and has replayed the events up to this position.
     Replaying(u64),
@@ -33,7 +32,6 @@ pub enum RebuildState {
 
 /// The reason why a rebuild failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum RebuildError {
     /// An event file is damaged.
     #[error(transparent)]

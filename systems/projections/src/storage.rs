@@ -70,7 +70,6 @@ pub trait Storage {
 
 /// The reason why an explicitly requested state file wasn't written.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SnapshotError {
     /// The version does not exist.
     #[error("it was replaced or deleted")]

@@ -48,20 +48,6 @@ impl Bugs {
         0
     }
 
-    /// An older form of [`with_machine_bugs`](Bugs::with_machine_bugs).
-    #[cfg(feature = "bugs")]
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_machine(self, bits: u16) -> Bugs {
-        self.with_machine_bugs(bits.into())
-    }
-
-    /// An older form of [`machine_bugs`](Bugs::machine_bugs), which returns only the low 16 bits.
-    #[doc(hidden)]
-    pub fn of_machine(self) -> u16 {
-        u16::try_from(self.machine_bugs() & 0xFFFF).unwrap_or(0)
-    }
-
     /// Whether this bug is on.
     #[cfg(feature = "bugs")]
     pub fn has(self, bug: Bug) -> bool {
@@ -105,7 +91,5 @@ mod tests {
         }
         let machine = Bugs::none().with_machine_bugs(u64::MAX);
         assert_eq!((machine.machine_bugs(), machine.iter().count()), (u64::MAX, 0));
-        let older = Bugs::none().with_machine(7);
-        assert_eq!((older.machine_bugs(), older.of_machine()), (7, 7));
     }
 }

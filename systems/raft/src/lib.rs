@@ -75,7 +75,3 @@ pub use progress::Window;
 pub use quorum::Voters;
 pub use raft::{Config, Raft, Restored};
 pub use snapshot::Tail;
-
-/// The name of `interface` in earlier releases, kept for compatibility.
-#[doc(hidden)]
-pub use interface as seam;

@@ -51,7 +51,3 @@ pub use recover::Salvaged;
 pub use replica::{Config, OpenError, Replica, Wanted};
 pub use sessions::Sessions;
 pub use snapshots::Rule;
-
-/// An alias kept for compatibility with earlier releases.
-#[doc(hidden)]
-pub use interface as seam;

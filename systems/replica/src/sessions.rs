@@ -63,12 +63,6 @@ impl<R: Clone> Sessions<R> {
         Sessions { open: BTreeMap::new(), limit }
     }
 
-    /// An alias of `admit`, kept for compatibility with earlier releases.
-    #[doc(hidden)]
-    pub fn judge(&mut self, request: &Request, stamp: Wall, index: u64) -> Verdict<R> {
-        self.admit(request, stamp, index)
-    }
-
     /// Decides whether to execute a committed request. `stamp` and `index` come from its log entry. A
     /// session's first request opens the session.
     pub fn admit(&mut self, request: &Request, stamp: Wall, index: u64) -> Verdict<R> {

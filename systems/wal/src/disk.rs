@@ -132,7 +132,6 @@ pub trait Disk {
     fn wait(&mut self, ticket: Ticket) -> io::Result<()>;
 
     /// Runs a computation that the caller doesn't wait for. By default, it runs immediately on this thread.
-    #[doc(hidden)]
     fn run_in_background(&mut self, job: Box<dyn FnOnce() + Send>) {
         job();
     }

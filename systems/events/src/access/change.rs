@@ -22,7 +22,6 @@ const FIRST_ADMIN: &str = "admin";
 /// before it builds a change.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub enum Change {
     /// Adds a user.
     CreateUser {

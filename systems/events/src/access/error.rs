@@ -5,7 +5,6 @@ use super::users::{MAX_GROUPS, MAX_NAME_LENGTH, MAX_USERS};
 
 /// The reason why access control rejected a request. Nothing has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum AccessError {
     /// Authentication is on, and the client hasn't logged in.
     #[error("access denied: log in with a user name and a password")]

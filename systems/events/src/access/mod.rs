@@ -44,7 +44,6 @@ const USER: u8 = 1;
 
 /// The identity behind a request.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Caller {
     /// A client that hasn't logged in. It may access every stream while authentication is off, and none while
     /// it is on.
@@ -53,7 +52,6 @@ pub enum Caller {
     /// The server itself, for example when it stores a group's checkpoint.
     System,
     /// A client whose password was correct. See [`User::caller`].
-    #[non_exhaustive]
     User {
         /// The login name.
         name: String,

@@ -25,7 +25,6 @@ const EVERYONE: &str = "$all";
 
 /// The privilege that an operation requires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Role {
     /// Any user who has logged in.
     User,
@@ -38,7 +37,6 @@ pub enum Role {
 /// A user account.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct User {
     /// The login name.
     pub name: String,

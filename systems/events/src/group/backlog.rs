@@ -32,7 +32,6 @@ const SPAN: u64 = 4096;
 
 /// The work that a group has left.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Backlog {
     /// The number of events that consumers still have to finish, including events in flight and replayed
     /// events.

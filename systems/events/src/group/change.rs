@@ -24,7 +24,6 @@ use crate::store::Store;
 /// version, if any.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub enum Change {
     /// Creates a group.
     Create {

@@ -74,7 +74,6 @@ struct Write {
 
 /// The actions that the server must take after a step.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Step {
     /// A command to propose. The response can be ignored, because the dispatcher checks the store and retries
     /// if needed.
@@ -87,7 +86,6 @@ pub struct Step {
 
 /// An event for a consumer.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Delivery {
     /// The item to deliver. The consumer acknowledges it by the ID of its [event](Item::event).
     pub item: Item,

@@ -19,7 +19,6 @@ const MAX_FILTER: usize = 8 << 10;
 /// Identifies a group by its source and name. Groups on different sources may have the same name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct GroupId {
     /// The name of a stream, or `$all`.
     pub source: String,
@@ -52,7 +51,6 @@ impl fmt::Display for GroupId {
 
 /// Where a group begins.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Start {
     /// The group starts with the event at this position (in `$all`) or revision (in a stream).
     At(u64),
@@ -62,7 +60,6 @@ pub enum Start {
 
 /// The strategy for choosing which consumer receives an event.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Strategy {
     /// The consumer that has been connected longest, among those with a free slot.
     DispatchToSingle,
@@ -77,7 +74,6 @@ pub enum Strategy {
 /// The settings of a group, which can be updated.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Settings {
     /// Where the group starts reading. Changing this setting has no effect once the group has a checkpoint.
     pub start: Start,
@@ -180,7 +176,6 @@ impl fmt::Display for FilterText {
 /// The client-supplied definition of a group: its ID, filter and settings.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Definition {
     /// The group's name, and the stream that it reads.
     pub id: GroupId,
@@ -192,7 +187,6 @@ pub struct Definition {
 
 /// Why a group cannot be created.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum InvalidGroup {
     /// The group name or the stream name is empty.
     #[error("a group needs a name and a stream")]

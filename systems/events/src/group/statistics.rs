@@ -7,7 +7,6 @@ use super::window::ConsumerId;
 
 /// The statistics of a group. Totals start at 0 when the dispatcher is created.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Statistics {
     /// How many events were sent, including retries.
     pub delivered: u64,
@@ -41,7 +40,6 @@ pub(super) struct Frontier {
 
 /// The statistics of one consumer.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct ConsumerStatistics {
     /// The number of events sent to the consumer.
     pub delivered: u64,

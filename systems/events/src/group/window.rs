@@ -34,7 +34,6 @@ pub struct ConsumerId(u64);
 
 /// A consumer's response to an event: an ack, or the action in a nack.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Action {
     /// The event is done, or is to be skipped.
     Finish,

@@ -49,7 +49,3 @@ pub use cluster::{Cluster, Node};
 pub use command::{Command, Disks, Link, Malformed, Shape};
 pub use export::{Move, What, export};
 pub use play::{Played, ScriptError, Wrong, play};
-
-/// An alias kept for compatibility with earlier releases.
-#[doc(hidden)]
-pub use export::export as retell;
