@@ -177,10 +177,6 @@ impl<M: Machine> EventLoop<M> {
                     self.replica.reclaim(amount);
                     continue;
                 }
-                Request::WriteIfOpen(id, command, caller) => {
-                    let request = self.replica.sessions().knows(id.session).then_some(id);
-                    Event::Call(self.callers.add(caller), Call::Write { request, command })
-                }
             };
             match event {
                 Event::Call(id, write @ Call::Write { .. }) => self.writes.add((id, write), now.mono),

@@ -34,8 +34,6 @@ impl<M> Machine for M where M: StateMachine<Query: Send + 'static, Reply: Send +
 pub(crate) enum Request<M: StateMachine> {
     Peer(Envelope),
     Call(Call<M::Query>, oneshot::Sender<Outcome<M::Reply>>),
-    /// A write whose request ID is ignored unless its session is open in this node's applied state.
-    WriteIfOpen(RequestId, Command, oneshot::Sender<Outcome<M::Reply>>),
     Inspect(Box<dyn FnOnce(&M) + Send>),
     Reclaim(Reclaim, Reclaimed),
 }
@@ -106,10 +104,6 @@ impl<M: StateMachine> Handle<M> {
     pub async fn write(&self, command: Command, request: Option<RequestId>) -> Outcome<M::Reply> {
         self.shared.counters.writes.add(1);
         let outcome = self.call(Call::Write { request, command }, Outcome::Unknown(Unknown::Halted)).await;
-        self.count_failed_write(outcome)
-    }
-
-    fn count_failed_write(&self, outcome: Outcome<M::Reply>) -> Outcome<M::Reply> {
         if !matches!(outcome, Outcome::Done(_)) {
             self.shared.counters.failed_writes.add(1);
         }
@@ -133,21 +127,6 @@ impl<M: StateMachine> Handle<M> {
             Some(member) => Err(OpenPeerPortError::for_member(&levels::display_name(&members, member))),
             None => Ok(()),
         }
-    }
-
-    /// Like [`write`](Handle::write), but ignores the request ID unless its session is open.
-    ///
-    /// The node first catches up with the leader, as for a linearizable read. Otherwise a lagging node could
-    /// miss a session that was opened recently.
-    pub async fn write_if_open(&self, command: Command, request: RequestId) -> Outcome<M::Reply> {
-        self.shared.counters.writes.add(1);
-        match self.members().await {
-            Outcome::Members(_) => {}
-            failed => return self.count_failed_write(failed),
-        }
-        let write = |reply| Request::WriteIfOpen(request, command, reply);
-        let outcome = self.ask(write, Outcome::Unknown(Unknown::Halted)).await;
-        self.count_failed_write(outcome)
     }
 
     /// Performs a linearizable read.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kv::auth::{Access, AuthError, AuthReply, AuthStore, Caller, encode_command};
 use kv::{Alarm, Answer, Command, Query, ReadOnly, Revision, Trouble, check};
 use node::operators::Operators;
-use raft::NodeId;
+use raft::{NodeId, RequestId};
 use replica::Outcome;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
@@ -24,7 +24,6 @@ use crate::limits::Limits;
 use crate::metrics::Latest;
 use crate::outgoing::{Budget, Unsent};
 use crate::refusal::{self, Rejected};
-use crate::request_id::Given;
 use crate::services::VERSION;
 use crate::{mapping, request_id};
 
@@ -187,22 +186,18 @@ impl Api {
 
     /// Scopes a request ID to the calling user. Otherwise, a user could get another user's cached response by
     /// repeating their request ID.
-    fn scoped_request_id(&self, caller: &Caller, id: Given) -> Result<Given, Status> {
-        if id == Given::Nothing || *caller == Caller::Anonymous {
+    fn scoped_request_id(&self, caller: &Caller, id: Option<RequestId>) -> Result<Option<RequestId>, Status> {
+        if id.is_none() || *caller == Caller::Anonymous {
             return Ok(id);
         }
         let access = self.auth.access();
         let user = access.require_user(caller).map_err(auth_error)?;
-        Ok(user.map_or(id, |user| id.scoped_to(user)))
+        Ok(user.map_or(id, |user| id.map(|id| request_id::scoped_to(id, user))))
     }
 
     /// Appends an entry to the log, and returns the state machine's reply.
-    pub(crate) async fn propose(&self, entry: Bytes, id: Given) -> Result<AuthReply, Status> {
-        let written = match id {
-            Given::Nothing => self.handle.write(entry, None).await,
-            Given::Id(id) => self.handle.write(entry, Some(id)).await,
-            Given::IdIfOpen(id) => Box::pin(self.handle.write_if_open(entry, id)).await,
-        };
+    pub(crate) async fn propose(&self, entry: Bytes, id: Option<RequestId>) -> Result<AuthReply, Status> {
+        let written = self.handle.write(entry, id).await;
         if let Some(advice) = self.handle.needs_upgrade(&written) {
             return Err(Status::failed_precondition(format!("raft-node: {advice}")));
         }

@@ -16,14 +16,13 @@ use wire::etcdserverpb::{AuthenticateRequest, AuthenticateResponse, ResponseHead
 use crate::api::Api;
 use crate::auth::{self, auth_error, credentials_error};
 use crate::outgoing::Unsent;
-use crate::request_id::Given;
 
 type ChangeResult = Result<Response<pb::ChangeResponse>, Status>;
 
 impl Api {
     /// Writes a change to users, roles or tokens to the Raft log, and waits until this node has applied it.
     pub(crate) async fn propose_change(&self, caller: &Caller, change: &Change) -> Result<(), Status> {
-        match self.propose(encode_change(caller, change), Given::Nothing).await? {
+        match self.propose(encode_change(caller, change), None).await? {
             AuthReply::Rejected(error) => Err(auth_error(error)),
             _ => Ok(()),
         }

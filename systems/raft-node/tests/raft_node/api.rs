@@ -218,30 +218,10 @@ async fn tracing_ids_do_not_stop_writes() {
     let node = &cluster.nodes[0];
     for (id, keys) in [("deadbeef-1", ["a", "b"]), ("6ba7b810-9dad-11d1-80b4-00c04fd430c8", ["c", "d"])] {
         for key in keys {
-            node.kv().put(put_with(key, "1", (request_id::OLD_KEY, id))).await.unwrap();
+            node.kv().put(put_with(key, "1", ("request-id", id))).await.unwrap();
             assert_eq!(read(node, key).await.as_deref(), Some("1"), "{key} was written with {id}");
         }
     }
-}
-
-#[tokio::test]
-async fn old_metadata_key_deduplicates_in_open_session() {
-    let mut cluster = Cluster::start(1).await;
-    let node = &mut cluster.nodes[0];
-    node.kv().put(put_with("a", "1", (request_id::KEY, "5f-1"))).await.unwrap();
-    let second = || put_with("a", "2", (request_id::OLD_KEY, "5f-2"));
-    let first = node.kv().put(second()).await.unwrap().into_inner();
-    let again = node.kv().put(second()).await.unwrap().into_inner();
-    assert_eq!((revision(first.header), revision(again.header)), (3, 3), "it was answered, not executed");
-
-    // Slow down syncs, so that the retry arrives before the restarted leader has applied its log and restored
-    // the session. The retry must still be deduplicated.
-    node.kill().await;
-    node.add_flag("--sync-delay", "200");
-    node.start();
-    node.leader().await;
-    let again = node.kv().put(second()).await.unwrap().into_inner();
-    assert_eq!(revision(again.header), 3, "it was executed again after a restart");
 }
 
 /// Listing alarms must fail without a quorum, because `etcdctl endpoint health` (since version 3.5) lists
