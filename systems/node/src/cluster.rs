@@ -17,7 +17,7 @@ use crate::joining;
 use crate::members::{BadMembers, Members};
 use crate::place::{self, Misplaced, Place};
 use crate::security::{RejectedError, Security};
-use crate::start::{Hooks, StartError, start_secured};
+use crate::start::{Hooks, StartError};
 use crate::tls::{BadTls, Tls};
 use crate::urls;
 use crate::{About, NO_ROOM};
@@ -364,7 +364,7 @@ pub async fn join_secured<M: Machine>(
     config.fault_dir.clone_from(&cluster.fault_dir);
     config.about = About { name: cluster.name.clone(), peer_urls, client_urls, ..About::default() };
     tune(&mut config);
-    let started = start_secured(config, security, listeners, machine, hooks).await;
+    let started = crate::start(config, security, listeners, machine, hooks).await;
     let handle = started.map_err(|source| match source {
         StartError::Rejected(error) => JoinError::Credentials(error),
         source => JoinError::Start { folder: data_dir.to_owned(), source },

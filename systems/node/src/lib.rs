@@ -112,7 +112,7 @@ pub use service_manager::notify_ready;
 pub use shared::Status;
 pub use shutdown::{End, NO_ROOM, asked_to_stop};
 pub use size::size;
-pub use start::{Hooks, StartError, start, start_secured, start_with};
+pub use start::{Hooks, StartError, start};
 #[cfg(feature = "commands")]
 pub use status::{BasicLogin, ClusterStatus, StatusError};
 pub use table::table;

@@ -69,33 +69,13 @@ impl<M> Default for Hooks<M> {
 
 /// Starts a node on the current runtime. Blocks until its log is recovered; after that it takes part in the
 /// cluster.
+///
+/// With TLS, [`Hooks::connected`] must use [`Other::into_parts`], because [`Other::stream`] is the bare
+/// socket.
+///
+/// # Errors
+/// The node cannot start.
 pub async fn start<M: Machine>(
-    config: Config,
-    listeners: Listeners,
-    machine: M,
-) -> Result<Handle<M>, StartError> {
-    start_with(config, listeners, machine, Hooks::default()).await
-}
-
-/// Like [`start`], with callbacks.
-///
-/// # Errors
-/// The node cannot start.
-pub async fn start_with<M: Machine>(
-    config: Config,
-    listeners: Listeners,
-    machine: M,
-    hooks: Hooks<M>,
-) -> Result<Handle<M>, StartError> {
-    start_secured(config, &Security::default(), listeners, machine, hooks).await
-}
-
-/// Like [`start_with`], with a password or TLS. With TLS, [`Hooks::connected`] must use
-/// [`Other::into_parts`]: [`Other::stream`] is the bare socket.
-///
-/// # Errors
-/// The node cannot start.
-pub async fn start_secured<M: Machine>(
     config: Config,
     security: &Security,
     listeners: Listeners,

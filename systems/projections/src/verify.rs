@@ -7,7 +7,6 @@ use std::io;
 use events::audit::{Audit, Fault};
 use events::{Archive, Event, Files, NewEvent, View};
 
-use crate::code::Codes;
 use crate::fold::Fold;
 use crate::registry::Registry;
 use crate::scope::Scope;
@@ -164,23 +163,11 @@ impl Replay {
 /// the current states of projections. `progress` receives the position up to which events were checked, and
 /// returns whether to continue.
 ///
-/// # Errors
-/// Returns the first inconsistency or read error.
-pub fn check(
-    view: View,
-    archive: &Archive<impl Files>,
-    files: &impl Storage,
-    (codes, live): (&Codes, &BTreeMap<Id, Fold>),
-    progress: impl FnMut(u64) -> bool,
-) -> Result<String, Fault> {
-    check_with(view, archive, files, (Registry::new(codes.clone()), live), progress)
-}
-
-/// Like [`check`], but takes an empty registry, which supplies the memory limit.
+/// `registry` must be empty. It supplies the projections' code and the memory limit.
 ///
 /// # Errors
 /// Returns the first inconsistency or read error.
-pub fn check_with(
+pub fn check(
     view: View,
     archive: &Archive<impl Files>,
     files: &impl Storage,

@@ -119,7 +119,7 @@ pub(crate) async fn serve_secured(
     let authenticator = Arc::<Authenticator>::default();
     let store = AuthStore::new(Store::new().with_bugs(plan.bugs));
     let hooks = hooks(&watches, &latest, &shrinkage, &authenticator);
-    let started = node::start_secured(config(&plan, place, log), &ports.node, listeners, store, hooks).await;
+    let started = node::start(config(&plan, place, log), &ports.node, listeners, store, hooks).await;
     let handle = started.map_err(|why| match why {
         StartError::Folder(why) => ServeError::Folder(why),
         StartError::Rejected(why) => ServeError::Rejected(why),

@@ -202,7 +202,7 @@ impl projections_server::Projections for Service {
         tokio::spawn(async move {
             let progress = sender.clone();
             let checked = shelf.run(move |archive, _| {
-                verify::check_with(view, archive, &files, (registry, &live), |position| {
+                verify::check(view, archive, &files, (registry, &live), |position| {
                     // Drop progress updates if the client is slow, so that it can't delay the check.
                     let _ = progress.try_send(Ok(VerifyProgress { position, ..VerifyProgress::default() }));
                     !progress.is_closed()

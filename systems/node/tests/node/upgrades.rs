@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use nemesis_net::Port;
-use node::{Config, End, Handle, Listeners};
+use node::{Config, End, Handle, Hooks, Listeners, Security};
 use raft::machine::Unreadable;
 use raft::{Command, Entry, Membership, NodeId, Refusal, SessionId, StateMachine, Unchanged};
 use replica::{Failed, Outcome, Unknown};
@@ -113,7 +113,7 @@ impl Cluster {
         let config = Config::new(replica, self.folder.path().join(id.to_string()), urls);
         let listeners =
             Listeners { peers: TcpListener::bind(self.ports[&id].address()).unwrap(), admin: None };
-        self.nodes.insert(id, node::start(config, listeners, Register(version, 0)).await.unwrap());
+        self.nodes.insert(id, node::start(config, &Security::default(), listeners, Register(version, 0), Hooks::default()).await.unwrap());
     }
 
     /// Repeats a write until it is executed.

@@ -72,7 +72,7 @@ impl Node {
             view.clone(),
             &archive,
             &self.disk,
-            (&Codes::default(), &live),
+            (Registry::new(Codes::default()), &live),
             |_| true,
         );
         assert!(!report.unwrap().contains("stopped"));

@@ -10,7 +10,7 @@ use events::{Archive, Command, Cursor, Damaged, Event, Store, View};
 use projections::past::state_at;
 use projections::state_file::ReadAt;
 use projections::storage::Content;
-use projections::{Fold, Id, Options, Record, Runner, Scope, Storage, Value, verify};
+use projections::{Fold, Id, Options, Record, Registry, Runner, Scope, Storage, Value, verify};
 use raft::{NodeId, Now, Role, Wall};
 use replica::{Call, Replica};
 use wal::Disk as _;
@@ -162,7 +162,7 @@ impl Background<Store> for ReadModels {
         files.0.repair(SUFFIX);
         let live: BTreeMap<Id, Fold> =
             self.runner.folds().map(|fold| (fold.version().id(), fold.clone())).collect();
-        verify::check(view.clone(), &archive, files, (&codes(), &live), |_| true)
+        verify::check(view.clone(), &archive, files, (Registry::new(codes()), &live), |_| true)
             .map_err(|fault| fault.to_string())?;
         let all = all_events(&view, &archive).map_err(|why| why.to_string())?;
         let balances = self.runner.registry().entries().get(NAME.0);

@@ -171,7 +171,7 @@ impl Scavenge {
 fn verify(store: &Store, directory: &Path, registry: Registry) -> Result<(), Error> {
     let view = store.view();
     let progress = progress_bar("verifying", view.event_count());
-    let result = projections::verify::check_with(
+    let result = projections::verify::check(
         view.clone(),
         Shelf::new(directory).archive(),
         &StateFiles::new(directory),
