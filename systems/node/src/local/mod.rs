@@ -33,7 +33,6 @@ pub use self::process::exit_with_parent;
 pub use self::server::{Change, Clients, Node, Observation, Server};
 use self::supervisor::Supervisor;
 use crate::settings::name_in;
-use crate::table::escape;
 
 /// The maximum size of a local cluster. More nodes would only compete for this machine's CPUs.
 const MAX_NODES: u8 = 9;
@@ -93,8 +92,7 @@ impl ClusterCommand {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
                 let message = format!("{} cluster: {error}", server.name());
-                let lines: Vec<String> = message.lines().map(escape).collect();
-                let _ = writeln!(std::io::stderr(), "{}", lines.join("\n"));
+                let _ = writeln!(std::io::stderr(), "{}", history::printable_lines(message.trim_end()));
                 ExitCode::from(error.exit_code())
             }
         }

@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 use std::io::{self, Write as _};
 use std::time::Instant;
 
+use history::printable;
+
 use super::action::HELP;
 use super::screen::{Screen, Size};
 use super::supervisor::Supervisor;
-use crate::table::escape;
 
 /// The number of recent events on the page, if the terminal has room for them.
 const MAX_EVENTS: usize = 12;
@@ -29,7 +30,7 @@ impl View {
 
     /// Shows an event message, prefixed with the seconds since the command started.
     pub(super) fn log(&mut self, event: &str) -> io::Result<()> {
-        let line = format!("{:6.1} s  {}", self.started.elapsed().as_secs_f64(), escape(event));
+        let line = format!("{:6.1} s  {}", self.started.elapsed().as_secs_f64(), printable(event));
         if !self.is_interactive() {
             return writeln!(io::stdout(), "{line}");
         }
@@ -59,7 +60,7 @@ impl View {
         top.extend(cluster.table().lines().map(|row| row.chars().take(size.columns).collect::<String>()));
         top.extend([String::new(), cluster.headline(), String::new()]);
         let mut events: Vec<String> = self.recent.iter().cloned().collect();
-        let bottom = [String::new(), HELP.to_owned(), format!("> {}", escape(typed))];
+        let bottom = [String::new(), HELP.to_owned(), format!("> {}", printable(typed))];
 
         // Drop lines until everything fits without scrolling: old events first, and then lines from the top.
         while size.rows_for(&top) + size.rows_for(&events) + size.rows_for(&bottom) > size.rows {
@@ -82,5 +83,5 @@ fn introduction(cluster: &Supervisor<'_>) -> Vec<String> {
     lines.push("Try this in another terminal:".to_owned());
     lines.extend(cluster.examples().iter().map(|line| format!("  {line}")));
     lines.push(String::new());
-    lines.iter().map(|line| escape(line)).collect()
+    lines.iter().map(|line| printable(line).into_owned()).collect()
 }

@@ -9,13 +9,14 @@ pub(crate) mod remote;
 use std::fmt::Write as _;
 
 use futures_util::future::{join_all, select_ok};
+use history::printable;
 use serde_json::{Value, json};
 use tonic::transport::Uri;
 use wire::etcdserverpb as pb;
 
 pub use self::login::BasicLogin;
 use self::remote::{Remote, RemoteError, Role};
-use crate::table::{escape, table};
+use crate::table::table;
 use crate::tls::Tls;
 
 /// The members of a cluster, and the state that each one reports.
@@ -93,12 +94,12 @@ impl ClusterStatus {
 
         for member in &self.members {
             for problem in member.problems() {
-                let _ = writeln!(text, "{}: {}", escape(&member.name()), escape(problem.trim()));
+                let _ = writeln!(text, "{}: {}", printable(&member.name()), printable(problem.trim()));
             }
         }
         let (responding, voters) = self.voters();
         let _ = match self.leader() {
-            Some(leader) => write!(text, "{} is the leader.", escape(&leader.name())),
+            Some(leader) => write!(text, "{} is the leader.", printable(&leader.name())),
             None => write!(text, "There is no reachable leader."),
         };
         let _ = write!(text, " Responding voters: {responding} of {voters}.");

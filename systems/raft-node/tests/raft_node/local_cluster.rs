@@ -197,7 +197,7 @@ fn script_with_a_failed_action_exits_with_1_and_cleans_up() {
     let errors: Vec<&str> = text.lines().filter_map(|line| Some(line.split_once("error: ")?.1)).collect();
     let expected = [
         "there is no node n7",
-        "`fly \\u{1b}[2j` is not valid; the actions are kill [NODE], restart [NODE], pause [NODE], resume [NODE], \
+        "`fly \\u001b[2j` is not valid; the actions are kill [NODE], restart [NODE], pause [NODE], resume [NODE], \
          add, remove NODE, wait, quit",
         "n1 is running",
         "no other node responds, so the members can't be changed",

@@ -129,9 +129,9 @@ async fn names_are_escaped_in_metrics_and_tables() {
         let page = get(address, "/metrics").text;
         assert!(page.contains(line) && page.contains("raft_is_leader 1"), "{page}");
     }
-    let expected = r#"GROUP    STREAM             STATUS  LAG  IN FLIGHT  PARKED  CONSUMERS  EVENTS/S
-workers  a"} 7\n\\u{1b}[2J  behind  2    0          0       0          0
-workers  orders             live    0    0          0       0          0"#;
+    let expected = r#"GROUP    STREAM                 STATUS  LAG  IN FLIGHT  PARKED  CONSUMERS  EVENTS/S
+workers  a"} 7\u000a\\u001b[2J  behind  2    0          0       0          0
+workers  orders                 live    0    0          0       0          0"#;
     assert_eq!(server.answer("group list"), expected);
 
     let ambiguous = server.run("group show workers", "");
