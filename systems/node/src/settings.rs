@@ -37,7 +37,7 @@ fn names_of(flag: &Arg) -> impl Iterator<Item = &str> {
 /// Reads a configuration file.
 ///
 /// # Errors
-/// It cannot be read, is larger than 16 MiB, or is not UTF-8. The message names the file.
+/// It cannot be read, is larger than 16 MiB, or is neither UTF-8 nor UTF-16. The message names the file.
 pub fn read(path: &Path) -> Result<String, String> {
     let failure = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
     let limit = MAX_FILE_MIB << 20;
@@ -49,7 +49,14 @@ pub fn read(path: &Path) -> Result<String, String> {
             "this file is larger than {MAX_FILE_MIB} MiB; is it the configuration file?"
         )));
     }
-    let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-    let text = text.ok_or_else(|| failure(&"this file is not UTF-8; save it in that encoding"))?;
-    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+    decode(&bytes).ok_or_else(|| failure(&"this file is not UTF-8; save it in that encoding"))
+}
+
+/// Decodes a file that may contain a password. Returns `None` unless it is valid UTF-8, or valid UTF-16 with
+/// a byte order mark.
+pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
+    let text = history::text::decode(bytes).ok()?;
+    // The decoder replaces invalid UTF-16 with U+FFFD, which would silently change a password.
+    let is_altered = text.contains(char::REPLACEMENT_CHARACTER) && str::from_utf8(bytes).is_err();
+    (!is_altered && !text.contains('\0')).then_some(text)
 }

@@ -241,16 +241,5 @@ fn read(file: &Path) -> Result<String, String> {
     if bytes.len() as u64 > MAX_DEFINITION_SIZE {
         return Err(format!("larger than {MAX_DEFINITION_SIZE} bytes, which is too large for a definition"));
     }
-    let wide = |unit: fn([u8; 2]) -> u16| {
-        let units = bytes[2..].as_chunks::<2>().0.iter().map(|pair| unit([pair[0], pair[1]]));
-        char::decode_utf16(units).collect::<Result<String, _>>().map_err(|_| "is not valid UTF-16".to_owned())
-    };
-    match bytes[..] {
-        [0xFF, 0xFE, ..] => wide(u16::from_le_bytes),
-        [0xFE, 0xFF, ..] => wide(u16::from_be_bytes),
-        _ => {
-            let text = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(&bytes);
-            String::from_utf8(text.to_vec()).map_err(|_| "is not UTF-8 text".to_owned())
-        }
-    }
+    history::text::decode(&bytes).map_err(|why| why.to_string())
 }

@@ -44,26 +44,15 @@ fn read(path: &Path) -> Result<String, Problem> {
 }
 
 fn parse(bytes: &[u8]) -> Result<String, Problem> {
-    // Accept UTF-16 with a byte order mark, because PowerShell's `>` writes files that way.
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
-        _ => String::from_utf8(bytes.to_vec()).ok(),
-    };
-    let text = text.filter(|text| !text.contains('\0')).ok_or(Problem::Encoding)?;
-    let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    let text = crate::settings::decode(bytes).ok_or(Problem::Encoding)?;
+    let password = text.trim_end_matches('\n');
     if password.trim().is_empty() {
         return Err(Problem::Empty);
     }
-    if password.contains(['\r', '\n']) {
+    if password.contains('\n') {
         return Err(Problem::SeveralLines);
     }
     Ok(password.to_owned())
-}
-
-fn decode_utf16(bytes: &[u8], to_unit: fn([u8; 2]) -> u16) -> Option<String> {
-    let (pairs, []) = bytes.as_chunks() else { return None };
-    char::decode_utf16(pairs.iter().copied().map(to_unit)).collect::<Result<_, _>>().ok()
 }
 
 #[cfg(test)]
@@ -92,6 +81,10 @@ mod tests {
         assert!(matches!(parse(b"one\ntwo\n"), Err(Problem::SeveralLines)));
         assert!(matches!(parse(b"p\xe4ss"), Err(Problem::Encoding)));
         assert!(matches!(parse(b"p\0w\0"), Err(Problem::Encoding)));
+        // An unpaired surrogate, and half of a UTF-16 code unit.
+        assert!(matches!(parse(b"\xff\xfep\0\0\xd8w\0"), Err(Problem::Encoding)));
+        assert!(matches!(parse(b"\xff\xfep\0w"), Err(Problem::Encoding)));
+        assert!(matches!(parse(b"\xef\xbb\xbfp\xe4ss"), Err(Problem::Encoding)));
         assert!(matches!(read(Path::new("/dev/zero")), Err(Problem::TooLarge)));
     }
 }
