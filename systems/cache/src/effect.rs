@@ -144,7 +144,6 @@ pub struct Changes {
 }
 
 impl Changes {
-
     /// Adds the key of an effect.
     pub fn add(&mut self, effect: &Effect) {
         match effect {

@@ -45,11 +45,5 @@ pub(crate) fn check_folder(
     // Limit a projection's state to a third of the memory. No server is running in this process, but the
     // check holds two copies of a state at a time.
     let registry = Registry::new(codes.clone()).with_most_memory(node::memory() / 3);
-    projections::verify::check(
-        store.view(),
-        shelf.archive(),
-        &files,
-        (registry, &BTreeMap::new()),
-        progress,
-    )
+    projections::verify::check(store.view(), shelf.archive(), &files, (registry, &BTreeMap::new()), progress)
 }

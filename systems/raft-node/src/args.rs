@@ -532,7 +532,10 @@ impl Args {
     }
 }
 
-/// Parses a duration in etcd's format, such as `1h30m`.
+/// Parses a duration in Go's format, such as `1h30m`.
+///
+/// The terms are parsed one by one, because Go allows them in any order and each with a fraction, as in
+/// `.5h1.5m`. `jiff` doesn't.
 fn duration(mut text: &str) -> Result<Duration, &'static str> {
     const WRONG: &str = "must be a positive duration with a unit (ms, s, m or h), such as 30m";
     let is_digit = |letter: char| letter.is_ascii_digit() || letter == '.';
@@ -540,9 +543,12 @@ fn duration(mut text: &str) -> Result<Duration, &'static str> {
     while !text.is_empty() {
         let (number, rest) = text.split_at(text.find(|letter| !is_digit(letter)).ok_or(WRONG)?);
         let (unit, rest) = rest.split_at(rest.find(is_digit).unwrap_or(rest.len()));
-        let units = [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
-        let (_, unit) = units.into_iter().find(|(name, _)| *name == unit).ok_or(WRONG)?;
-        (seconds, text) = (seconds + number.parse::<f64>().or(Err(WRONG))? * unit, rest);
+        if !unit.chars().all(char::is_alphabetic) {
+            return Err(WRONG);
+        }
+        let unit: jiff::SignedDuration = format!("1{unit}").parse().or(Err(WRONG))?;
+        seconds += number.parse::<f64>().or(Err(WRONG))? * unit.as_secs_f64();
+        text = rest;
     }
     (0.001..1e10).contains(&seconds).then(|| Duration::from_secs_f64(seconds)).ok_or(WRONG)
 }
@@ -590,6 +596,8 @@ mod tests {
         let minutes = |minutes| Some(Retention::Time(Duration::from_mins(minutes)));
         assert_eq!(of("periodic", "2").unwrap().retention, minutes(120));
         assert_eq!(of("periodic", "1h30m").unwrap().retention, minutes(90));
+        assert_eq!(of("periodic", "1.5m.5h30s").unwrap().retention, minutes(32));
+        assert_eq!(of("periodic", "60000000000ns").unwrap().retention, minutes(1));
         assert_eq!(of("revision", "1000").unwrap().retention, Some(Retention::Revisions(1000)));
         assert_eq!(of("revision", "0").unwrap().retention, None);
         for (mode, wrong) in

@@ -144,7 +144,9 @@ impl TestCluster {
         }
         for (from, messages) in &mut process.arriving {
             while !is_deaf
-                && messages.front().is_some_and(|(at, _, message)| *at <= now && !process.node.must_hold(message))
+                && messages
+                    .front()
+                    .is_some_and(|(at, _, message)| *at <= now && !process.node.must_hold(message))
             {
                 let (_, incarnation, message) = messages.pop_front().unwrap();
                 match process.node.receive_frame(*from, incarnation, message) {

@@ -73,7 +73,15 @@ impl Cluster {
     async fn start(&mut self, id: NodeId, name: &str, admin: Option<TcpListener>) {
         let config = self.config(id, name);
         let peers = TcpListener::bind(self.addresses[&id]).unwrap();
-        let handle = node::start(config, &Security::default(), Listeners { peers, admin }, Journal::default(), Hooks::default()).await.unwrap();
+        let handle = node::start(
+            config,
+            &Security::default(),
+            Listeners { peers, admin },
+            Journal::default(),
+            Hooks::default(),
+        )
+        .await
+        .unwrap();
         self.nodes.insert(id, handle);
     }
 
@@ -294,12 +302,18 @@ async fn locked_or_foreign_data_directory_is_rejected() {
     cluster.start(NodeId(1), "test", None).await;
     let listeners = || Listeners { peers: TcpListener::bind("127.0.0.1:0").unwrap(), admin: None };
     let config = cluster.config(NodeId(1), "test");
-    let twice = node::start(config, &Security::default(), listeners(), Journal::default(), Hooks::default()).await.err().unwrap();
+    let twice = node::start(config, &Security::default(), listeners(), Journal::default(), Hooks::default())
+        .await
+        .err()
+        .unwrap();
     assert!(twice.to_string().contains("in use"), "{twice}");
     assert_eq!(cluster.stop(NodeId(1)).await, End::Stopped);
     let mut config = cluster.config(NodeId(2), "test");
     config.folder = cluster.folder.path().join("n1");
-    let error = node::start(config, &Security::default(), listeners(), Journal::default(), Hooks::default()).await.err().unwrap();
+    let error = node::start(config, &Security::default(), listeners(), Journal::default(), Hooks::default())
+        .await
+        .err()
+        .unwrap();
     assert!(error.to_string().contains("n1") && error.to_string().contains("n2"), "{error}");
 }
 
@@ -327,7 +341,15 @@ async fn full_queue_rejects_calls_immediately() {
     let mut config = cluster.config(NodeId(1), "test");
     config.queue = 2;
     let peers = TcpListener::bind(cluster.addresses[&NodeId(1)]).unwrap();
-    let handle = node::start(config, &Security::default(), Listeners { peers, admin: None }, Journal::default(), Hooks::default()).await.unwrap();
+    let handle = node::start(
+        config,
+        &Security::default(),
+        Listeners { peers, admin: None },
+        Journal::default(),
+        Hooks::default(),
+    )
+    .await
+    .unwrap();
     // The event loop runs on this thread, so it can't drain the queue until all ten calls have been made.
     // Only two fit.
     let calls = (0..10).map(|_| handle.stale(()));

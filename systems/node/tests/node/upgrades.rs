@@ -113,7 +113,12 @@ impl Cluster {
         let config = Config::new(replica, self.folder.path().join(id.to_string()), urls);
         let listeners =
             Listeners { peers: TcpListener::bind(self.ports[&id].address()).unwrap(), admin: None };
-        self.nodes.insert(id, node::start(config, &Security::default(), listeners, Register(version, 0), Hooks::default()).await.unwrap());
+        self.nodes.insert(
+            id,
+            node::start(config, &Security::default(), listeners, Register(version, 0), Hooks::default())
+                .await
+                .unwrap(),
+        );
     }
 
     /// Repeats a write until it is executed.
