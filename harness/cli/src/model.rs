@@ -9,11 +9,12 @@ use std::time::{Duration, Instant};
 
 use engine::Synopsis;
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, count, did_you_mean, program, quote, seconds};
+use frontend::flags::{LONGEST, did_you_mean, program, quote, seconds};
 use frontend::formats::TestCase;
 use frontend::render;
 use frontend::signals::stop_on_signal;
 use frontend::{Board, Output, TerminalSummary, threads};
+use history::text::count;
 use model::{Figures, Limit, Limits, Unknown, Verdict};
 use serde_json::{Value, json};
 use terminal::memory;
@@ -191,7 +192,7 @@ impl Search<'_> {
         {
             let mut synopsis = Synopsis::new(format!("violation of \"{}\"", counterexample.property));
             synopsis.add_sentence(&counterexample.message);
-            let steps = count(counterexample.steps.len() as u64, "step");
+            let steps = count(counterexample.steps.len(), "step");
             synopsis.add_sentence(&format!("The shortest path to it has {steps}, which are listed above"));
             summary.finding(verdict, &synopsis);
             summary.field("scenario", row.description);
@@ -248,9 +249,9 @@ impl Search<'_> {
         format!(
             "{}{bugs}; {} of --bounds {}; {}\n",
             self.core.name(),
-            count(self.core.profiles().len() as u64, "profile"),
+            count(self.core.profiles().len(), "profile"),
             self.bounds,
-            count(threads::count() as u64, "thread"),
+            count(threads::count(), "thread"),
         )
     }
 

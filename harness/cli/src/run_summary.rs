@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use engine::{Finding, Folder, Synopsis, Verdict};
 use frontend::TerminalSummary;
-use frontend::flags::count;
+use history::text::count;
 use runner::recorder::Counts;
 use runner::report::{Untested, VirtualTime};
 use runner::{Observed, RealRun};
@@ -79,7 +79,7 @@ fn explain_valid(Observed { figures, writes, .. }: &Observed, summary: &mut Term
         summary.section(Verdict::Valid, format_args!("no violation in {all}: {counts}"));
     }
     if let Some(lost @ 1..) = writes.lost() {
-        let all = count(writes.acknowledged() as u64, "acknowledged write");
+        let all = count(writes.acknowledged(), "acknowledged write");
         summary.sentence(format_args!("The system lost {lost} of {all}, which this workload allows."));
     }
 }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use faulty_disk::model::{FileSystem, Op};
 use frontend::exit::Refusal;
-use frontend::flags::count;
+use history::text::count;
 use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 

@@ -2,11 +2,12 @@
 //! and the faults injected at each request.
 
 use history::printable;
+use history::text::count;
 use itertools::Itertools as _;
 use nemesis::RequestCounts;
 use serde::{Deserialize, Serialize};
 
-use crate::words::{count, truncate};
+use crate::words::truncate;
 
 /// The maximum number of distinct requests in a table. Further requests are ignored.
 const MAX_ROWS: usize = 16_384;

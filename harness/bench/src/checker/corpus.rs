@@ -10,7 +10,8 @@ use std::path::Path;
 
 use engine::Verdict;
 use frontend::exit::Refusal;
-use runner::report::figures::{count, median};
+use history::text::count;
+use runner::report::figures::median;
 use terminal::source;
 
 use super::measure::{Options, TimedCheck, add_engines, float};

@@ -9,7 +9,8 @@ use clap::Args;
 use frontend::Output;
 use frontend::bugs;
 use frontend::exit::Refusal;
-use frontend::flags::{count, in_seconds, seconds, unknown};
+use frontend::flags::{in_seconds, seconds, unknown};
+use history::text::count;
 use nemesis::{AnySchedule, AnyStep, FaultList, Kinds, Roles, Schedule, Time};
 use serde::{Deserialize, Serialize};
 use workload::registry::{self, Entry};
@@ -228,7 +229,7 @@ pub(crate) fn left_out_of_all(kinds: &Kinds, nodes: u16) -> String {
     if kinds.is_empty() {
         return String::new();
     }
-    format!("not injected, because they need more than {}: {kinds}\n", count(nodes.into(), "node"))
+    format!("not injected, because they need more than {}: {kinds}\n", count(nodes, "node"))
 }
 
 fn wrong_schedule(path: Option<&Path>, why: &dyn Display) -> Refusal {

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use checker::{By, Synopsis, Verdict, Why, Witness};
 use frontend::TerminalSummary;
-use frontend::flags::count;
 use frontend::render::Lines;
+use history::text::count;
 use history::{Format, Reading};
 use serde_json::{Value, json};
 use terminal::source::RunRecord;
@@ -119,7 +119,7 @@ pub(super) fn terminal_summary(name: &str, checked: &Checked) -> TerminalSummary
             );
         }
         (Verdict::Valid { .. }, None) => {
-            summary.section(verdict, format_args!("no violation in {}", count(*ops as u64, "operation")));
+            summary.section(verdict, format_args!("no violation in {}", count(ops, "operation")));
         }
     }
     summary.field("history", source(name, checked));
@@ -172,11 +172,7 @@ fn source(name: &str, checked: &Checked) -> String {
 pub(super) fn details(checked: &Checked) -> String {
     let Findings { verdict, ops, took, lag, .. } = &checked.found;
     let mut out = Lines::default();
-    out.add(format_args!(
-        "checked {} in {:.1} ms",
-        count(*ops as u64, "operation"),
-        took.as_secs_f64() * 1e3
-    ));
+    out.add(format_args!("checked {} in {:.1} ms", count(ops, "operation"), took.as_secs_f64() * 1e3));
     if let Some(lag) = lag {
         out.add(format_args!(
             "checked line by line; a line waited {:.1?} for its verdict (p99), {:.1?} at most",

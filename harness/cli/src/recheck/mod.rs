@@ -13,11 +13,12 @@ use std::time::{Duration, SystemTime};
 
 use engine::{Folder, Verdict, stamp};
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, count, seconds, writable_folder};
+use frontend::flags::{LONGEST, seconds, writable_folder};
 use frontend::formats::TestCase;
 use frontend::recheck::{Recheck, SavedEngine, Variations};
 use frontend::signals::is_interrupted;
 use frontend::{Board, TerminalSummary, render, threads};
+use history::text::count;
 use runner::Password;
 use serde_json::{Value, json};
 
@@ -174,7 +175,7 @@ fn conclude(args: &RecheckArgs, mut results: Results) -> Result<Exit, Refusal> {
         if results.len() > 1 {
             let [fixed, failing, unknown] =
                 [Verdict::Valid, Verdict::Invalid, Verdict::Unknown].map(with_verdict);
-            let findings = count(results.len() as u64, "finding");
+            let findings = count(results.len(), "finding");
             summary.section(
                 verdict,
                 format_args!("{findings}: {fixed} fixed, {failing} failing, {unknown} unknown"),

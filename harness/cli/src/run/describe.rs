@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use checker::Verdict;
-use frontend::flags::count;
 use frontend::render::Lines;
+use history::text::count;
 use runner::recorder::Counts;
 use runner::report::Sent;
 use runner::system::LeaderSource;
@@ -95,9 +95,9 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
     format!(
         "{} on {}{network}{disk}{reads}{bugs}; {}{level}{expected} with {} for {} s; faults: {}\n{roles}{}",
         plan.system,
-        count(layout.roles().nodes().len() as u64, "node"),
+        count(layout.roles().nodes().len(), "node"),
         settings.workload,
-        count(plan.concurrency() as u64, "client"),
+        count(plan.concurrency(), "client"),
         plan.time_limit.as_secs_f64(),
         overrides.faults_of(plan),
         left_out_of_all(&settings.left_out, plan.nodes),

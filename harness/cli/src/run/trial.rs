@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use engine::Verdict;
 use frontend::exit::Exit;
-use frontend::flags::count;
 use history::printable;
+use history::text::count;
 use nemesis::{Faults, Kinds};
 use runner::{Keep, Overrides, Plan, RealRun};
 use serde_json::Value;

@@ -8,9 +8,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use clap::Args;
 use engine::{Folder, Verdict};
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::{count, in_seconds};
+use frontend::flags::in_seconds;
 use frontend::past_runs::{PastRun, RunKind, format_size};
 use frontend::render::{self, Lines};
+use history::text::count;
 use serde_json::{Value, json};
 
 use super::open::{INDEX, is_own_index, write_index};

@@ -10,10 +10,10 @@ use clap::Args;
 use engine::Folder;
 use engine::words::truncate;
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::count;
 use frontend::past_runs::{self, PastRun, format_size};
 use frontend::render;
 use history::printable;
+use history::text::count;
 use serde_json::{Value, json};
 
 pub(crate) use self::clean::{CleanArgs, clean};
@@ -103,7 +103,7 @@ fn name(run: &PastRun) -> String {
 /// Formats the number and total size of the runs, as in `3 runs (12 MB)`.
 fn totals<'a>(runs: impl Iterator<Item = &'a PastRun> + Clone) -> String {
     let bytes = runs.clone().map(|run| run.bytes).sum();
-    format!("{} ({})", count(runs.count() as u64, "run"), format_size(bytes))
+    format!("{} ({})", count(runs.count(), "run"), format_size(bytes))
 }
 
 fn to_json(run: &PastRun, out: &Path) -> Value {

@@ -10,7 +10,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
 use engine::{Coverage, RequestTable};
-use frontend::flags::count;
+use history::text::count;
 use itertools::Itertools as _;
 
 /// The number of leading words that identify a kind of log line.
@@ -64,7 +64,7 @@ impl Novelty {
 impl fmt::Display for Novelty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Novelty { runs, last_new_run, .. } = *self;
-        let messages = count(self.line_kinds.len() as u64, "distinct message");
+        let messages = count(self.line_kinds.len(), "distinct message");
         write!(
             f,
             "the nodes logged {messages}; run {last_new_run} of {runs} was the last with a new message, fault or situation"

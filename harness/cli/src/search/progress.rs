@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 
 use engine::{Folder, Outcome, Verdict};
 use frontend::Board;
-use frontend::flags::{count, quote};
+use frontend::flags::quote;
 use frontend::render::abridged;
 use frontend::signals::is_interrupted;
+use history::text::count;
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -70,7 +71,7 @@ pub(super) fn while_reducing<T>(faults: &AtomicUsize, work: impl FnOnce() -> T) 
             return "stopping the runs in progress".to_owned();
         }
         let seconds = started.elapsed().as_secs();
-        let faults = count(faults.load(Ordering::Relaxed) as u64, "fault");
+        let faults = count(faults.load(Ordering::Relaxed), "fault");
         format!(
             "reducing and measuring ({seconds} s, {faults} left); press Ctrl-C to stop and keep the finding"
         )

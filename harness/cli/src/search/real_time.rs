@@ -7,8 +7,8 @@ use std::path::Path;
 use engine::{Finding, Kind, Naming, Outcome, Totals, Verdict};
 use frontend::Board;
 use frontend::exit::Refusal;
-use frontend::flags::count;
 use frontend::signals::is_interrupted;
+use history::text::count;
 use serde::Serialize;
 
 use super::process::{Ended, Launcher};

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use engine::{Example, Finding, Folder, Outcome, Verdict};
 use frontend::TerminalSummary;
-use frontend::flags::count;
 use frontend::recheck::FailureRate;
+use history::text::count;
 use runner::{Plan, RealRun};
 use serde_json::{Value, json};
 

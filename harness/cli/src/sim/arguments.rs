@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use frontend::exit::Refusal;
-use frontend::flags::{count, of, quote, writable_folder};
+use frontend::flags::{of, quote, writable_folder};
 use frontend::series::seeds;
+use history::text::count;
 use nemesis::{Kind, Kinds, LinkConditions, Schedule};
 use sim::{AnyPlan, Plan, System};
 use terminal::simulated::command_of;
@@ -161,8 +162,8 @@ impl Arguments {
             self.seeds.start,
             self.seeds.end,
             self.plan.base().system(),
-            count((*nodes).into(), "node"),
-            count(*concurrency as u64, "client"),
+            count(nodes, "node"),
+            count(concurrency, "client"),
             time_limit.as_secs_f64(),
             self.faults(),
             left_out_of_all(&self.left_out, *nodes),

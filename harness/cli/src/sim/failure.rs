@@ -6,9 +6,10 @@ use std::path::Path;
 use engine::{Example, Folder, FolderError, RunRecord, Synopsis};
 use frontend::Board;
 use frontend::exit::Refusal;
-use frontend::flags::{count, program, quote};
+use frontend::flags::{program, quote};
 use frontend::render::{Lines, abridged};
 use frontend::signals::stop_on_signal;
+use history::text::count;
 use nemesis::{Schedule, Step};
 use serde_json::{Value, json};
 use sim::{NotShrunk, RecordedRun, RunOptions, RunOutcome, RunResult, Shrunk};
@@ -164,7 +165,7 @@ fn export_script(shrunk: &Shrunk, folder: &Folder) -> Result<String, Refusal> {
 
 /// Formats the size of a run, as in `3 operations and 1 fault`.
 fn size(ops: u64, faults: usize) -> String {
-    format!("{} and {}", count(ops, "operation"), count(faults as u64, "fault"))
+    format!("{} and {}", count(ops, "operation"), count(faults, "fault"))
 }
 
 fn describe_reduction(attempt: &Result<Shrunk, NotShrunk>, original: &RunResult) -> String {

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use engine::{Finding, Verdict};
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::{count, program, quote};
+use frontend::flags::{program, quote};
 use frontend::formats::TestCase;
 use frontend::render::{self, Lines};
 use frontend::signals::stop_on_signal;
 use frontend::{Output, TerminalSummary};
+use history::text::count;
 use serde_json::{Value, json};
 use sim::{ReplayError, ReplayFile, RunOptions, RunOutcome};
 
@@ -117,8 +118,8 @@ pub(super) fn replay(
 fn announcement(file: &ReplayFile) -> String {
     let with_bugs =
         if file.bugs.is_empty() { String::new() } else { format!(", with {}", file.bugs.join(", ")) };
-    let nodes = count(file.nodes.into(), "node");
-    let clients = count(file.concurrency as u64, "client");
+    let nodes = count(file.nodes, "node");
+    let clients = count(file.concurrency, "client");
     format!("seed: {}\n{} on {nodes}{with_bugs}; {} with {clients}\n", file.seed, file.system, file.workload)
 }
 

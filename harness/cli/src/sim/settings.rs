@@ -3,7 +3,7 @@
 //! A reduced run has few ops and faults, so much of the cause lies in settings such as frequent snapshots or
 //! reordered messages.
 
-use frontend::flags::count;
+use history::text::count;
 use nemesis::Span;
 use sim::{LinkDelay, OperatorRequest, Settings};
 
@@ -62,7 +62,7 @@ fn remarks(settings: &Settings) -> Vec<String> {
         let sessions = if settings.sessions {
             String::new()
         } else {
-            format!("at most {}; ", count(limits.sessions as u64, "session"))
+            format!("at most {}; ", count(limits.sessions, "session"))
         };
         remarks.push(format!(
             "{sessions}at most {} bytes of uncommitted entries; values of up to {} bytes",
@@ -77,11 +77,10 @@ fn remarks(settings: &Settings) -> Vec<String> {
         remarks.push(format!("at most {size} per append"));
     }
     if settings.window != plain.window {
-        remarks.push(format!("at most {} in flight to a follower", count(settings.window as u64, "append")));
+        remarks.push(format!("at most {} in flight to a follower", count(settings.window, "append")));
     }
     if settings.client_nodes != plain.client_nodes {
-        remarks
-            .push(format!("clients talk to the first {} only", count(settings.client_nodes.into(), "node")));
+        remarks.push(format!("clients talk to the first {} only", count(settings.client_nodes, "node")));
     }
     if settings.power_cut_again != plain.power_cut_again {
         remarks.push(format!("{} percent of recoveries lose power again", settings.power_cut_again));

@@ -4,10 +4,11 @@ use std::fmt;
 
 use engine::{Coverage, Fact, Synopsis, Verdict};
 use faulty_disk::model::{NameModel, Sector};
+use history::text::count;
 use serde::{Serialize, Serializer};
 
 use super::failure::Failure;
-use super::{Findings, States, count};
+use super::{Findings, States};
 use crate::args::{DATA, OUTPUT, Settings};
 use crate::blindness::{Blindness, late_output};
 use crate::check::Checker;

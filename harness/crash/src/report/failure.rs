@@ -4,11 +4,12 @@
 use std::path::{Path, PathBuf};
 
 use frontend::flags::quote;
+use history::text::count;
 use serde::{Serialize, Serializer};
 
+use super::Finding;
 use super::fix::describe_fix;
 use super::trace::{self, Trace};
-use super::{Finding, count};
 use crate::args::{DATA, OUTPUT, Settings};
 use crate::explore::Example;
 use crate::fixes::AddedSync;

@@ -1,8 +1,8 @@
 //! Says what to change in the program: the fsyncs to add, or why no fsync helps.
 
+use history::text::count;
 use itertools::Itertools as _;
 
-use super::count;
 use crate::fixes::{AddedSync, CombinedSyncs, SuggestedFix};
 
 const STORE_ORDER: &str = "and make the next stores into mappings only after that";

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use engine::{Folder, Kind, Outcome, RunRecord, SavedEngine, Synopsis, Verdict};
 use frontend::exit::Refusal;
 use frontend::render::without_controls;
+use history::text::count;
 use serde::Serialize;
 
 use self::conclusions::{Conclusion, Note, conclude, coverage, notes};
@@ -249,8 +250,4 @@ impl States {
             (false, _) => states,
         }
     }
-}
-
-fn count(number: usize, what: &str) -> String {
-    frontend::flags::count(number as u64, what)
 }

@@ -8,11 +8,12 @@ use engine::Verdict;
 use engine::words::truncate;
 use frontend::page::{coverage_card, escape, frame};
 use frontend::render::abridged;
+use history::text::count;
 use itertools::Itertools as _;
 
+use super::Report;
 use super::failure::Failure;
 use super::trace::{Mark, Row};
-use super::{Report, count};
 
 /// The number of trace rows shown before the reader expands the trace. They fit on the report's first screen.
 const MAX_ROWS: usize = 10;

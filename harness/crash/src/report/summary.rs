@@ -5,11 +5,12 @@ use frontend::TerminalSummary;
 use frontend::flags::quote;
 use frontend::render::Lines;
 use history::printable;
+use history::text::count;
 use itertools::Itertools as _;
 
+use super::Report;
 use super::failure::Failure;
 use super::trace::{Mark, Row};
-use super::{Report, count};
 
 /// The target number of summary rows for the trace and the list of fsyncs together.
 const SHARED_ROWS: usize = 7;

@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use faulty_disk::model::{Op, Outcome};
+use history::text::count;
 use itertools::Itertools as _;
 
-use super::count;
 use crate::explore::Example;
 use crate::fixes::AddedSync;
 use crate::record::Recorded;

@@ -74,7 +74,7 @@ fn add_missing_keys(object: &mut Value, defaults: Value) {
 
 /// Returns a line such as `9 runs: history: stale read`.
 fn describe_series(series: &Value) -> String {
-    let runs = crate::words::count(series["runs"].as_u64().unwrap_or_default(), "run");
+    let runs = history::text::count(series["runs"].as_u64().unwrap_or_default(), "run");
     let problems = match series["failures"].as_object() {
         Some(failures) if !failures.is_empty() => failures.keys().sorted().join("; "),
         _ => series["doubts"].as_array().into_iter().flatten().filter_map(Value::as_str).join("; "),

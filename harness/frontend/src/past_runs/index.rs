@@ -4,11 +4,11 @@ use std::fmt::Write as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
+use history::text::count;
 use itertools::Itertools as _;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
 use super::{PastRun, format_size};
-use crate::flags::count;
 use crate::page::{escape, frame_without_verdict};
 
 /// The maximum number of characters to show of a run's summary, which can quote a whole server response.
@@ -63,7 +63,7 @@ fn headline(runs: &[PastRun]) -> String {
     let counts = runs.iter().map(PastRun::status).counts();
     let statuses = ["invalid", "unknown", "damaged", "interrupted", "running", "valid"].into_iter();
     let counts = statuses.filter_map(|status| Some(format!("{} {status}", counts.get(status)?))).join(", ");
-    format!("{}: {counts}", count(runs.len() as u64, "run"))
+    format!("{}: {counts}", count(runs.len(), "run"))
 }
 
 /// Converts a path to a relative URL. Each component is percent-encoded, so that a name such as

@@ -72,7 +72,7 @@ impl FailureRate {
 /// Formats the rate as `3 of 5 runs`.
 impl fmt::Display for FailureRate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of {}", self.failed, crate::flags::count(self.runs, "run"))
+        write!(f, "{} of {}", self.failed, history::text::count(self.runs, "run"))
     }
 }
 

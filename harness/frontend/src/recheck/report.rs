@@ -4,13 +4,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use engine::{Finding, Folder, Synopsis, Verdict};
+use history::text::count;
 use serde_json::{Value, json};
 
 use super::FinishedRun;
 use super::rate::required_passes;
 use super::saved::SavedFinding;
 use crate::TerminalSummary;
-use crate::flags::count;
 use crate::formats::TestCase;
 
 /// The number of runs to make if the failure rate is unknown or 0. They can't confirm a fix, but may still

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use engine::{Example, Finding, Folder, Group, Kind, Synopsis, Verdict};
+use history::text::count;
 use itertools::Itertools as _;
-
-use crate::flags::count;
 
 /// The maximum number of seeds to list for one finding.
 const MAX_SEEDS_SHOWN: usize = 10;

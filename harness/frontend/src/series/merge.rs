@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use engine::Folder;
+use history::text::count;
 use itertools::Itertools as _;
 
 use super::doubts::Gap;
@@ -16,7 +17,7 @@ use super::record::{Definition, FILE, Record, version};
 use super::summary::Summary;
 use crate::Output;
 use crate::exit::{Exit, Refusal};
-use crate::flags::{count, writable_file};
+use crate::flags::writable_file;
 
 /// The maximum directory depth at which to search for parts.
 const MAX_DEPTH: usize = 4;

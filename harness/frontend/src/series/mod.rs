@@ -29,6 +29,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use engine::{Example, Folder, Outcome, Totals, run_seeds, stamp};
+use history::text::count;
 
 pub use self::inputs::{Inputs, checksum_of};
 pub use self::merge::{MergeArgs, merge};
@@ -41,7 +42,6 @@ use self::run_list::ListedRun;
 pub use self::seeds::seeds;
 pub use self::summary::Summary;
 use crate::exit::{Exit, Refusal};
-use crate::flags::count;
 use crate::signals::is_interrupted;
 use crate::{Board, Output, threads};
 

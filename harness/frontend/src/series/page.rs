@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf, absolute};
 
 use checker::draw::html::request_table;
 use engine::{Folder, Synopsis, Verdict};
+use history::text::count;
 use itertools::Itertools as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use super::finding::{GroupedFinding, file_of, runs_of};
 use super::run_list::{self, ListedRun, Status};
 use super::summary::Summary;
-use crate::flags::{count, quote};
+use crate::flags::quote;
 use crate::page::{coverage_card, escape, frame};
 use crate::render::abridged;
 

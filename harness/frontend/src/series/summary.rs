@@ -8,6 +8,7 @@ use std::time::Duration;
 use engine::{
     Doubt, Example, Folder, FolderError, Group, Known, Note, Rule, Synopsis, Tally, Totals, Verdict,
 };
+use history::text::count;
 use itertools::Itertools as _;
 use serde_json::{Value, json};
 
@@ -18,7 +19,7 @@ use super::part::length;
 use super::record::{Definition, Record};
 use super::run_list::{self, ListedRun};
 use crate::exit::{Exit, Refusal};
-use crate::flags::{count, program, quote};
+use crate::flags::{program, quote};
 use crate::formats::TestCase;
 use crate::render;
 use crate::{Board, Output};
@@ -270,7 +271,7 @@ impl Summary {
     }
 
     pub(super) fn facts(&self) -> String {
-        let parts = count(self.durations.len() as u64, "part");
+        let parts = count(self.durations.len(), "part");
         let Some((_, version)) = &self.origin else { return parts };
         let ends = [self.durations.iter().min(), self.durations.iter().max()].into_iter().flatten();
         let seconds = ends.map(|took| format!("{:.1}", took.as_secs_f64())).dedup().join(" to ");

@@ -3,8 +3,8 @@
 use engine::{Folder, Synopsis, Verdict};
 use frontend::TerminalSummary;
 use frontend::exit::Refusal;
-use frontend::flags::count as counted;
 use frontend::render::Lines;
+use history::text::count as counted;
 use itertools::Itertools as _;
 use maelstrom_core::Counts;
 use maelstrom_core::MILLISECOND;
@@ -16,8 +16,8 @@ use crate::test::Test;
 /// Returns the header that is printed before running these seeds.
 pub(crate) fn announcement(test: &Test, seeds: &str) -> String {
     let settings = &test.settings;
-    let nodes = counted(settings.nodes.len() as u64, "node");
-    let clients = counted(settings.concurrency as u64, "client");
+    let nodes = counted(settings.nodes.len(), "node");
+    let clients = counted(settings.concurrency, "client");
     let faults =
         if settings.nemesis.is_empty() { "none".to_owned() } else { settings.nemesis.iter().join(", ") };
     let workload = settings.workload;
@@ -135,7 +135,7 @@ impl Report {
         if self.missing_values > 0 {
             // Omit the latency. For a value that never reached every node, it would only reflect the length
             // of the run.
-            let values = counted(self.missing_values as u64, "value");
+            let values = counted(self.missing_values, "value");
             figures.push(("latency", format!("not measured, since {values} never reached every node")));
         } else if let (Some(median), Some(maximum)) =
             (self.stable_latencies_ms.get(&50), self.stable_latencies_ms.get(&100))

@@ -20,10 +20,10 @@ use std::time::{Duration, Instant};
 use engine::Totals;
 use frontend::Board;
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::count;
 use frontend::formats::TestCase;
 use frontend::render::{self, Lines};
 use frontend::series::{Definition, Inputs, Series, Summary};
+use history::text::count;
 use maelstrom_core::Verdict;
 use serde_json::{Value, json};
 

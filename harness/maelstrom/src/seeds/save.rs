@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use engine::{Example, Folder, Verdict};
 use frontend::exit::Refusal;
-use frontend::flags::count;
 use frontend::render::Lines;
 use frontend::signals::stop_on_signal;
 use frontend::{Board, TerminalSummary};
+use history::text::count;
 use itertools::Itertools as _;
 use maelstrom_core::{Entry, Fate, Finding, Notice, Observer as _, Record};
 use maelstrom_search::{Case, Run, Shrunk};
@@ -244,7 +244,7 @@ fn shrink(trials: &Trials<'_>, trial: &Trial, finding: &Finding) -> Result<Optio
 /// Describes a run's size without the final reads, for example `3 operations and 1 fault`.
 fn size(Record { script, .. }: &Record) -> String {
     let ops = script.ops.as_ref().map_or(0, Vec::len);
-    format!("{} and {}", count(ops as u64, "operation"), count(script.faults.len() as u64, "fault"))
+    format!("{} and {}", count(ops, "operation"), count(script.faults.len(), "fault"))
 }
 
 /// Returns a sentence for each operation and fault of a case, in the order of time.

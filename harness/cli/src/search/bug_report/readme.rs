@@ -12,8 +12,9 @@ use std::io::BufReader;
 
 use engine::Kind;
 use engine::words::truncate;
-use frontend::flags::{count, quote};
+use frontend::flags::quote;
 use history::printable;
+use history::text::count;
 use itertools::Itertools as _;
 use runner::folder::RunSetup;
 
@@ -209,7 +210,7 @@ impl Readme<'_> {
         } else {
             "full speed".to_owned()
         };
-        let clients = count(plan.concurrency() as u64, "client");
+        let clients = count(plan.concurrency(), "client");
         let load = if settings.overrides.script.is_none() {
             format!("Run the workload {} with {clients} at {rate}.", settings.workload)
         } else {

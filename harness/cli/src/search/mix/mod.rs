@@ -24,8 +24,9 @@ use std::time::Duration;
 use engine::{Fact, Outcome, Rule, Verdict};
 use faulty_disk::model::NameModel;
 use frontend::exit::Refusal;
-use frontend::flags::{count, quote};
+use frontend::flags::quote;
 use frontend::series::Definition;
+use history::text::count;
 use itertools::Itertools as _;
 use nemesis::{FaultEntry, FaultList, Kind, Link};
 use runner::system::System;
@@ -454,7 +455,7 @@ impl fmt::Display for Mix {
         write!(f, "{}, ", self.system.name())?;
         match self.all_workloads().len() {
             1 => write!(f, "the workload {}", self.settings.workload)?,
-            all => write!(f, "{}", count(all as u64, "workload"))?,
+            all => write!(f, "{}", count(all, "workload"))?,
         }
         match &self.all_faults()[..] {
             [] if self.is_fixed("schedule") => f.write_str(" and the schedule"),

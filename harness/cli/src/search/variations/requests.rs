@@ -10,8 +10,8 @@
 use std::collections::BTreeMap;
 
 use engine::RequestTable;
-use frontend::flags::count;
 use history::printable;
+use history::text::count;
 use itertools::Itertools as _;
 use nemesis::{AnyStep, RequestCounts, RequestFault, Roles};
 
@@ -179,7 +179,7 @@ impl Survey {
                 "The fault {} was tried at {} of {} from {}.",
                 step.aim.name(),
                 rows.len() - missed.len(),
-                count(rows.len() as u64, "distinct request"),
+                count(rows.len(), "distinct request"),
                 rows.iter().map(|row| &row.from).unique().join(" and ")
             ));
             if let Some(row) = missed.first() {

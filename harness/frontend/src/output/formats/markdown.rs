@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 
 use engine::Verdict;
 use history::printable;
+use history::text::count;
 
 use super::{Format, TestCase, Writing};
-use crate::flags::count;
 use crate::render::abridged;
 
 pub(super) const FORMAT: Format = Format {
@@ -18,7 +18,7 @@ pub(super) const FORMAT: Format = Format {
 
 pub(super) fn render(title: &str, cases: &[TestCase]) -> String {
     let valid = cases.iter().filter(|case| case.verdict == Verdict::Valid).count();
-    let all = count(cases.len() as u64, "verdict");
+    let all = count(cases.len(), "verdict");
     let mut out =
         format!("### {}: {valid} of {all} valid\n\n| | Verdict | Reason |\n|---|---|---|\n", escape(title));
     for TestCase { name, verdict, reason, page, .. } in cases {

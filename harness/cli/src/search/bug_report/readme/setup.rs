@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use faulty_disk::model::{NameModel, Rules, Sector};
-use frontend::flags::{count, quote};
+use frontend::flags::quote;
+use history::text::count;
 use itertools::Itertools as _;
 use nemesis::{NodeId, Role};
 use runner::Disk;
@@ -21,7 +22,7 @@ impl Readme<'_> {
     /// Returns the first reproduction step, as in `Start 3 nodes: api (n1, n2) and db (n3).`
     pub(super) fn first_step(&self) -> String {
         let roles = self.report.settings.layout.roles();
-        let nodes = count(roles.nodes().len() as u64, "node");
+        let nodes = count(roles.nodes().len(), "node");
         if roles.as_slice().len() == 1 {
             return format!("Start {nodes}.");
         }
