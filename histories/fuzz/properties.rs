@@ -12,7 +12,13 @@ pub(crate) fn check(format: Option<Format>, bytes: &[u8]) {
 }
 
 fn check_detected(bytes: &[u8]) {
-    let opening = Opening::read(bytes, None).expect("bytes in memory can be read");
+    let opening = match Opening::read(bytes, None) {
+        Ok(opening) => opening,
+        Err(error) => {
+            assert!(error.to_string().contains("UTF-16 without a byte-order mark"), "{error}");
+            return;
+        }
+    };
     let format = opening.format();
     let first_f = opening.first_f().map(str::to_owned);
     check_untimed(bytes);
@@ -27,7 +33,7 @@ fn check_detected(bytes: &[u8]) {
 
 /// Checks that all transactions are concurrent if the file has no real-time order.
 fn check_untimed(bytes: &[u8]) {
-    let opening = Opening::read(bytes, None).expect("bytes in memory can be read");
+    let opening = Opening::read(bytes, None).expect("the encoding is supported");
     let history = match (opening.untimed(), opening.format()) {
         (None, _) => return,
         (Some(_), None) => opening.read_steps(),
@@ -73,8 +79,8 @@ fn check_positions<O: Operation>(format: Format, reading: Reading, bytes: &[u8])
 /// Returns the text that positions refer to: UTF-8 with LF line endings and no byte-order mark.
 fn decode(bytes: &[u8]) -> Vec<u8> {
     let utf8 = match bytes {
-        [0xFF, 0xFE, ..] | [1..=0xFF, 0, ..] => String::from_utf16le_lossy(bytes).into_bytes(),
-        [0xFE, 0xFF, ..] | [0, 1..=0xFF, ..] => String::from_utf16be_lossy(bytes).into_bytes(),
+        [0xFF, 0xFE, ..] => String::from_utf16le_lossy(bytes).into_bytes(),
+        [0xFE, 0xFF, ..] => String::from_utf16be_lossy(bytes).into_bytes(),
         _ => bytes.to_vec(),
     };
     let mut decoded = Vec::new();

@@ -14,7 +14,7 @@ use crate::flat_json::LineParser;
 use crate::flat_steps::StepParser;
 use crate::formats::detect::Format;
 use crate::formats::edn::Edn;
-use crate::formats::edn::stream::{DatumStream, Place, StreamError, parse_edn};
+use crate::formats::edn::stream::{DatumStream, Place, StreamError, edn_text, parse_edn};
 use crate::formats::jepsen_edn::Decoder;
 use crate::formats::jepsen_log::Log;
 use crate::formats::line::NotALine;
@@ -200,18 +200,17 @@ impl<R: BufRead> Records<R> {
         let Source::Lines { bytes, log, ahead, .. } = &mut self.from else { return Ok(None) };
         let ended = bytes.last() == Some(&b'\n');
         let foreign = |why| (None, Flaw::Foreign { format, why });
-        let text = || str::from_utf8(bytes).map_err(|_| NotALine::NotText);
         let decoded = match format {
             _ if bytes.len() > MAX_LINE_BYTES => return Err(foreign(NotALine::TooLong).1),
             Format::JsonLines => decode_json(bytes, ahead.parser(), self.parser.as_mut())
                 .map(|line| Some(line.with_index(next))),
-            Format::PorcupineKv => text()
-                .and_then(porcupine_kv::read)
+            Format::PorcupineKv => edn_text(bytes)
+                .map_err(|_| NotALine::NotText)
+                .and_then(|line| porcupine_kv::read(&line))
                 .map(|found| Some(Box::new(found.at(next))))
                 .map_err(foreign),
             // `JepsenEdn` never gets here, because `next_map` reads it as a stream of maps.
-            Format::JepsenLog | Format::JepsenEdn => text()
-                .and_then(|line| log.read(line, next, reading))
+            Format::JepsenLog | Format::JepsenEdn => log.read(bytes, next, reading)
                 .map(|raw| raw.map(Box::new))
                 .map_err(foreign),
         };

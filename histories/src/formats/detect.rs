@@ -49,7 +49,7 @@ impl Format {
         match line.first()? {
             b'{' if begins_as_json(line) => Some(Format::JsonLines),
             b'{' => {
-                let data = str::from_utf8(line).ok().and_then(|line| Edn::read_all(line).ok());
+                let data = Edn::read_all(&String::from_utf8_lossy(line)).ok();
                 let first = data.as_ref().and_then(|data| data.first());
                 let porcupine = first.is_some_and(porcupine_kv::matches);
                 Some(if porcupine { Format::PorcupineKv } else { Format::JepsenEdn })

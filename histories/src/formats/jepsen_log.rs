@@ -86,7 +86,7 @@ fn is_date(word: &str) -> bool {
 
 /// True if `line` looks like the first line of a Jepsen log or a `history.txt`.
 pub(crate) fn matches(line: &[u8]) -> bool {
-    str::from_utf8(line).is_ok_and(|line| Kind::of(line).is_some())
+    Kind::of(&String::from_utf8_lossy(line)).is_some()
 }
 
 impl Log {
@@ -95,8 +95,28 @@ impl Log {
         if matches!(self.kind, None | Some(Kind::Log2014)) { Reading::Literal } else { Reading::Knossos }
     }
 
-    /// Parses a line. Returns `None` if it contains no op.
+    /// Parses a line. Returns `None` if it contains no op, in which case it needn't be valid UTF-8.
     pub(crate) fn read(
+        &mut self,
+        line: &[u8],
+        index: u64,
+        reading: Option<Reading>,
+    ) -> Result<Option<RawLine>, NotALine> {
+        if let Ok(text) = str::from_utf8(line) {
+            return self.read_text(text, index, reading);
+        }
+        // An invalid byte must not disguise an op as another kind of line. It may be inside a word, or
+        // separate two columns, as the no-break space of Latin-1 does.
+        let valid_parts: Vec<&str> = line.utf8_chunks().map(|chunk| chunk.valid()).collect();
+        for separator in ["", " "] {
+            if !matches!(self.read_text(&valid_parts.join(separator), index, reading), Ok(None)) {
+                return Err(NotALine::NotText);
+            }
+        }
+        Ok(None)
+    }
+
+    fn read_text(
         &mut self,
         line: &str,
         index: u64,

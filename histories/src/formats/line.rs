@@ -59,9 +59,9 @@ impl LineFields {
 /// An error for a line that does not match its format.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotALine {
-    /// The line is not valid UTF-8.
+    /// The line has bytes that are invalid in the file's encoding.
     #[error(
-        "it is not UTF-8: if the file is in Windows-1252, Latin-1 or another code page, save it as UTF-8"
+        "it is not UTF-8 or UTF-16: if the file is in Windows-1252, Latin-1 or another code page, save it as UTF-8"
     )]
     NotText,
     /// The line has no trailing newline, which this format needs to rule out truncation.

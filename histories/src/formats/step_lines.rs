@@ -20,6 +20,7 @@ use std::collections::{HashMap, HashSet};
 use std::io::BufRead;
 
 use crate::attempt::{Attempt, History};
+use crate::formats::line::NotALine;
 use crate::input::Input;
 use crate::keys::Keys;
 use crate::lines::read_line;
@@ -51,8 +52,8 @@ struct Step {
 }
 
 impl Step {
-    fn parse(line: &[u8]) -> Option<Step> {
-        let (name, rest) = str::from_utf8(line).ok()?.trim().split_once('(')?;
+    fn parse(line: &str) -> Option<Step> {
+        let (name, rest) = line.trim().split_once('(')?;
         let mut numbers = rest.strip_suffix(')')?.split(',').map(|number| number.trim().parse::<i64>());
         let mut next = || numbers.next()?.ok();
         let (key, value, session, txn) = (next()?, next()?, next()?, next()?);
@@ -124,7 +125,8 @@ fn interleave_completions(attempts: &mut [Attempt<Txn, TxnRead>]) {
 }
 
 impl Transactions {
-    fn add(&mut self, text: &[u8], line: u64) -> Result<(), String> {
+    fn add(&mut self, bytes: &[u8], line: u64) -> Result<(), String> {
+        let text = str::from_utf8(bytes).map_err(|_| NotALine::NotText.to_string())?;
         let expected = "expected r(key,value,session,txn) or w(key,value,session,txn), with whole numbers";
         let Step { is_write, key, value, session, txn } = Step::parse(text).ok_or(expected)?;
         let key = self.keys.named(&key.to_string());

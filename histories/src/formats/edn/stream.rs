@@ -10,7 +10,9 @@
 //!
 //! JSON has compatible brackets, strings and commas, so the same rules also split arrays of objects.
 
+use std::borrow::Cow;
 use std::io::{self, BufRead};
+use std::str::Utf8Error;
 
 use crate::attempt::Torn;
 use crate::formats::edn::parser::Parser;
@@ -215,15 +217,30 @@ impl<R: BufRead> DatumStream<R> {
             return Ok(None);
         }
         let wrong = |(at, why): (usize, StreamError)| (place.past(&bytes[..at]), why);
-        let text = str::from_utf8(bytes)
+        let text = edn_text(bytes)
             .map_err(|error| wrong((error.valid_up_to(), StreamError::Invalid(NotALine::NotText))))?;
-        let datum = parse(text).map_err(wrong)?;
+        let datum = parse(&text).map_err(wrong)?;
         if !whole {
             return Err(wrong((0, StreamError::Invalid(NotEdn::Ends.into()))));
         }
         self.advance(seen);
         Ok(datum)
     }
+}
+
+/// Validates EDN as UTF-8, except for its comments. Byte offsets stay the same.
+pub(crate) fn edn_text(bytes: &[u8]) -> Result<Cow<'_, str>, Utf8Error> {
+    if let Ok(text) = str::from_utf8(bytes) {
+        return Ok(Cow::Borrowed(text));
+    }
+    let mut scanner = DatumScanner::default();
+    let mut cleaned = Vec::with_capacity(bytes.len());
+    for &byte in bytes {
+        scanner.ends(byte);
+        let is_ignored = scanner.inside == Inside::Comment && !byte.is_ascii();
+        cleaned.push(if is_ignored { b' ' } else { byte });
+    }
+    String::from_utf8(cleaned).map(Cow::Owned).map_err(|error| error.utf8_error())
 }
 
 /// True if a later line of an unfinished datum looks like the start of a new op.

@@ -130,7 +130,9 @@ fn positions_are_valid_with_other_line_endings_and_encodings() {
             check(format, text.replace('\n', "\r").as_bytes());
             check(format, text.replace('\n', "\r\n").as_bytes());
             for unit in [u16::to_le_bytes, u16::to_be_bytes] {
-                check(format, &text.encode_utf16().flat_map(unit).collect::<Vec<_>>());
+                let marked: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(unit).collect();
+                check(format, &marked);
+                check(format, &marked[2..]);
             }
         }
     }

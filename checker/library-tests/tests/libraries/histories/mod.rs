@@ -4,6 +4,7 @@
 mod bad_bytes;
 mod dropped;
 mod edn;
+mod encodings;
 mod foreign;
 mod reading_and_writing;
 mod transactions;

@@ -244,6 +244,16 @@ fn utf_32_file_is_rejected_with_its_encoding() {
 }
 
 #[test]
+fn utf_16_file_needs_a_byte_order_mark() {
+    let text = "\u{feff}0\t:invoke\t:write\t1\r\n0\t:ok\t:write\t1\r\n";
+    for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+        let bytes: Vec<u8> = text.encode_utf16().flat_map(unit).collect();
+        assert_says(with_file("check", &bytes), 0, "verdict: valid");
+        assert_says(with_file("check", &bytes[2..]), 254, "UTF-16 without a byte-order mark");
+    }
+}
+
+#[test]
 fn history_without_answers_is_unknown() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("history.edn");
