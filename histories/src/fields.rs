@@ -7,6 +7,8 @@
 //!
 //! [`Reader::unknown_fields`]: crate::Reader::unknown_fields
 
+use strsim::osa_distance;
+
 /// Field names that other recorders use, each paired with our name.
 const OTHER_NAMES: [(&str, &str); 4] = [("k", "key"), ("register", "key"), ("v", "value"), ("val", "value")];
 
@@ -17,28 +19,9 @@ pub fn meant_by<'a>(unknown: &str, missing: &[&'a str]) -> Option<&'a str> {
     let other = OTHER_NAMES.iter().find(|(name, _)| *name == unknown).map(|&(_, field)| field);
     let alike = |field: &&&str| {
         let most = if field.len() < 3 { 0 } else { field.len().div_ceil(3).min(2) };
-        distance(&unknown, field) <= most || other == Some(**field)
+        osa_distance(&unknown, field) <= most || other == Some(**field)
     };
-    missing.iter().filter(alike).min_by_key(|field| distance(&unknown, field)).copied()
-}
-
-/// The edit distance: insertions, deletions, replacements, and swaps of neighbouring letters.
-fn distance(one: &str, two: &str) -> usize {
-    let (one, two): (Vec<char>, Vec<char>) = (one.chars().collect(), two.chars().collect());
-    let mut rows = vec![(0..=two.len()).collect::<Vec<usize>>()];
-    for (i, a) in one.iter().enumerate() {
-        let mut row = vec![i + 1];
-        for (j, b) in two.iter().enumerate() {
-            let replaced = rows[i][j] + usize::from(a != b);
-            let mut least = replaced.min(rows[i][j + 1] + 1).min(row[j] + 1);
-            if i > 0 && j > 0 && *a == two[j - 1] && one[i - 1] == *b {
-                least = least.min(rows[i - 1][j - 1] + 1);
-            }
-            row.push(least);
-        }
-        rows.push(row);
-    }
-    rows[one.len()][two.len()]
+    missing.iter().filter(alike).min_by_key(|field| osa_distance(&unknown, field)).copied()
 }
 
 #[cfg(test)]

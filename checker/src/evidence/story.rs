@@ -1,6 +1,7 @@
 //! The timeline of one entity, such as an order, that violates a user-defined invariant: the operations and
 //! log lines that mention its ID, and the faults around them.
 
+use history::text::table;
 use serde::{Deserialize, Serialize};
 
 /// The timeline of one entity, such as an order, that violates an invariant. All strings are plain text, and
@@ -46,11 +47,9 @@ pub struct StoryEvent {
 impl Story {
     /// Returns a heading, a line for each event, and the notes.
     pub fn lines(&self) -> Vec<String> {
-        let width = self.events.iter().map(|event| event.source.chars().count()).max().unwrap_or_default();
+        let row = |event: &StoryEvent| [format!("{:>9}", event.time()), event.source.clone(), event.text.clone()];
         let mut lines = vec![format!("{}:", self.heading())];
-        for event in &self.events {
-            lines.push(format!("{:>9}  {:width$}  {}", event.time(), event.source, event.text));
-        }
+        lines.extend(table(self.events.iter().map(row), &[0]));
         lines.extend(self.notes.iter().cloned());
         lines
     }

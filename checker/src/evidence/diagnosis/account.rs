@@ -312,9 +312,9 @@ impl<O: Operation> Evidence<'_, O> {
         let at_least = if loss.is_exact() { "" } else { "at least " };
         let Loss { lost, acknowledged, .. } = loss;
         let noun = if self.by().engine == By::MESSAGES { "message" } else { "write" };
-        let plural = if acknowledged == 1 { "" } else { "s" };
+        let all = history::text::count(acknowledged, &format!("acknowledged {noun}"));
         let verb = if lost == 1 { "was" } else { "were" };
-        format!("In all, {at_least}{lost} of {acknowledged} acknowledged {noun}{plural} {verb} lost.")
+        format!("In all, {at_least}{lost} of {all} {verb} lost.")
     }
 }
 

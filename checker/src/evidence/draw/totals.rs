@@ -3,16 +3,15 @@
 //! The HTML report of a long run receives the ops of only a few keys. It takes its charts and counts from
 //! [`Totals`], which sees every op once and has a bounded size.
 
-use std::collections::BTreeMap;
-
+use hdrhistogram::Histogram;
 use history::{Attempt, History, Moment, Operation};
 use serde_json::{Value, json};
 
 use super::charts::MAX_COLUMNS;
 use super::impact::{Loss, Outage, succeeded};
 
-/// Latencies are rounded down to this many significant bits, which keeps them accurate to about 3%.
-const LATENCY_BITS: u32 = 6;
+/// Latencies are recorded with this many significant digits, which keeps them accurate to 1%.
+const LATENCY_DIGITS: u8 = 2;
 
 /// The counts and charts of a whole history.
 #[derive(Clone, Debug, Default)]
@@ -179,34 +178,34 @@ impl Merge for Column {
     }
 }
 
-/// The number of ops for each rounded latency, in microseconds.
-#[derive(Clone, Debug, Default)]
-struct Latencies(BTreeMap<u64, u64>);
+/// The latencies of ops, in microseconds.
+#[derive(Clone, Debug)]
+struct Latencies(Histogram<u64>);
+
+impl Default for Latencies {
+    fn default() -> Latencies {
+        Latencies(Histogram::new(LATENCY_DIGITS).expect("the precision is supported"))
+    }
+}
 
 impl Latencies {
     fn add(&mut self, latency: u64) {
-        let dropped_bits = latency.bit_width().saturating_sub(LATENCY_BITS);
-        *self.0.entry(latency >> dropped_bits << dropped_bits).or_default() += 1;
+        self.0.record(latency).expect("the histogram grows as needed");
     }
 
     fn series(&self) -> Value {
-        let all: u64 = self.0.values().sum();
-        let quantile = |permille: u64| {
-            let mut seen = 0;
-            self.0.iter().find_map(|(latency, count)| {
-                seen += count;
-                (seen * 1000 >= all * permille).then_some(*latency)
-            })
+        let Latencies(histogram) = self;
+        let quantile = |fraction: f64| {
+            let rounded_down = histogram.lowest_equivalent(histogram.value_at_quantile(fraction));
+            (!histogram.is_empty()).then_some(rounded_down)
         };
-        json!({ "ok": all, "p50": quantile(500), "p99": quantile(990) })
+        json!({ "ok": histogram.len(), "p50": quantile(0.5), "p99": quantile(0.99) })
     }
 }
 
 impl Merge for Latencies {
     fn merge(&mut self, other: Latencies) {
-        for (latency, count) in other.0 {
-            *self.0.entry(latency).or_default() += count;
-        }
+        self.0.add(other.0).expect("the histogram grows as needed");
     }
 }
 
@@ -263,7 +262,7 @@ mod tests {
         let sum = |path| columns.iter().filter_map(|column| column.pointer(path)?.as_u64()).sum::<u64>();
         assert_eq!(["/writes/ok", "/reads/ok", "/fail", "/info"].map(sum), [3, 1, 1, 1]);
         let median = columns.last().unwrap()["writes"]["p50"].as_u64().unwrap();
-        assert!((970_000..=1_000_000).contains(&median), "{median}");
+        assert!((990_000..=1_000_000).contains(&median), "{median}");
         assert_eq!(totals.density().iter().map(|[ok, ..]| ok).sum::<u32>(), 4);
     }
 }

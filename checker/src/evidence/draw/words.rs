@@ -173,7 +173,7 @@ fn named(op: &WitnessOp, names: &Names) -> String {
 
 /// Formats a count, such as "1 write" or "1,200 writes".
 pub(super) fn counted(count: usize, noun: &str) -> String {
-    format!("{} {noun}{}", grouped(count as u64), if count == 1 { "" } else { "s" })
+    history::text::count(grouped(count as u64), noun)
 }
 
 /// Formats a duration, such as "16.2 s" or "40 ms".

@@ -5,6 +5,8 @@ use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use history::text::count;
+
 use super::rounds::{self, Call};
 use super::scenario::{Part, Scenario};
 use super::worker::{Activity, CONSTRUCTING, DROPPING};
@@ -101,9 +103,9 @@ impl<Ret: Clone + Debug> Cause<Ret> {
             Cause::Unchecked(error) => error.to_string(),
         };
 
-        let plural = if ops.len() == 1 { "" } else { "s" };
+        let size = count(ops.len(), "operation");
         let mut lines =
-            vec![format!("the stress test failed in a scenario of {} operation{plural}", ops.len())];
+            vec![format!("the stress test failed in a scenario of {size}")];
         for part in scenario.ops.chunk_by(|one, next| one.0 == next.0) {
             let part_ops: Vec<_> = ops.drain(..part.len()).collect();
             lines.push(format!("  {}: {}", label(part[0].0), part_ops.join(", ")));
