@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 use std::hash::Hash;
+use std::ops::Deref;
 use std::time::Duration;
 
 use history::{History, Line, Moment, Operation, Pairing};
@@ -49,7 +50,7 @@ pub trait Model: Sized + Send + Sync {
         op: &Self::Op,
         ret: Option<&RetOf<Self>>,
         when: Interval,
-        next: &mut SmallVec<Self::State, 1>,
+        next: &mut NextStates<Self::State>,
     ) {
         let mut state = state.clone();
         if self.advance(&mut state, op, ret, when).expect("a model has `step` or `advance`") {
@@ -117,6 +118,37 @@ pub trait Model: Sized + Send + Sync {
     /// knows only that it failed, while the model knows how its ops can contradict each other.
     fn explain(&self, refuted: &Refuted<'_, Self>) -> Explanation {
         explain::in_general(refuted)
+    }
+}
+
+/// The states that can follow an op, as collected by [`Model::step`]. A single state needs no allocation.
+#[derive(Clone, Debug)]
+pub struct NextStates<State>(pub(crate) SmallVec<State, 1>);
+
+impl<State> NextStates<State> {
+    /// Adds a state.
+    pub fn push(&mut self, state: State) {
+        self.0.push(state);
+    }
+}
+
+impl<State> Default for NextStates<State> {
+    fn default() -> NextStates<State> {
+        NextStates(SmallVec::new())
+    }
+}
+
+impl<State> Extend<State> for NextStates<State> {
+    fn extend<I: IntoIterator<Item = State>>(&mut self, states: I) {
+        self.0.extend(states);
+    }
+}
+
+impl<State> Deref for NextStates<State> {
+    type Target = [State];
+
+    fn deref(&self) -> &[State] {
+        &self.0
     }
 }
 

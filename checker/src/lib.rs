@@ -51,7 +51,7 @@ pub use evidence::story::{Story, StoryEvent};
 pub use evidence::synopsis::Synopsis;
 pub use evidence::writes::Writes;
 pub use evidence::{draw, proof};
-pub use interface::{Audit, Budget, Caveat, Checker, Interval, Model, RetOf, TimeUse};
+pub use interface::{Audit, Budget, Caveat, Checker, Interval, Model, NextStates, RetOf, TimeUse};
 pub use linearizable::Linearizable;
 pub use models::{
     async_set, bank, cached, counter, events, kv, lock, log, mutex, projection, register, set, unique_ids,

@@ -17,7 +17,7 @@ use rustc_hash::FxBuildHasher;
 use smallvec::SmallVec;
 
 use crate::engine::meter::{Meter, Reserved, Stop};
-use crate::interface::{Interval, Model, RetOf};
+use crate::interface::{Interval, Model, RetOf, NextStates};
 use crate::span::Span;
 
 /// The ID of an interned state.
@@ -143,14 +143,14 @@ impl<'m, 'a, M: Model> Reached<'m, 'a, M> {
 
 impl<M: Model> States for Reached<'_, '_, M> {
     fn after(&mut self, state: StateId, class: ClassId) -> Result<Next, Stop> {
-        let mut left = SmallVec::new();
+        let mut left = NextStates::default();
         {
             let Class { op, ret, when } = &self.numbering.classes.borrow().all[class as usize];
             let state = &self.states.all[state as usize];
             self.numbering.model.step(state, op, ret.as_ref(), *when, &mut left);
         }
         let mut next = Next::new();
-        for state in left {
+        for state in left.0 {
             let number = self.number(state)?;
             if !next.contains(&number) {
                 next.push(number);

@@ -11,7 +11,7 @@
 use history::{Attempt, History};
 use smallvec::SmallVec;
 
-use crate::interface::{Model, RetOf};
+use crate::interface::{Model, RetOf, NextStates};
 use crate::span::{Span, by_key, spans};
 use crate::testing::Mutant;
 use crate::verdict::{KeyOrder, Linearization};
@@ -108,9 +108,9 @@ fn apply<M: Model>(model: &M, states: &mut SmallVec<M::State, 1>, span: &Span<'_
 fn after<M: Model>(model: &M, states: &[M::State], span: &Span<'_, M::Op>) -> SmallVec<M::State, 1> {
     let mut left = SmallVec::new();
     for state in states {
-        let mut next = SmallVec::new();
+        let mut next = NextStates::default();
         model.step(state, &span.attempt.op, span.ret(), span.when(), &mut next);
-        for state in next {
+        for state in next.0 {
             if !left.contains(&state) {
                 left.push(state);
             }

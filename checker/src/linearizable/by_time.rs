@@ -11,10 +11,9 @@
 
 use history::Process;
 use rustc_hash::{FxHashMap, FxHashSet};
-use smallvec::SmallVec;
 
 use crate::engine::meter::{Meter, Reserved, STRIDE, Stop};
-use crate::interface::Model;
+use crate::interface::{Model, NextStates};
 use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 use crate::verdict::{By, Verdict, Why, Witness};
@@ -72,7 +71,7 @@ fn search<M: Model>(
         let mut successors = Vec::new();
         for &op in position.ready.iter().rev() {
             let span = &spans[op];
-            let mut states = SmallVec::new();
+            let mut states = NextStates::default();
             model.step(&state, &span.attempt.op, span.ret(), span.when(), &mut states);
             // If a read matches the current state, apply it now and try no alternatives. It doesn't change
             // the state, so applying it early never rules out a linearization.
@@ -80,7 +79,7 @@ fn search<M: Model>(
             if is_forced {
                 successors.clear();
             }
-            successors.extend(states.into_iter().map(|state| (order.after(&position, op), state)));
+            successors.extend(states.0.into_iter().map(|state| (order.after(&position, op), state)));
             if is_forced {
                 break;
             }

@@ -21,12 +21,11 @@ use std::sync::{Arc, OnceLock};
 
 use history::{Answered, Asked, Attempt, History, Line, Operation, Unreadable};
 use serde_json::{Value, json};
-use smallvec::SmallVec;
 
 use crate::engine::rules;
 use crate::engine::setup::Setup;
 use crate::evidence::explain::{Explanation, Refuted};
-use crate::interface::{Budget, Checker, Interval, Model};
+use crate::interface::{Budget, Checker, Interval, Model, NextStates};
 use crate::linearizable::Linearizable;
 use crate::models::{bad_value, fields};
 use crate::span::Span;
@@ -185,7 +184,7 @@ impl Model for Kv {
         Text::Known(Arc::default())
     }
 
-    fn step(&self, state: &Text, op: &Op, ret: Option<&Ret>, _: Interval, next: &mut SmallVec<Text, 1>) {
+    fn step(&self, state: &Text, op: &Op, ret: Option<&Ret>, _: Interval, next: &mut NextStates<Text>) {
         let after = match (op, ret, state) {
             (Op::Get, Some(Ret::Value(given)), Text::Known(text)) if **given == **text => state.clone(),
             (Op::Get, Some(Ret::Value(_)), _) => return,

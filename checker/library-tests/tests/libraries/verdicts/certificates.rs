@@ -3,14 +3,13 @@
 
 use checker::register::{Op, Register, Ret};
 use checker::{
-    Budget, By, Checker, Interval, KeyOrder, Linearizable, Linearization, Model, NotALinearization, Verdict,
+    Budget, By, Checker, Interval, KeyOrder, Linearizable, Linearization, Model, NextStates, NotALinearization, Verdict,
     verify_linearization,
 };
 use history::{
     Answered, Asked, History, Key, Line, Operation, Outcome, Pairing, Process, Reader, Unreadable, Writer,
 };
 use serde_json::json;
-use smallvec::SmallVec;
 
 /// A write of 1; a write of 2 that overlaps with a read of 2; a write of 3 that failed; an unanswered write
 /// of 4.
@@ -124,7 +123,7 @@ impl Model for Fair {
         0
     }
 
-    fn step(&self, state: &u8, op: &Wheel, ret: Option<&u8>, _: Interval, next: &mut SmallVec<u8, 1>) {
+    fn step(&self, state: &u8, op: &Wheel, ret: Option<&u8>, _: Interval, next: &mut NextStates<u8>) {
         match op {
             Wheel::Spin => next.extend([1, 2, 3]),
             Wheel::Look if ret.is_none_or(|seen| seen == state) => next.push(*state),
