@@ -13,7 +13,6 @@ use crate::verdict::{By, Standing, Verdict, Why, Witness, WitnessOp};
 
 /// A verdict and its supporting details.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Assessment {
     /// Whether the history is valid, invalid or unknown.
     pub verdict: Verdict,
@@ -141,7 +140,6 @@ pub struct Property {
 /// Counts of the acknowledged writes that survived or were lost. A write that is in neither `kept` nor `lost`
 /// could not be checked.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Fates {
     /// The number of acknowledged writes.
     pub acknowledged: usize,

@@ -183,7 +183,6 @@ impl Default for Budget {
 
 /// A reason why a checker's verdict can't be fully trusted.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Caveat {
     /// The ops break an assumption of the checker, so neither *valid* nor *invalid* means anything.
     #[error("{0}")]
@@ -199,7 +198,6 @@ pub type Audit<Op, Ret> = fn(&History<Op, Ret>) -> Option<Caveat>;
 
 /// The extent to which a checker depends on timestamps.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub enum TimeUse {
     /// The checker uses only the order of the lines.
     None,

@@ -141,9 +141,6 @@ pub enum Flaw {
     /// The line is not a valid op or result for this workload.
     #[error("cannot be understood: {0}")]
     Unreadable(#[from] Unreadable),
-    /// No longer returned, because nemesis lines may now have any type.
-    #[error("belongs to the nemesis, whose lines must have the type `info`")]
-    NotInfo,
 }
 
 impl<R: BufRead, O: Operation> Reader<R, O> {

@@ -16,7 +16,6 @@ use crate::reader::Flaw;
 
 /// The layout of a transaction history that has no real-time order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Untimed {
     /// Completions without invocations: see [`Reader::read_completions`](crate::Reader::read_completions).
     Completions,

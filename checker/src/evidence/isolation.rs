@@ -12,10 +12,9 @@ use crate::verdict::{By, Witness, WitnessOp};
 
 /// An anomaly that violates an isolation level. The accompanying [`Witness`] lists the transactions involved.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct IsolationAnomaly {
     /// The name that Adya and Elle use, such as `G-single`.
-    pub(crate) label: String,
+    pub label: String,
     /// The isolation level that was checked, such as `serializable`.
     pub level: Option<String>,
     /// The cycle, or one cycle for each case of a proof by cases. Empty if the anomaly is not a cycle.
@@ -41,24 +40,15 @@ impl IsolationAnomaly {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Dependency {
     /// The index of the line that invokes the earlier transaction.
-    pub(crate) from: u64,
+    pub from: u64,
     /// The index of the line that invokes the later transaction.
-    pub(crate) to: u64,
+    pub to: u64,
     /// The reason for this order.
-    pub(crate) kind: DependencyKind,
-}
-
-impl Dependency {
-    /// Creates an edge. `from` and `to` are the indexes of the history lines that invoke the earlier and the
-    /// later transaction.
-    pub fn new(from: u64, to: u64, kind: DependencyKind) -> Dependency {
-        Dependency { from, to, kind }
-    }
+    pub kind: DependencyKind,
 }
 
 /// The reason why one transaction must come before another.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum DependencyKind {
     /// The later transaction overwrote what the earlier one wrote to this key.
     WriteWrite(Key),

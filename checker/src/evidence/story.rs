@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 /// may come from the system under test.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Story {
     /// The argument or result field that holds the ID, such as `order_id`.
     pub name: String,
@@ -28,7 +27,6 @@ pub struct Story {
 /// A request, a response, a log line, or the beginning or end of a fault.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct StoryEvent {
     /// The time on the history's clock, in milliseconds.
     pub at_ms: u64,

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 /// fields are plain text, and may contain strings from the system under test.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Synopsis {
     /// A few words that name the problem, such as `stale read of k0`.
     pub headline: String,

@@ -15,8 +15,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use adya::{Opts, Workload};
+use checker::Budget;
 use store::{Load, Store, for_adya, history};
-use transactions::{Isolation, Transactions};
+use transactions::{Check, Isolation};
 
 const CHECKERS: [&str; 2] = ["transactions", "adya"];
 const SIZES: [usize; 3] = [10_000, 100_000, 1_000_000];
@@ -56,7 +57,8 @@ fn measure(checker: &str, size: usize) -> Result<(), Box<dyn Error>> {
     } else {
         let history = history(&load);
         let (before, begin) = (reset_peak()?, Instant::now());
-        let findings = Transactions(isolation).find(&history);
+        let unlimited = Budget { time: Duration::MAX, memory: usize::MAX, steps: u64::MAX };
+        let findings = Check::new(isolation).find(&history, &unlimited);
         (findings.anomalies.is_empty(), begin.elapsed().as_secs_f64(), before)
     };
     assert!(is_valid, "the store is serializable");

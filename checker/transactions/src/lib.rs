@@ -39,7 +39,6 @@ mod lists;
 mod meter;
 mod packed;
 mod registers;
-mod released;
 mod replay;
 mod search;
 mod time;
@@ -58,8 +57,6 @@ pub use durability::lost_commit;
 pub use isolation::{Isolation, UnknownIsolation};
 pub use level::{Level, UnknownLevel};
 pub use packed::Packed;
-#[doc(hidden)]
-pub use released::Transactions;
 
 /// A transaction of a client, and its outcome.
 type Transaction = Attempt<Txn, TxnRead>;

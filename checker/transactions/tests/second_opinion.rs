@@ -5,8 +5,9 @@ mod store;
 use std::time::Duration;
 
 use adya::{Opts, Workload};
+use checker::Budget;
 use store::{Bug, Load, for_adya, history};
-use transactions::{Isolation, Kind, Transactions};
+use transactions::{Check, Isolation, Kind};
 
 const BUGS: [Bug; 9] = [
     Bug::IgnoresConflict,
@@ -70,7 +71,7 @@ fn findings_match_those_of_adya() {
             seed,
         };
         let history = history(&load);
-        let mut found = Transactions(Isolation::StrictSerializable).find(&history).anomalies;
+        let mut found = Check::new(Isolation::StrictSerializable).find(&history, &Budget::default()).anomalies;
         let options = Opts { timeout: Duration::from_mins(1), ..Opts::default() };
         let report = adya::check(&for_adya(history.attempts), Workload::ListAppend, &options);
         let names = &report.anomaly_types;

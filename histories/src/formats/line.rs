@@ -64,9 +64,6 @@ pub enum NotALine {
         "it is not UTF-8 or UTF-16: if the file is in Windows-1252, Latin-1 or another code page, save it as UTF-8"
     )]
     NotText,
-    /// The line has no trailing newline, which this format needs to rule out truncation.
-    #[error("it has no newline")]
-    Torn,
     /// The line comes from a different logger.
     #[error("it does not begin with `{expected}`")]
     Logger {

@@ -20,7 +20,6 @@ pub trait Operation: Sized + Clone {
     type Ret: Clone;
 
     /// Lets readers parse steps directly, without building JSON values. Only [`Txn`](crate::Txn) sets this.
-    #[doc(hidden)]
     const TXN: Option<AsTxn<Self>> = None;
 
     /// True if the reader should move the top-level fields listed in [`DETAILS`](crate::DETAILS), such as

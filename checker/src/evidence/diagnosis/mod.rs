@@ -29,7 +29,6 @@ pub use self::report::AnomalyReport;
 use self::report::Context;
 use crate::assessment::Assessment;
 use crate::evidence::synopsis::Synopsis;
-use crate::verdict::Witness;
 
 /// The label for an unclassified contradiction when it is listed next to named anomalies.
 const UNNAMED: &str = "impossible result";
@@ -59,16 +58,7 @@ impl Diagnosis {
         assessment: &Assessment,
         leadership: Option<&Leadership>,
     ) -> Option<Diagnosis> {
-        Some(Diagnosis::new(history, assessment.witness()?, assessment, leadership))
-    }
-
-    pub(crate) fn new<O: Operation>(
-        history: &History<O, O::Ret>,
-        witness: &Witness,
-        assessment: &Assessment,
-        leadership: Option<&Leadership>,
-    ) -> Diagnosis {
-        let evidence = Evidence::new(history, witness, assessment);
+        let evidence = Evidence::new(history, assessment.witness()?, assessment);
         let reports: Vec<AnomalyReport> = evidence
             .anomalies()
             .iter()
@@ -78,12 +68,12 @@ impl Diagnosis {
         if reports.iter().any(|report| report.name().is_some()) {
             anomalies.extend(reports.iter().map(|report| report.name().unwrap_or(UNNAMED).to_owned()));
         }
-        Diagnosis {
+        Some(Diagnosis {
             anomaly: anomalies.first().cloned(),
             anomalies,
             context: reports[0].context.clone(),
             reports,
-        }
+        })
     }
 
     /// Returns the evidence of each kind of anomaly, with the most harmful first.

@@ -39,7 +39,6 @@ impl RunDetails {
 
     /// Adds a table with a row for each request that faults can target, showing how often each fault was
     /// injected there. The first row has the column headings.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_requests(self, requests: Vec<Vec<String>>) -> RunDetails {
         RunDetails { requests, ..self }
@@ -55,12 +54,11 @@ impl RunDetails {
 
 /// A problem that the HTML report shows: a violation, or a reason why the run is inconclusive.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ReportedFinding {
     /// Decides which figure the report draws.
     pub kind: FindingKind,
     /// The headline and the explanation.
-    pub(crate) synopsis: Synopsis,
+    pub synopsis: Synopsis,
     /// The time at which the problem was observed, on the history's clock.
     pub at: Option<Duration>,
     /// The IDs of the nodes involved. The report prefers their log lines.
@@ -79,7 +77,6 @@ impl ReportedFinding {
 
 /// The relation between a finding and the checker's witness, the set of ops that proves the history invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum FindingKind {
     /// The witness proves the finding, so the report draws the witness's ops instead of the finding's text
     /// figure.
@@ -93,7 +90,6 @@ pub enum FindingKind {
 
 /// A line of the nodes' logs.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-#[non_exhaustive]
 pub struct LogLine {
     /// The time in seconds on the history's clock. It is negative during startup, before the history begins.
     pub seconds: f64,
@@ -119,7 +115,6 @@ impl LogLine {
 /// The kind of a log line: node output, a harness event, or a placeholder for omitted output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum LogKind {
     /// Ordinary output of a node.
     Output,

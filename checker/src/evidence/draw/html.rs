@@ -15,7 +15,7 @@ use std::fmt::Write as _;
 use history::{History, Operation, printable_lines};
 use serde_json::{Value, json};
 
-use crate::assessment::{Assessment, Fates};
+use crate::assessment::Assessment;
 use crate::evidence::draw::answers::Answers;
 use crate::evidence::draw::charts::{charts, start};
 use crate::evidence::draw::opening::{Opening, Outcome};
@@ -24,8 +24,6 @@ use crate::evidence::draw::words::{details, escaped, facts, footer, sentence};
 use crate::evidence::draw::{contradiction, cycle, locks, timeline};
 use crate::evidence::names::Names;
 use crate::evidence::proof::INVARIANTS;
-use crate::released;
-use crate::verdict::Verdict;
 
 pub use crate::evidence::draw::details::{FindingKind, LogKind, LogLine, ReportedFinding, RunDetails};
 pub use crate::evidence::draw::run::{Commands, Leader, Program, RunFault, RunSummary, Sent, Untested};
@@ -50,52 +48,10 @@ const SCRIPTS: [&str; 9] = [
     include_str!("assets/timeline.js"),
 ];
 
-/// Renders the report of a history and its verdict.
-pub fn page<O: Operation>(title: &str, history: &History<O, O::Ret>, verdict: &Verdict) -> String {
-    run_page(title, history, verdict, &RunSummary::default())
-}
-
-/// Renders the HTML report of a run. The verdict in `run` takes precedence over `verdict`, because a run can
-/// fail even if its history is valid.
-pub fn run_page<O: Operation>(
-    title: &str,
-    history: &History<O, O::Ret>,
-    verdict: &Verdict,
-    run: &RunSummary,
-) -> String {
-    run_page_with_fates(title, history, verdict, run, None)
-}
-
-/// Renders the report of a run whose checker has counted the lost writes.
-pub fn run_page_with_fates<O: Operation>(
-    title: &str,
-    history: &History<O, O::Ret>,
-    verdict: &Verdict,
-    run: &RunSummary,
-    fates: Option<&Fates>,
-) -> String {
-    run_page_with_details(title, history, verdict, run, fates, None)
-}
-
-/// Renders the report of a real run, with its coverage, leaders and logs.
-pub fn run_page_with_details<O: Operation>(
-    title: &str,
-    history: &History<O, O::Ret>,
-    verdict: &Verdict,
-    run: &RunSummary,
-    fates: Option<&Fates>,
-    more: Option<&RunDetails>,
-) -> String {
-    let mut assessment = Assessment::new(verdict.clone(), Vec::new());
-    assessment.fates = fates.cloned();
-    assessment.isolation_anomaly = assessment.witness().and_then(released::isolation_anomaly);
-    report(title, history, &assessment, run, more)
-}
-
-/// Renders the HTML report of a history from its checker's full assessment.
+/// Renders the HTML report of a history from its checker's assessment.
 ///
-/// Unlike [`page`] and its variants, this can draw a cycle of transactions, because the assessment has the
-/// cycle's edges. The remarks come from `run`, not from the assessment.
+/// The verdict in `run` takes precedence over the assessment's, because a run can fail even if its history is
+/// valid. The remarks also come from `run`.
 pub fn report<O: Operation>(
     title: &str,
     history: &History<O, O::Ret>,
@@ -195,7 +151,6 @@ fn figures(opening: &Opening, answers: &Answers<'_>, has_ops: bool, has_cycle: b
 
 /// Returns the beginning of every HTML report: the style, the verdict, and the headline inside an open
 /// `<main>`.
-#[doc(hidden)]
 pub fn beginning(title: &str, verdict: &str, headline: &str, more_style: &str) -> String {
     let parts = [
         ("{{title}}", escaped(title)),
@@ -209,7 +164,6 @@ pub fn beginning(title: &str, verdict: &str, headline: &str, more_style: &str) -
 /// Renders an HTML table with a row for each request that faults can target, showing how often each fault was
 /// injected there. The first row of `cells` has the column headings. Returns an empty string if there are no
 /// other rows.
-#[doc(hidden)]
 pub fn request_table(cells: &[Vec<String>]) -> String {
     let Some((headings, rows)) = cells.split_first().filter(|(_, rows)| !rows.is_empty()) else {
         return String::new();

@@ -104,10 +104,13 @@ fn finding_of_anomaly(anomaly: &AnomalyReport) -> ReportedFinding {
     let witness = anomaly.witness();
     let kind =
         if witness.by.engine == By::INVARIANT { FindingKind::Invariant } else { FindingKind::Contradiction };
-    let mut finding = ReportedFinding::new(kind, anomaly.synopsis().clone());
-    finding.at = anomaly.period().map(|(_, end)| end);
-    finding.nodes = witness.ops.iter().filter_map(|op| Some(op.node?.to_string())).collect();
-    finding
+    ReportedFinding {
+        kind,
+        synopsis: anomaly.synopsis().clone(),
+        at: anomaly.period().map(|(_, end)| end),
+        nodes: witness.ops.iter().filter_map(|op| Some(op.node?.to_string())).collect(),
+        story: None,
+    }
 }
 
 fn finding_of_verdict(outcome: &Outcome<'_>, of_history: &Verdict) -> ReportedFinding {

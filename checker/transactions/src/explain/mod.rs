@@ -34,12 +34,14 @@ pub(crate) fn evidence(
     let (sentence, names) = Names::write(keys, transactions, &|names| sentence(anomaly, names));
     let witness = witness_of(format!("{}: {sentence}", anomaly.kind.name()), &names);
 
-    let mut data = IsolationAnomaly::new(anomaly.kind.name());
-    data.level = Some(level.to_string());
-    data.cycles = names.cycles;
-    data.premise = names.premise;
-    data.can_follow_from_missed_write = anomaly.kind.can_follow_from_missed_write();
-    data.forbids_stale_reads = level.timing == Timing::RealTime;
+    let data = IsolationAnomaly {
+        label: anomaly.kind.name().to_owned(),
+        level: Some(level.to_string()),
+        cycles: names.cycles,
+        premise: names.premise,
+        can_follow_from_missed_write: anomaly.kind.can_follow_from_missed_write(),
+        forbids_stale_reads: level.timing == Timing::RealTime,
+    };
     (witness, data)
 }
 
@@ -190,7 +192,7 @@ impl<'a> Names<'a> {
 
     fn add_dependency(&mut self, from: Node, to: Node, kind: DependencyKind) {
         let [from, to] = [from, to].map(|node| self.transactions[node as usize].invoked.index);
-        self.path.push(Dependency::new(from, to, kind));
+        self.path.push(Dependency { from, to, kind });
     }
 
     /// Saves the dependencies collected since the previous cycle as a new cycle.

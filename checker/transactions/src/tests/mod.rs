@@ -11,7 +11,7 @@ use checker::{Budget, Checker as _, Verdict};
 use history::{History, Reader, Seen, Txn, TxnRead};
 use serde_json::{Value, json};
 
-use crate::{Check, Findings, Isolation, Kind, Level, Transactions};
+use crate::{Check, Findings, Isolation, Kind, Level};
 
 /// Builds a sequential history with one process per transaction, from pairs of outcome and JSON micro-ops.
 fn history(transactions: &[(&str, &str)]) -> History<Txn, TxnRead> {
@@ -30,7 +30,7 @@ fn history(transactions: &[(&str, &str)]) -> History<Txn, TxnRead> {
 }
 
 fn checked(transactions: &[(&str, &str)]) -> Findings {
-    Transactions(Isolation::Serializable).find(&history(transactions))
+    Check::new(Isolation::Serializable).find(&history(transactions), &Budget::default())
 }
 
 /// Checks acknowledged transactions at `level`. Returns the explanation if they are *invalid*, and the

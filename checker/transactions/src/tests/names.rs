@@ -5,7 +5,7 @@ use history::{History, NemesisOp, Txn, TxnRead};
 use serde_json::json;
 
 use super::history;
-use crate::{Check, Isolation, Kind, Level, Transactions};
+use crate::{Check, Isolation, Kind, Level};
 
 const APPEND: &str = r#"[["append","x",1]]"#;
 const MISSES: &str = r#"[["r","x",[]]]"#;
@@ -96,7 +96,8 @@ fn diverged_lists_do_not_form_a_cycle() {
     ];
     let diverged = with_final_read(&[before, after].concat());
     assert_eq!(names("read-committed", &diverged), ["lost write (incompatible order)"]);
-    assert_eq!(Transactions(Isolation::Serializable).find(&diverged).anomalies, [Kind::IncompatibleOrder]);
+    let findings = Check::new(Isolation::Serializable).find(&diverged, &Budget::default());
+    assert_eq!(findings.anomalies, [Kind::IncompatibleOrder]);
 }
 
 #[test]

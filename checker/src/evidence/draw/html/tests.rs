@@ -6,7 +6,7 @@ use super::*;
 use crate::evidence::draw::testing::{SECOND, Script};
 use crate::interface::{Budget, Checker};
 use crate::register::{Op, Ret, register};
-use crate::{Synopsis, lock, set};
+use crate::{Synopsis, Verdict, lock, set};
 
 /// Builds rounds of one write followed by two reads, on keys prefixed with `name`. The second read of round
 /// `wrong_at` is stale.
@@ -33,8 +33,19 @@ fn history(name: &str, rounds: u64, wrong_at: Option<u64>) -> History<Op, Ret> {
     pairing.finish()
 }
 
+/// Renders the report of a verdict that comes without further details.
+fn render<O: Operation>(
+    title: &str,
+    history: &History<O, O::Ret>,
+    verdict: &Verdict,
+    run: &RunSummary,
+    details: Option<&RunDetails>,
+) -> String {
+    report(title, history, &Assessment::new(verdict.clone(), Vec::new()), run, details)
+}
+
 fn drawn(history: &History<Op, Ret>) -> String {
-    page("a run", history, &register().check(history, &Budget::default()))
+    render("a run", history, &register().check(history, &Budget::default()), &RunSummary::default(), None)
 }
 
 /// Extracts the JSON data embedded in an HTML report.
@@ -70,7 +81,7 @@ fn invisible_characters_of_a_history_are_shown() {
     let history = history(&marks.concat(), 20, Some(11));
     let verdict = register().check(&history, &Budget::default());
     let run = RunSummary { reason: Some(marks.concat()), ..RunSummary::default() };
-    let page = run_page(&marks.concat(), &history, &verdict, &run);
+    let page = render(&marks.concat(), &history, &verdict, &run, None);
     assert_eq!(marks.map(|mark| page.matches(mark).count()), [0; 4]);
     assert!(scene_of(&page)["timeline"]["ops"][0]["key"].as_str().unwrap().starts_with("\\u202e\\u200f"));
 }
@@ -85,7 +96,7 @@ fn run_page_shows_the_verdict_and_reason_of_the_run() {
         commands: Commands { repeat: "harness run --seed 7".to_owned(), ..Commands::default() },
         ..RunSummary::default()
     };
-    let page = run_page("a run", &history, &verdict, &run);
+    let page = render("a run", &history, &verdict, &run, None);
     assert!(page.contains("class=\"badge invalid\">invalid<"));
     assert!(page.contains("<p>n1 and n3 hold different &lt;stores&gt;.</p>"));
     assert!(page.contains("The verdict on the history alone is valid."));
@@ -103,7 +114,7 @@ fn run_page_has_coverage_logs_and_the_clock_of_the_run() {
     let line = LogLine::new(7.5, Some("n1".to_owned()), LogKind::Output, markup.to_owned());
     let more = RunDetails::new(vec!["tested: 1 kill".to_owned()], crate::Leadership::default());
     let more = more.with_logs(vec![line], vec![markup.to_owned()]);
-    let page = run_page_with_details("", &history, &verdict, &RunSummary::default(), None, Some(&more));
+    let page = render("", &history, &verdict, &RunSummary::default(), Some(&more));
 
     for text in ["<h1>Stale read<", "7.00 s", "<p>Tested: 1 kill.</p>"] {
         assert!(page.contains(text), "{text}");
@@ -126,7 +137,7 @@ fn report_starts_with_the_first_finding_whatever_the_verdict() {
     let more = RunDetails::default().with_findings(vec![crash, doubt]);
     let run = RunSummary { verdict: "unknown".to_owned(), ..RunSummary::default() };
     let valid = Verdict::Valid { linearization: None };
-    let report = run_page_with_details("", &script.history::<Op>(), &valid, &run, None, Some(&more));
+    let report = render("", &script.history::<Op>(), &valid, &run, Some(&more));
 
     let in_order = [
         "<h1>db (n2) crashed</h1>",
@@ -208,7 +219,7 @@ fn report_says_what_was_lost_and_how_long_writes_stopped() {
     let history = script.history::<set::Op>();
     let leader = |seconds, name: &str| Leader { seconds, leader: name.to_owned() };
     let run = RunSummary { leaders: vec![leader(20.0, "n2"), leader(35.0, "n3")], ..RunSummary::default() };
-    let page = run_page("a run", &history, &set::set().check(&history, &Budget::default()), &run);
+    let page = render("a run", &history, &set::set().check(&history, &Budget::default()), &run, None);
 
     for text in [
         "<h1>Lost write</h1>",
@@ -228,13 +239,13 @@ fn nothing_lost_is_claimed_only_if_reads_show_every_write() {
     let valid = Verdict::Valid { linearization: None };
     let mut script = Script::default();
     script.op([0, 1], "ok", "add", &json!(1)).op([2, 3], "ok", "read", &json!([1]));
-    assert!(page("", &script.history::<set::Op>(), &valid).contains("<b>No<"));
+    assert!(render("", &script.history::<set::Op>(), &valid, &RunSummary::default(), None).contains("<b>No<"));
     script.op([4, 5], "ok", "add", &json!(2));
-    assert!(page("", &script.history::<set::Op>(), &valid).contains("<b>No loss seen<"));
+    assert!(render("", &script.history::<set::Op>(), &valid, &RunSummary::default(), None).contains("<b>No loss seen<"));
     assert!(!drawn(&history("k", 20, None)).contains("Was anything lost?"), "registers can't tell");
 
     let invalid = RunSummary { verdict: "invalid".to_owned(), ..RunSummary::default() };
-    let report = run_page("", &script.history::<set::Op>(), &valid, &invalid);
+    let report = render("", &script.history::<set::Op>(), &valid, &invalid, None);
     assert!(!report.contains("Was anything lost?"), "the finding of the run may be a loss");
 }
 
@@ -245,7 +256,7 @@ fn lost_commit_adds_a_caveat_about_isolation_levels() {
         script.op([0, 1], "ok", "txn", &json!([["append", "x", 1]]));
         script.recover(1).op([2, 3], "ok", "txn", &json!([["r", "x", read]]));
         let run = RunSummary { verdict: "invalid".to_owned(), ..RunSummary::default() };
-        let page = run_page("", &script.history::<Txn>(), &Verdict::Valid { linearization: None }, &run);
+        let page = render("", &script.history::<Txn>(), &Verdict::Valid { linearization: None }, &run, None);
         page.contains("a level that is not refuted is not a pass")
     };
     assert_eq!([is_qualified(json!(null)), is_qualified(json!([1]))], [true, false]);
@@ -277,7 +288,7 @@ fn lock_is_drawn_as_holds_with_their_overlaps() {
         script.op_of(1, [time + 2, time + 3], "ok", "release", none);
     }
     let history = script.history::<lock::Op>();
-    let page = page("", &history, &lock::Lock.check(&history, &Budget::default()));
+    let page = render("", &history, &lock::Lock.check(&history, &Budget::default()), &RunSummary::default(), None);
     assert!(page.contains("<h1>Two clients held the same lock</h1>"));
     assert!(page.contains(">Yes, 10 times<"));
     let scene = scene_of(&page);
