@@ -40,7 +40,7 @@ mod verdict;
 
 pub use assessment::{Assessment, Fates, Property};
 pub use engine::setup::{Choice, Reductions, Setup};
-pub use evidence::certificate::{NotALinearization, verify_linearization};
+pub use evidence::certificate::NotALinearization;
 pub use evidence::diagnosis::{AnomalyReport, Circumstances, Diagnosis, Leadership};
 pub use evidence::explain::{Explanation, Refuted};
 pub use evidence::isolation::{Dependency, DependencyKind, IsolationAnomaly};
@@ -58,4 +58,5 @@ pub use models::{
 };
 pub use span::Span;
 pub use testing::generate;
+pub use testing::linearization::verify_linearization;
 pub use verdict::{By, KeyOrder, Linearization, Standing, Verdict, Why, Witness, WitnessOp};

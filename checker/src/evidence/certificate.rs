@@ -8,13 +8,10 @@
 //!
 //! This takes linear time and little code, however complex the search is.
 
-use history::{Attempt, History};
 use smallvec::SmallVec;
 
-use crate::interface::{Model, RetOf, NextStates};
-use crate::span::{Span, by_key, spans};
-use crate::testing::Mutant;
-use crate::verdict::{KeyOrder, Linearization};
+use crate::interface::{Model, NextStates};
+use crate::span::Span;
 
 /// The reason why an order is not a linearization of a history.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -34,34 +31,6 @@ pub enum NotALinearization {
     /// The model doesn't allow the op's result at this position.
     #[error("the op of index {0} cannot have returned its result there")]
     WrongAnswer(u64),
-}
-
-/// Verifies that a linearization explains a history.
-pub fn verify_linearization<M: Model>(
-    model: &M,
-    history: &History<M::Op, RetOf<M>>,
-    linearization: &Linearization,
-) -> Result<(), NotALinearization> {
-    let keys = by_key(history);
-    if !linearization.keys.iter().map(|order| order.key.as_ref()).eq(keys.iter().map(|(key, _)| *key)) {
-        return Err(NotALinearization::Keys);
-    }
-    let mut orders = linearization.keys.iter().zip(&keys);
-    orders.try_for_each(|(KeyOrder { order, .. }, (_, attempts))| verify_key(model, attempts, order))
-}
-
-/// Verifies the order of one key's ops, given by the lines of their invocations.
-fn verify_key<M: Model>(
-    model: &M,
-    attempts: &[&Attempt<M::Op, RetOf<M>>],
-    order: &[u64],
-) -> Result<(), NotALinearization> {
-    let spans = spans(attempts, u64::MAX, Mutant::None);
-    let number = |&index: &u64| {
-        let found = spans.binary_search_by_key(&index, Span::from);
-        found.map(small).map_err(|_| NotALinearization::Unknown(index))
-    };
-    verify_order(model, model.init(), &spans, &order.iter().map(number).collect::<Result<Vec<u32>, _>>()?)
 }
 
 /// Verifies the order of one key's ops, given as indexes into `spans`.

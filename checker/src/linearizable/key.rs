@@ -1,9 +1,8 @@
 //! Checks one key. The linear-time methods run first: *rules*, which decide special cases, and a *precheck*,
 //! which catches simple violations. If they can't decide, a search follows.
 //!
-//! None of these methods is trusted. A linearization is verified as in
-//! [`verify_linearization`](crate::verify_linearization), and a violation is turned into a witness that can
-//! be checked independently ([`super::witness`]).
+//! None of these methods is trusted. A linearization is verified by [`verify_order`], and a violation is
+//! turned into a witness that can be checked independently ([`super::witness`]).
 
 use history::Operation;
 

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
 use crate::engine::setup::{Choice, Reductions, Setup};
-use crate::evidence::certificate::verify_linearization;
+use crate::testing::linearization::verify_linearization;
 use crate::interface::{Budget, Checker};
 use crate::register::{Op, Register, Ret, register};
 use crate::testing::Mutant;

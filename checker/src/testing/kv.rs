@@ -10,7 +10,7 @@ use history::{Attempt, History, Key, Moment, Outcome, Process};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
-use crate::evidence::certificate::verify_linearization;
+use crate::testing::linearization::verify_linearization;
 use crate::interface::{Budget, Checker};
 use crate::kv::{Kv, Op, Ret};
 use crate::linearizable::Linearizable;

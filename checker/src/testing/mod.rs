@@ -5,6 +5,7 @@ pub(crate) mod brute_force;
 pub mod generate;
 #[cfg(test)]
 pub(crate) mod kv;
+pub(crate) mod linearization;
 mod mutant;
 #[cfg(test)]
 mod online;

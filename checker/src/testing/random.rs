@@ -13,7 +13,7 @@ use proptest::test_runner::TestRunner;
 use serde_json::Value;
 
 use crate::engine::setup::{Choice, Setup};
-use crate::evidence::certificate::verify_linearization;
+use crate::testing::linearization::verify_linearization;
 use crate::interface::{Budget, Checker, Model, RetOf};
 use crate::linearizable::Linearizable;
 use crate::testing::brute_force::without_stall;
