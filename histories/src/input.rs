@@ -180,7 +180,8 @@ mod tests {
 
     #[test]
     fn byte_order_mark_selects_the_encoding() {
-        for (text, expected) in [("{\"key\": \"ключ 🗝\"}\r\nx", "{\"key\": \"ключ 🗝\"}\nx"), ("", "")] {
+        for (text, expected) in [("{\"key\": \"ключ 🗝\"}\r\nx", "{\"key\": \"ключ 🗝\"}\nx"), ("", "")]
+        {
             assert_eq!(read(text.as_bytes()).unwrap(), expected);
             let marked = format!("\u{feff}{text}");
             assert_eq!(read(marked.as_bytes()).unwrap(), expected);

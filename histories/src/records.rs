@@ -210,9 +210,9 @@ impl<R: BufRead> Records<R> {
                 .map(|found| Some(Box::new(found.at(next))))
                 .map_err(foreign),
             // `JepsenEdn` never gets here, because `next_map` reads it as a stream of maps.
-            Format::JepsenLog | Format::JepsenEdn => log.read(bytes, next, reading)
-                .map(|raw| raw.map(Box::new))
-                .map_err(foreign),
+            Format::JepsenLog | Format::JepsenEdn => {
+                log.read(bytes, next, reading).map(|raw| raw.map(Box::new)).map_err(foreign)
+            }
         };
         match decoded {
             Ok(raw) => {

@@ -17,7 +17,7 @@ use rustc_hash::FxBuildHasher;
 use smallvec::SmallVec;
 
 use crate::engine::meter::{Meter, Reserved, Stop};
-use crate::interface::{Interval, Model, RetOf, NextStates};
+use crate::interface::{Interval, Model, NextStates, RetOf};
 use crate::span::Span;
 
 /// The ID of an interned state.

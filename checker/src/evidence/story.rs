@@ -45,7 +45,8 @@ pub struct StoryEvent {
 impl Story {
     /// Returns a heading, a line for each event, and the notes.
     pub fn lines(&self) -> Vec<String> {
-        let row = |event: &StoryEvent| [format!("{:>9}", event.time()), event.source.clone(), event.text.clone()];
+        let row =
+            |event: &StoryEvent| [format!("{:>9}", event.time()), event.source.clone(), event.text.clone()];
         let mut lines = vec![format!("{}:", self.heading())];
         lines.extend(table(self.events.iter().map(row), &[0]));
         lines.extend(self.notes.iter().cloned());

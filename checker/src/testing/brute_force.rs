@@ -11,10 +11,10 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
 use crate::engine::setup::{Choice, Reductions, Setup};
-use crate::testing::linearization::verify_linearization;
 use crate::interface::{Budget, Checker};
 use crate::register::{Op, Register, Ret, register};
 use crate::testing::Mutant;
+use crate::testing::linearization::verify_linearization;
 use crate::verdict::{Standing, Verdict, Witness, WitnessOp};
 
 type Attempted = Attempt<Op, Ret>;

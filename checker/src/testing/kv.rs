@@ -10,11 +10,11 @@ use history::{Attempt, History, Key, Moment, Outcome, Process};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
-use crate::testing::linearization::verify_linearization;
 use crate::interface::{Budget, Checker};
 use crate::kv::{Kv, Op, Ret};
 use crate::linearizable::Linearizable;
 use crate::testing::brute_force::without_stall;
+use crate::testing::linearization::verify_linearization;
 use crate::verdict::Verdict;
 
 /// A randomly generated simulation step, in which one process invokes an op or advances its pending op.

@@ -13,10 +13,10 @@ use proptest::test_runner::TestRunner;
 use serde_json::Value;
 
 use crate::engine::setup::{Choice, Setup};
-use crate::testing::linearization::verify_linearization;
 use crate::interface::{Budget, Checker, Model, RetOf};
 use crate::linearizable::Linearizable;
 use crate::testing::brute_force::without_stall;
+use crate::testing::linearization::verify_linearization;
 use crate::testing::shrink::reduced;
 use crate::verdict::Verdict;
 

@@ -71,7 +71,8 @@ fn findings_match_those_of_adya() {
             seed,
         };
         let history = history(&load);
-        let mut found = Check::new(Isolation::StrictSerializable).find(&history, &Budget::default()).anomalies;
+        let mut found =
+            Check::new(Isolation::StrictSerializable).find(&history, &Budget::default()).anomalies;
         let options = Opts { timeout: Duration::from_mins(1), ..Opts::default() };
         let report = adya::check(&for_adya(history.attempts), Workload::ListAppend, &options);
         let names = &report.anomaly_types;

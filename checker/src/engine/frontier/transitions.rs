@@ -46,7 +46,7 @@ impl<'a> Transitions<'a> {
         Ok(match self.cached(state, class) {
             None => self.ask(state, class)?,
             Some(NONE) => Next::new(),
-            Some(one) if one < SEVERAL => Next::from_buf([one]),
+            Some(one) if one < SEVERAL => Next::inline([one]),
             Some(some) => self.several[(some - SEVERAL) as usize].clone(),
         })
     }

@@ -104,8 +104,7 @@ impl<Ret: Clone + Debug> Cause<Ret> {
         };
 
         let size = count(ops.len(), "operation");
-        let mut lines =
-            vec![format!("the stress test failed in a scenario of {size}")];
+        let mut lines = vec![format!("the stress test failed in a scenario of {size}")];
         for part in scenario.ops.chunk_by(|one, next| one.0 == next.0) {
             let part_ops: Vec<_> = ops.drain(..part.len()).collect();
             lines.push(format!("  {}: {}", label(part[0].0), part_ops.join(", ")));

@@ -3,8 +3,8 @@
 
 use checker::register::{Op, Register, Ret};
 use checker::{
-    Budget, By, Checker, Interval, KeyOrder, Linearizable, Linearization, Model, NextStates, NotALinearization, Verdict,
-    verify_linearization,
+    Budget, By, Checker, Interval, KeyOrder, Linearizable, Linearization, Model, NextStates,
+    NotALinearization, Verdict, verify_linearization,
 };
 use history::{
     Answered, Asked, History, Key, Line, Operation, Outcome, Pairing, Process, Reader, Unreadable, Writer,

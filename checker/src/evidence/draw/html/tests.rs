@@ -239,9 +239,14 @@ fn nothing_lost_is_claimed_only_if_reads_show_every_write() {
     let valid = Verdict::Valid { linearization: None };
     let mut script = Script::default();
     script.op([0, 1], "ok", "add", &json!(1)).op([2, 3], "ok", "read", &json!([1]));
-    assert!(render("", &script.history::<set::Op>(), &valid, &RunSummary::default(), None).contains("<b>No<"));
+    assert!(
+        render("", &script.history::<set::Op>(), &valid, &RunSummary::default(), None).contains("<b>No<")
+    );
     script.op([4, 5], "ok", "add", &json!(2));
-    assert!(render("", &script.history::<set::Op>(), &valid, &RunSummary::default(), None).contains("<b>No loss seen<"));
+    assert!(
+        render("", &script.history::<set::Op>(), &valid, &RunSummary::default(), None)
+            .contains("<b>No loss seen<")
+    );
     assert!(!drawn(&history("k", 20, None)).contains("Was anything lost?"), "registers can't tell");
 
     let invalid = RunSummary { verdict: "invalid".to_owned(), ..RunSummary::default() };
@@ -288,7 +293,8 @@ fn lock_is_drawn_as_holds_with_their_overlaps() {
         script.op_of(1, [time + 2, time + 3], "ok", "release", none);
     }
     let history = script.history::<lock::Op>();
-    let page = render("", &history, &lock::Lock.check(&history, &Budget::default()), &RunSummary::default(), None);
+    let page =
+        render("", &history, &lock::Lock.check(&history, &Budget::default()), &RunSummary::default(), None);
     assert!(page.contains("<h1>Two clients held the same lock</h1>"));
     assert!(page.contains(">Yes, 10 times<"));
     let scene = scene_of(&page);
