@@ -219,15 +219,9 @@ pub trait Checker<Op, Ret>: Send + Sync {
     /// [`assert_linearizable`](crate::testkit::assert_linearizable), which rejects such histories.
     fn check(&self, history: &History<Op, Ret>, budget: &Budget) -> Verdict;
 
-    /// Checks a complete history, and also returns human-readable remarks.
-    fn check_with_remarks(&self, history: &History<Op, Ret>, budget: &Budget) -> (Verdict, Vec<String>) {
-        (self.check(history, budget), Vec::new())
-    }
-
     /// Checks a complete history, and returns the verdict with all supporting details.
     fn assess(&self, history: &History<Op, Ret>, budget: &Budget) -> Assessment {
-        let (verdict, remarks) = self.check_with_remarks(history, budget);
-        Assessment::new(verdict, remarks)
+        Assessment::new(self.check(history, budget), Vec::new())
     }
 
     /// Checks a history that was merged by timestamp from the files of several clients. Lines with equal
@@ -269,7 +263,7 @@ pub trait Checker<Op, Ret>: Send + Sync {
         lines: &mut dyn Iterator<Item = Line<Op, Ret>>,
         budget: &Budget,
         checked: &mut dyn FnMut(u64),
-    ) -> Verdict {
+    ) -> Assessment {
         let (mut pairing, mut indexes) = (Pairing::default(), Vec::new());
         for line in lines {
             indexes.push(match &line {
@@ -280,17 +274,7 @@ pub trait Checker<Op, Ret>: Send + Sync {
         }
         let verdict = self.check(&pairing.finish(), budget);
         indexes.into_iter().for_each(checked);
-        verdict
-    }
-
-    /// Like [`watch`](Checker::watch), but also returns human-readable remarks.
-    fn watch_with_remarks(
-        &self,
-        lines: &mut dyn Iterator<Item = Line<Op, Ret>>,
-        budget: &Budget,
-        checked: &mut dyn FnMut(u64),
-    ) -> (Verdict, Vec<String>) {
-        (self.watch(lines, budget, checked), Vec::new())
+        Assessment::new(verdict, Vec::new())
     }
 
     /// Returns a function that validates the checker's assumptions about the ops, if it has any. The built-in

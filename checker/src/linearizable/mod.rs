@@ -135,8 +135,8 @@ impl<M: Model> Checker<M::Op, RetOf<M>> for Linearizable<M> {
         lines: &mut dyn Iterator<Item = Line<M::Op, RetOf<M>>>,
         budget: &Budget,
         checked: &mut dyn FnMut(u64),
-    ) -> Verdict {
-        online::watch(self, lines, budget, checked)
+    ) -> Assessment {
+        Assessment::new(online::watch(self, lines, budget, checked), Vec::new())
     }
 
     fn check_by_time(&self, history: &History<M::Op, RetOf<M>>, budget: &Budget) -> Option<Verdict> {
@@ -150,15 +150,6 @@ impl<M: Model> Checker<M::Op, RetOf<M>> for Linearizable<M> {
 
     fn check(&self, history: &History<M::Op, RetOf<M>>, budget: &Budget) -> Verdict {
         self.assess(history, budget).verdict
-    }
-
-    fn check_with_remarks(
-        &self,
-        history: &History<M::Op, RetOf<M>>,
-        budget: &Budget,
-    ) -> (Verdict, Vec<String>) {
-        let Assessment { verdict, remarks, .. } = self.assess(history, budget);
-        (verdict, remarks)
     }
 
     fn assess(&self, history: &History<M::Op, RetOf<M>>, budget: &Budget) -> Assessment {

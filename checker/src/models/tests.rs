@@ -46,7 +46,7 @@ fn outcome<O: Operation>(checker: &dyn Checker<O, O::Ret>, ops: &str) -> String 
     lines.iter().cloned().for_each(|line| pairing.push(line));
     let history = pairing.finish();
     let verdict = checker.check(&history, &Budget::default());
-    let online = checker.watch(&mut lines.into_iter(), &Budget::default(), &mut |_| {});
+    let online = checker.watch(&mut lines.into_iter(), &Budget::default(), &mut |_| {}).verdict;
     assert_eq!(online.word(), verdict.word(), "line by line: {ops}");
     match (checker.audit().and_then(|audit| audit(&history)), verdict) {
         (Some(Caveat::Unfit(why)), _) => format!("refused: {why}"),

@@ -15,6 +15,7 @@ use history::{Answered, Asked, History, Kind, Line, Operation, Pairing, Unreadab
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
+use crate::assessment::Assessment;
 use crate::engine::meter::{Meter, Reserved, Stop};
 use crate::engine::rules::{Clash, Rule, Ruling};
 use crate::evidence::explain::{Explanation, Refuted, in_general, index, place};
@@ -135,7 +136,7 @@ impl Checker<Generate, Id> for Once {
         lines: &mut dyn Iterator<Item = Line<Generate, Id>>,
         budget: &Budget,
         verdict_of: &mut dyn FnMut(u64),
-    ) -> Verdict {
+    ) -> Assessment {
         let mut pairing = Pairing::default();
         let mut given = FxHashSet::default();
         for line in lines {
@@ -152,7 +153,7 @@ impl Checker<Generate, Id> for Once {
                 break;
             }
         }
-        self.check(&pairing.finish(), budget)
+        Assessment::new(self.check(&pairing.finish(), budget), Vec::new())
     }
 }
 
@@ -261,8 +262,9 @@ mod tests {
         };
         let watched = |lines: Vec<Line<Generate, Id>>| {
             let mut last = 0;
-            let verdict =
-                unique_ids().watch(&mut lines.into_iter(), &Budget::default(), &mut |line| last = line);
+            let verdict = unique_ids()
+                .watch(&mut lines.into_iter(), &Budget::default(), &mut |line| last = line)
+                .verdict;
             (verdict.word(), last)
         };
         assert_eq!(watched(ids(&[4, 2, 9])), ("valid", 5));

@@ -33,7 +33,8 @@ pub(crate) fn lines(history: &History<Op, Ret>) -> Vec<Line<Op, Ret>> {
 fn watched(history: &History<Op, Ret>, setup: Setup) -> (Verdict, Vec<u64>) {
     let mut checked = Vec::new();
     let lines = &mut lines(history).into_iter();
-    let verdict = register().with(setup).watch(lines, &Budget::default(), &mut |line| checked.push(line));
+    let verdict =
+        register().with(setup).watch(lines, &Budget::default(), &mut |line| checked.push(line)).verdict;
     (verdict, checked)
 }
 
@@ -100,7 +101,7 @@ fn memory_does_not_grow_with_length() {
         // Find the smallest sufficient memory budget, to within 25%.
         let enough = |memory| {
             let budget = Budget { memory, ..Budget::default() };
-            register().watch(&mut lines.clone().into_iter(), &budget, &mut |_| {}).word() == "valid"
+            register().watch(&mut lines.clone().into_iter(), &budget, &mut |_| {}).verdict.word() == "valid"
         };
         (16_usize..256)
             .map(|steps| (4 + steps % 4) << (steps / 4 + 10))
@@ -132,7 +133,7 @@ fn lines_waiting_for_an_endless_op_are_bounded() {
         .take(200_000);
     let mut checked = 0_u64;
     let budget = Budget { memory: 1 << 20, ..Budget::default() };
-    let verdict = register().watch(&mut lines, &budget, &mut |_| checked += 1);
+    let verdict = register().watch(&mut lines, &budget, &mut |_| checked += 1).verdict;
     assert_eq!(verdict.word(), "unknown");
     assert!(checked > 199_990, "{checked} lines were checked or given up");
 }
@@ -148,6 +149,7 @@ fn end_without_invocation_is_ignored() {
         key: None,
         kind: Outcome::Ok(Ret::Written).into(),
     };
-    let verdict = register().watch(&mut [Line::Client(seen)].into_iter(), &Budget::default(), &mut |_| {});
+    let verdict =
+        register().watch(&mut [Line::Client(seen)].into_iter(), &Budget::default(), &mut |_| {}).verdict;
     assert_eq!(verdict.word(), "valid");
 }

@@ -270,11 +270,6 @@ impl Checker<Txn, TxnRead> for Check {
         self.find(history, budget).verdict
     }
 
-    fn check_with_remarks(&self, history: &History<Txn, TxnRead>, budget: &Budget) -> (Verdict, Vec<String>) {
-        let Assessment { verdict, remarks, .. } = self.assess(history, budget);
-        (verdict, remarks)
-    }
-
     fn assess(&self, history: &History<Txn, TxnRead>, budget: &Budget) -> Assessment {
         let (findings, Violations { examples, limit }) = self.find_with_violations(history, budget);
         let remarks = self.remarks(history, &findings);
@@ -298,16 +293,7 @@ impl Checker<Txn, TxnRead> for Check {
         lines: &mut dyn Iterator<Item = Line<Txn, TxnRead>>,
         budget: &Budget,
         checked: &mut dyn FnMut(u64),
-    ) -> Verdict {
-        self.watch_with_remarks(lines, budget, checked).0
-    }
-
-    fn watch_with_remarks(
-        &self,
-        lines: &mut dyn Iterator<Item = Line<Txn, TxnRead>>,
-        budget: &Budget,
-        checked: &mut dyn FnMut(u64),
-    ) -> (Verdict, Vec<String>) {
+    ) -> Assessment {
         watch::watch(self, lines, budget, checked)
     }
 }

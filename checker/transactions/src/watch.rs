@@ -6,7 +6,7 @@
 //! unwritten value does not stop the check. If an earlier line wrote the same value, the read is attributed
 //! to that write.
 
-use checker::{Budget, Checker as _, Verdict};
+use checker::{Assessment, Budget, Checker as _, Verdict};
 use history::{Line, Pairing, Txn, TxnRead};
 
 use crate::{Check, Kind};
@@ -23,7 +23,7 @@ pub(crate) fn watch(
     lines: &mut dyn Iterator<Item = Line<Txn, TxnRead>>,
     budget: &Budget,
     checked: &mut dyn FnMut(u64),
-) -> (Verdict, Vec<String>) {
+) -> Assessment {
     let mut pairing = Pairing::default();
     let mut since = Vec::new();
     let mut count = 0;
@@ -41,13 +41,13 @@ pub(crate) fn watch(
             if matches!(found.verdict, Verdict::Invalid { .. }) && !found.anomalies.contains(&Kind::Unwritten)
             {
                 let remarks = checker.remarks(&history, &found);
-                return (found.verdict, remarks);
+                return Assessment::new(found.verdict, remarks);
             }
             since.drain(..).for_each(&mut *checked);
             due = count + count / 4;
         }
     }
-    let found = checker.check_with_remarks(&pairing.finish(), budget);
+    let found = checker.assess(&pairing.finish(), budget);
     since.into_iter().for_each(checked);
     found
 }
@@ -77,7 +77,8 @@ mod tests {
         let mut last = 0;
         let mut lines = lines.inspect(|_| taken += 1);
         let checker = Check::new(Isolation::Serializable);
-        let (verdict, remarks) = watch(&checker, &mut lines, &Budget::default(), &mut |index| last = index);
+        let Assessment { verdict, remarks, .. } =
+            watch(&checker, &mut lines, &Budget::default(), &mut |index| last = index);
         assert!(matches!(verdict, Verdict::Invalid { .. }), "{verdict:?}");
         assert_eq!((taken, last), (FIRST, 0));
         assert!(remarks[0].starts_with("anomalies: "), "{remarks:?}");

@@ -22,6 +22,7 @@ use std::sync::{Arc, OnceLock};
 use history::{Answered, Asked, Attempt, History, Line, Operation, Unreadable};
 use serde_json::{Value, json};
 
+use crate::assessment::Assessment;
 use crate::engine::rules;
 use crate::engine::setup::Setup;
 use crate::evidence::explain::{Explanation, Refuted};
@@ -285,7 +286,7 @@ impl Checker<Op, Ret> for KvChecker {
         lines: &mut dyn Iterator<Item = Line<Op, Ret>>,
         budget: &Budget,
         verdict_of: &mut dyn FnMut(u64),
-    ) -> Verdict {
+    ) -> Assessment {
         Linearizable::new(self.name(), Kv::plain()).with(self.setup).watch(lines, budget, verdict_of)
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use checker::{Budget, Checker as _, Verdict, Why};
+use checker::{Assessment, Budget, Checker as _, Verdict, Why};
 use history::{Attempt, History, Key, MicroOp, Moment, Outcome, Process, Seen, Txn, TxnRead};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -160,7 +160,8 @@ fn each_limit_makes_the_verdict_unknown() {
         (steps(1_000), Why::OutOfTime),
         (Budget { memory: 100_000, ..Budget::default() }, Why::OutOfMemory),
     ] {
-        let (verdict, remarks) = Check::new(Isolation::Serializable).check_with_remarks(&history, &budget);
+        let Assessment { verdict, remarks, .. } =
+            Check::new(Isolation::Serializable).assess(&history, &budget);
         assert_eq!(verdict, Verdict::Unknown { why });
         assert!(remarks.last().unwrap().starts_with("no anomaly was found"), "{remarks:?}");
     }

@@ -7,7 +7,7 @@ mod names;
 mod packing;
 mod random;
 
-use checker::{Budget, Checker as _, Verdict};
+use checker::{Assessment, Budget, Checker as _, Verdict};
 use history::{History, Reader, Seen, Txn, TxnRead};
 use serde_json::{Value, json};
 
@@ -187,8 +187,8 @@ fn initial_value_is_guessed_and_checked() {
 #[test]
 fn key_that_is_a_list_and_a_register_is_not_checked() {
     let history = history(&[("ok", r#"[["w","x",1]]"#), ("ok", r#"[["append","x",2]]"#)]);
-    let (verdict, remarks) =
-        Check::new(Isolation::Serializable).check_with_remarks(&history, &Budget::default());
+    let Assessment { verdict, remarks, .. } =
+        Check::new(Isolation::Serializable).assess(&history, &Budget::default());
     assert_eq!(verdict.word(), "unknown");
     assert_eq!(remarks, ["x is used both as a list and as a register (index 2)"]);
 }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use checker::proof::Excerpt;
-use checker::{Budget, Checker, Verdict};
+use checker::{Assessment, Budget, Checker, Verdict};
 use history::{History, Kind, Line, Observation, Operation, ReadError};
 
 /// The result of checking line by line.
@@ -54,7 +54,7 @@ pub(crate) fn watch<O: Operation>(
         }
     });
     let budget = Budget { time: Duration::MAX, memory, ..Budget::default() };
-    let (verdict, remarks) = checker.watch_with_remarks(&mut sound, &budget, &mut |line| {
+    let Assessment { verdict, remarks, .. } = checker.watch(&mut sound, &budget, &mut |line| {
         pending.borrow_mut().checked(line, Instant::now());
     });
     drop(sound);

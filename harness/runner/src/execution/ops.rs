@@ -423,7 +423,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
                 &mut self.online,
                 Box::new(move |lines| {
                     let typed = |line: AnyLine| *line.downcast().expect("the lines are of this workload");
-                    checker.watch(&mut lines.into_iter().map(typed), &budget, &mut |_| {})
+                    checker.watch(&mut lines.into_iter().map(typed), &budget, &mut |_| {}).verdict
                 }),
             );
         }

@@ -200,7 +200,7 @@ impl Checker<Call, Value> for Recorded {
         lines: &mut dyn Iterator<Item = Line<Call, Value>>,
         budget: &Budget,
         _: &mut dyn FnMut(u64),
-    ) -> Verdict {
+    ) -> Assessment {
         let mut pairing = Pairing::default();
         for line in lines {
             let findings = match &line {
@@ -212,7 +212,7 @@ impl Checker<Call, Value> for Recorded {
                 break;
             }
         }
-        self.check(&pairing.finish(), budget)
+        Assessment::new(self.check(&pairing.finish(), budget), Vec::new())
     }
 
     fn needs_whole_history(&self) -> bool {
@@ -245,11 +245,7 @@ fn fates(survivals: &[Survival], history: &History<Call, Value>) -> Option<Fates
     }
     let acknowledged = by_op.values().map(|(acknowledged, _)| acknowledged).sum::<usize>().max(lost.len());
     let not_kept = by_op.values().map(|(_, not_kept)| not_kept).sum::<usize>().max(lost.len());
-    let mut fates = Fates::default();
-    fates.acknowledged = acknowledged;
-    fates.kept = acknowledged - not_kept;
-    fates.lost = lost;
-    Some(fates)
+    Some(Fates { acknowledged, kept: acknowledged - not_kept, lost })
 }
 
 /// Warns about a read that always returned an empty list. That suggests that no write took effect, in which

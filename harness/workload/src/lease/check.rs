@@ -26,11 +26,6 @@ impl Checker<Op, Ret> for LeasesEndOnTime {
         self.assess(history, budget).verdict
     }
 
-    fn check_with_remarks(&self, history: &History<Op, Ret>, budget: &Budget) -> (Verdict, Vec<String>) {
-        let Assessment { verdict, remarks, .. } = self.assess(history, budget);
-        (verdict, remarks)
-    }
-
     fn assess(&self, history: &History<Op, Ret>, budget: &Budget) -> Assessment {
         let mut assessment = Leased(self.0).assess(history, budget);
         if let Some(witness) = never_freed(history, self.0) {
