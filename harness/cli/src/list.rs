@@ -181,11 +181,10 @@ pub(crate) fn list(args: &ListArgs) -> Result<Exit, Refusal> {
     Ok(Exit::Valid)
 }
 
-/// Returns the rows of a topic as JSON. `story` duplicates `description`, for compatibility with the first
-/// release.
+/// Returns the rows of a topic as JSON.
 fn entries(topic: Topic) -> Value {
     let rows = topic.rows();
-    let entry = |(name, text): &Row| json!({ "name": name, "description": text, "story": text });
+    let entry = |(name, text): &Row| json!({ "name": name, "description": text });
     let mut entries: Vec<Value> = rows.iter().map(entry).collect();
     for (entry, missing) in entries.iter_mut().zip(topic.missing(&rows)) {
         entry["installed"] = json!(missing.is_none());

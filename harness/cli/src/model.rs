@@ -167,7 +167,6 @@ impl Search<'_> {
         if output.json {
             let mut object = self.object(searched);
             object["counterexample"] = json!(counterexample.map(table::Counterexample::object));
-            object["bad"] = json!(counterexample.map(table::Counterexample::former_object));
             object["repeat"] = json!(self.command(self.chosen));
             object["verdict"] = json!(verdict);
             render::json(&object)?;

@@ -28,6 +28,7 @@ use frontend::exit::Refusal;
 use infer::Inference;
 pub use options::{FormatArg, Model, SemanticsArg, UnitArg};
 pub use remarks::{Remarks, notes, remarks};
+use stored::SimulatedFailure;
 
 /// A history that was opened, and read far enough to know its format and data type.
 pub struct Source {
@@ -157,14 +158,6 @@ pub struct RunRecord {
 struct OtherEngine {
     workload: Option<String>,
     bad: Option<SimulatedFailure>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct SimulatedFailure {
-    sort: String,
-    sentence: String,
-    shrunk: Option<Box<SimulatedFailure>>,
 }
 
 impl RunRecord {
@@ -434,13 +427,14 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
     if history.ends_with(SMALL) {
         record = empty(record.verdict).with_details(Observed::default());
         failure = failure.and_then(|failure| failure.shrunk).map(|shrunk| *shrunk);
-        reason = failure.as_ref().map(|failure| format!("{}: {}", failure.sort, failure.sentence)).or(reason);
+        reason =
+            failure.as_ref().map(|failure| format!("{}: {}", failure.kind(), failure.sentence)).or(reason);
     }
     let is_contradiction = |check: &runner::Check| {
         Verdict::from(&check.verdict) == Verdict::Invalid && check.name != runner::Check::DURABILITY
     };
     let has_contradiction = record.details.checks.iter().any(is_contradiction)
-        || failure.is_some_and(|failure| failure.sort == "history");
+        || failure.is_some_and(|failure| failure.kind() == "history");
     // Determine whether the run's checker ran out of time or memory. If so, a new check with higher limits
     // may still reach a verdict.
     let gave_up = record.details.checker_gave_up.unwrap_or_else(|| stored::gave_up(reason.as_deref()));

@@ -108,7 +108,7 @@ pub(super) fn measure(dir: &HistoryDir, options: &Options) -> RowReport {
         }
     }
     if dir.skipped > 0 {
-        let left = count(dir.skipped as u64, "file");
+        let left = count(dir.skipped, "file");
         report.notes.push(format!("{left} skipped: their ops are not measured"));
     }
     if times.is_empty() {

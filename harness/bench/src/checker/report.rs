@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 pub(super) struct RowReport {
     pub name: String,
     /// A description of the case's histories.
-    #[serde(rename = "story")]
     pub description: String,
     pub histories: usize,
     /// The total number of ops in all histories.

@@ -66,8 +66,8 @@ const COMMON_FLAGS: &[(&str, &str)] = &[
     ("suite", "method only budget json"),
 ];
 
-/// Groups of equivalent flag names. The first name in a group is the preferred one. The others come from
-/// earlier releases or from Maelstrom.
+/// Groups of equivalent flag names. The first name in a group is the preferred one. The manual lists the
+/// others, and some of them come from Maelstrom.
 const SPELLINGS: &[&[&str]] = &[
     &["nemesis", "faults", "fault"],
     &["no-shrink", "no-reduce"],

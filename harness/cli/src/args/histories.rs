@@ -55,7 +55,7 @@ pub(crate) struct CheckArgs {
     pub(crate) format: FormatArg,
 
     /// How to interpret a failed compare-and-set and a read of nil
-    #[arg(long, alias = "reading", value_name = "SEMANTICS", value_enum, default_value_t = SemanticsArg::Auto)]
+    #[arg(long, value_name = "SEMANTICS", value_enum, default_value_t = SemanticsArg::Auto)]
     pub(crate) semantics: SemanticsArg,
 
     /// Unit of the timestamps [default: ns, or s if they have a fractional part]
@@ -129,7 +129,7 @@ pub(crate) struct ConvertArgs {
     pub(crate) format: FormatArg,
 
     /// How to interpret a failed compare-and-set and a read of nil
-    #[arg(long, alias = "reading", value_name = "SEMANTICS", value_enum, default_value_t = SemanticsArg::Auto)]
+    #[arg(long, value_name = "SEMANTICS", value_enum, default_value_t = SemanticsArg::Auto)]
     pub(crate) semantics: SemanticsArg,
 
     /// Unit of the timestamps [default: ns, or s if they have a fractional part]

@@ -61,7 +61,7 @@ pub(crate) struct SimArgs {
     pub(crate) part: PartArgs,
 
     /// Replay a reduced failure from its replay.json file
-    #[arg(long, alias = "life", value_name = "FILE", conflicts_with_all = [
+    #[arg(long, value_name = "FILE", conflicts_with_all = [
         "system", "workload", "nemesis", "node_counts", "concurrency", "rate", "time_limit", "seeds", "schedule",
         "bug", "out", "part", "options",
     ])]
@@ -124,7 +124,7 @@ pub(crate) struct ModelArgs {
     pub(crate) bug: Vec<String>,
 
     /// Time limit; the verdict is unknown if the search takes longer [default: none]
-    #[arg(long, alias = "seconds", value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
     pub(crate) time_limit: Option<f64>,
 
     /// Number of threads [default: one per core]

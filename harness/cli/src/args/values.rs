@@ -159,7 +159,6 @@ impl From<ReadsArg> for Reads {
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum KeepArg {
     /// Unless the verdict is valid
-    #[value(alias = "doubtful")]
     UnlessValid,
     /// After every run
     Always,

@@ -238,19 +238,15 @@ fn engines(verdict: &Verdict) -> BTreeMap<By, usize> {
 pub(super) fn object(name: &str, checked: &Checked) -> Value {
     let engines = engines(&checked.found.verdict).into_iter();
     let engines: Vec<Value> = engines
-        .map(|(By { engine, since }, keys)| {
-            json!({ "engine": engine, "reason": since, "since": since, "keys": keys })
-        })
+        .map(|(By { engine, since }, keys)| json!({ "engine": engine, "reason": since, "keys": keys }))
         .collect();
     let Findings { verdict, ops, lines, torn, took, lag, .. } = &checked.found;
     let mut object = json!({
         "file": name,
         "format": checked.format_name,
         "semantics": checked.reading.name(),
-        "reading": checked.reading.name(),
         "model": checked.model,
         "checked_by": engines,
-        "judged_by": engines,
         "ops": ops,
         "lines": lines,
         "torn": torn,

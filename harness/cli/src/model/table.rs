@@ -73,7 +73,6 @@ pub(super) fn object(searched: &Searched) -> Value {
     json!({
         "name": searched.profile,
         "description": searched.description,
-        "story": searched.description,
         "verdict": searched.result.verdict,
         "states": unique,
         "generated": generated,
@@ -82,7 +81,6 @@ pub(super) fn object(searched: &Searched) -> Value {
         "states_per_second": to_f64(unique) / searched.took.as_secs_f64().max(1e-9),
         "bytes": searched.bytes,
         "stale_messages_removed": searched.stale_removed,
-        "dead_messages_buried": searched.stale_removed,
     })
 }
 
@@ -109,20 +107,6 @@ impl Counterexample {
             "property": self.property,
             "message": self.message,
             "initial_nodes": self.initial_nodes,
-            "steps": self.steps.iter().map(step).collect::<Vec<_>>(),
-            "script": self.script,
-        })
-    }
-
-    /// Returns the counterexample with the JSON keys of earlier releases.
-    pub(super) fn former_object(&self) -> Value {
-        let step = |step: &Step| json!({ "command": step.command, "what": step.effects });
-        let liveness = self.property == "liveness";
-        json!({
-            "profile": self.profile,
-            "against": if liveness { "left in peace, the cluster serves" } else { self.property },
-            "sentence": self.message,
-            "beginning": self.initial_nodes,
             "steps": self.steps.iter().map(step).collect::<Vec<_>>(),
             "script": self.script,
         })

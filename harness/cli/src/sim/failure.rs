@@ -1,6 +1,5 @@
 //! Saves, reduces and describes a failed run.
 
-use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use engine::{Example, Folder, FolderError, RunRecord, Synopsis};
@@ -21,10 +20,8 @@ use super::synopsis::synopsis;
 use super::variations::save_finding;
 use super::{describe, record, series};
 
-/// The name of the file that stores the reduced run. `OLD_REPLAY_FILE` is its name in earlier releases, which
-/// remains as a symlink.
+/// The name of the file that stores the reduced run.
 pub(super) const REPLAY_FILE: &str = "replay.json";
-const OLD_REPLAY_FILE: &str = "life.json";
 pub(super) const SMALL_SCHEDULE_FILE: &str = "small-schedule.toml";
 const TRACE_FILE: &str = "trace.txt";
 const SMALL_TRACE_FILE: &str = "small-trace.txt";
@@ -118,7 +115,6 @@ pub(super) fn investigate(
     let object = json!({
         "seed": seed,
         "kind": kind.to_string(),
-        "sort": kind.to_string(),
         "sentence": outcome.to_string(),
         "witness": witness(outcome),
         "ops": result.counts.all(),
@@ -199,11 +195,9 @@ fn object_of(Shrunk { file, recorded, ops, faults, .. }: &Shrunk, folder: &Folde
         "nodes": file.nodes,
         "seed": file.seed,
         "kind": recorded.result.outcome.kind().to_string(),
-        "sort": recorded.result.outcome.kind().to_string(),
         "sentence": recorded.result.outcome.to_string(),
         "witness": witness(&recorded.result.outcome),
         "replay": path(REPLAY_FILE),
-        "life": path(OLD_REPLAY_FILE),
         "repeat": again,
     })
 }
@@ -268,7 +262,7 @@ fn save_shrunk(folder: &Folder, shrunk: &Shrunk) -> Result<(), Refusal> {
     folder.write(SMALL_SCHEDULE_FILE, for_simulator(&shrunk.file.schedule.join("\n")) + "\n")?;
     folder.write(REPLAY_FILE, shrunk.file.to_json())?;
     folder.write("small-history.jsonl", &shrunk.recorded.history)?;
-    symlink(REPLAY_FILE, folder.file(OLD_REPLAY_FILE)).map_err(Refusal::broken)
+    Ok(())
 }
 
 /// Rewrites a schedule's header comment to name `harness sim`.

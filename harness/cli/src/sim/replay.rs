@@ -57,7 +57,6 @@ pub(super) fn replay(
             if let RunOutcome::Invalid(witness) = &result.outcome { json!(witness) } else { Value::Null };
         render::json(&json!({
             "replay": name,
-            "life": name,
             "workload": file.workload,
             "nodes": file.nodes,
             "bugs": file.bugs,
@@ -68,7 +67,6 @@ pub(super) fn replay(
             "events": result.coverage.events,
             "virtual_seconds": Duration::from_nanos(result.lasted).as_secs_f64(),
             "kind": kind.to_string(),
-            "sort": kind.to_string(),
             "sentence": result.outcome.to_string(),
             "witness": witness,
             "signatures": checked.failures.iter().map(sim::Failure::signature).collect::<Vec<_>>(),

@@ -137,7 +137,7 @@ impl<'a> Report<'a> {
         out
     }
 
-    /// Returns the report as JSON. Keys from earlier releases are kept alongside their replacements.
+    /// Returns the report as JSON.
     pub(super) fn object(&self) -> Value {
         let Report { arguments, swept, took, .. } = self;
         let table = &swept.table;
@@ -145,23 +145,19 @@ impl<'a> Report<'a> {
             json!({
                 "kind": kind.name(),
                 "runs": runs,
-                "lives": runs,
                 "injected": injected,
                 "effective": effective,
-                "bit": effective,
             })
         });
-        let situations = table.situations.iter().map(|(situation, (runs, times))| {
-            json!({ "situation": situation, "mark": situation, "runs": runs, "lives": runs, "times": times })
-        });
-        let situations: Vec<Value> = situations.collect();
+        let situations = table.situations.iter().map(
+            |(situation, (runs, times))| json!({ "situation": situation, "runs": runs, "times": times }),
+        );
         let no_verdicts = swept.no_verdicts.iter();
         let no_verdicts = no_verdicts
-            .map(|NoVerdict { why, runs, seeds }| json!({ "why": why, "runs": runs, "lives": runs, "seeds": seeds }));
+            .map(|NoVerdict { why, runs, seeds }| json!({ "why": why, "runs": runs, "seeds": seeds }));
         let mut object = json!({
             "seeds": [arguments.seeds.start, arguments.seeds.end],
             "runs": table.runs,
-            "lives": table.runs,
             "ops": swept.counts,
             "fewest_ops": swept.fewest_ops,
             "events": table.events,
@@ -171,8 +167,7 @@ impl<'a> Report<'a> {
             "times_real_time_per_core": speed(swept, *took),
             "micros_per_event": self.micros_per_event(),
             "faults": faults.collect::<Vec<_>>(),
-            "situations": situations,
-            "marks": situations,
+            "situations": situations.collect::<Vec<_>>(),
             "no_effect": self.without_effect,
             "never_met": self.never_met,
             "unknown": no_verdicts.collect::<Vec<_>>(),

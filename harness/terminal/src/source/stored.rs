@@ -1,6 +1,42 @@
-//! Derives the facts that the `results.json` of an old run doesn't record.
+//! Reads the parts of `results.json` that old runs store differently.
+
+use serde::Deserialize;
+
+/// The failure of a simulated run.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct SimulatedFailure {
+    kind: Option<String>,
+    /// The key for `kind` in old files. It can't be a serde alias, because some files have both keys.
+    sort: String,
+    pub(super) sentence: String,
+    /// The failure of the reduced run.
+    pub(super) shrunk: Option<Box<SimulatedFailure>>,
+}
+
+impl SimulatedFailure {
+    /// Returns the kind of failure, such as `history` or `invariant`.
+    pub(super) fn kind(&self) -> &str {
+        self.kind.as_deref().unwrap_or(&self.sort)
+    }
+}
 
 /// True if `reason` says that the checker ran out of time or memory. Old files lack `checker_gave_up`.
 pub(super) fn gave_up(reason: Option<&str>) -> bool {
     reason.is_some_and(|reason| reason.starts_with("the checker ran out of "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kind_of_failure_is_read_from_either_key() {
+        for keys in
+            [r#""sort": "history""#, r#""kind": "history""#, r#""kind": "history", "sort": "history""#]
+        {
+            let failure: SimulatedFailure = serde_json::from_str(&format!("{{{keys}}}")).unwrap();
+            assert_eq!(failure.kind(), "history", "{keys}");
+        }
+    }
 }

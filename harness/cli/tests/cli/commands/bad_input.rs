@@ -78,9 +78,9 @@ fn history_is_read_from_standard_input() {
 
 #[test]
 fn invalid_replay_file_is_rejected_with_its_line() {
-    let life = include_str!("../../../../sim/tests/replay.json");
+    let replay = include_str!("../../../../sim/tests/replay.json");
     let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("life.json");
+    let path = dir.path().join("replay.json");
     for (was, is, words) in [
         ("\"seat\": 3", "\"seat\": 6", &["`asks`, op 1 of 1", "`seat` is 6", "the last is 5"][..]),
         ("\"time\": \"472.863251ms\"", "\"time\": \"2s\"", &["op 1 of 1", "`time` is 2s", "473.464256ms"]),
@@ -89,14 +89,14 @@ fn invalid_replay_file_is_rejected_with_its_line() {
         ("\"patience\": \"5s\"", "\"patience\": \"5\"", &["line ", "`5` is not a duration", "2.5s"]),
         ("at = \\\"0.0", "at = \\\"O.0", &["`schedule`, line 4", "`O.0"]),
     ] {
-        assert!(life.contains(was), "{was}");
-        std::fs::write(&path, life.replace(was, is)).unwrap();
-        assert_rejected(&["sim", "--life", path.to_str().unwrap()], words);
+        assert!(replay.contains(was), "{was}");
+        std::fs::write(&path, replay.replace(was, is)).unwrap();
+        assert_rejected(&["sim", "--replay", path.to_str().unwrap()], words);
     }
-    let (head, asks) = life.split_once("\"asks\": [").unwrap();
+    let (head, asks) = replay.split_once("\"asks\": [").unwrap();
     let tail = asks.rsplit_once(']').unwrap().1;
     std::fs::write(&path, format!("{head}\"asks\": []{tail}")).unwrap();
-    let output = harness(&["sim", "--life", path.to_str().unwrap()]);
+    let output = harness(&["sim", "--replay", path.to_str().unwrap()]);
     let said = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(2), "{said}");
     assert!(said.contains("the history has no op of any client"), "{said}");

@@ -38,7 +38,7 @@ fn invalid_flags_are_rejected() {
         (["--bounds", "endless"], "known: ci, deep"),
         (["--profile", "figur-8"], "did you mean `figure-8`?"),
         (["--system", "redis"], "only raft and cache"),
-        (["--seconds", "0"], "--time-limit"),
+        (["--time-limit", "0"], "--time-limit"),
         #[cfg(feature = "bugs")]
         (["--bug", "skip-sync"], "in the crate wal"),
         #[cfg(feature = "bugs")]

@@ -49,7 +49,7 @@ fn semantics_of_nil_and_failed_cas_can_be_chosen() {
     // ignore failed ops, and so miss this violation.
     let log = format!("{CORPUS}/foreign/cas-should-have-won.log");
     assert_eq!(checked(&[&log]).0, 1);
-    assert_eq!(checked(&[&log, "--reading", "knossos"]).0, 0);
+    assert_eq!(checked(&[&log, "--semantics", "knossos"]).0, 0);
 }
 
 #[test]

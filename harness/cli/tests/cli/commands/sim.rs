@@ -84,7 +84,7 @@ fn failure_directory_has_history_trace_and_replay_file() {
     {
         let checked = harness(&["check", dir.join(name).to_str().unwrap()]);
         let text = words(&checked);
-        if bad["sort"] == "history" {
+        if bad["kind"] == "history" {
             assert_eq!(checked.status.code(), Some(1), "{name}: {text}");
         } else {
             // A reduced run may violate an invariant before any client gets a response, which leaves nothing
@@ -98,15 +98,12 @@ fn failure_directory_has_history_trace_and_replay_file() {
             );
         }
     }
-    // `--life` and `life.json` are the names that earlier releases used, and must still work.
-    for (flag, name) in [("--replay", "replay.json"), ("--life", "life.json")] {
-        let again = harness(&["sim", flag, dir.join(name).to_str().unwrap(), "--json"]);
-        assert_eq!(again.status.code(), Some(1));
-        let again: Value = serde_json::from_slice(&again.stdout).unwrap();
-        assert_eq!(again["sentence"], object["bad"]["shrunk"]["sentence"]);
-        assert_eq!(again["witness"], object["bad"]["shrunk"]["witness"]);
-        assert!(again["signatures"].is_array(), "{again}");
-    }
+    let again = harness(&["sim", "--replay", dir.join("replay.json").to_str().unwrap(), "--json"]);
+    assert_eq!(again.status.code(), Some(1));
+    let again: Value = serde_json::from_slice(&again.stdout).unwrap();
+    assert_eq!(again["sentence"], object["bad"]["shrunk"]["sentence"]);
+    assert_eq!(again["witness"], object["bad"]["shrunk"]["witness"]);
+    assert!(again["signatures"].is_array(), "{again}");
 }
 
 #[test]
@@ -119,8 +116,7 @@ fn schedule_applies_to_every_run() {
     let output = harness(&["sim", "--schedule", schedule, "--seeds", "0..4", "--json"]);
     assert_eq!(output.status.code(), Some(0));
     let object: Value = serde_json::from_slice(&output.stdout).unwrap();
-    let kill =
-        serde_json::json!({ "kind": "kill", "runs": 4, "lives": 4, "injected": 4, "effective": 4, "bit": 4 });
+    let kill = serde_json::json!({ "kind": "kill", "runs": 4, "injected": 4, "effective": 4 });
     assert_eq!(object["faults"], serde_json::json!([kill]));
     assert_eq!([&object["coverage"]["faults"]["kill"], &object["coverage"]["faults"]["pause"]], [4, 0]);
     assert_eq!(object["time_limit"], 3.0, "a second longer than the last fault");

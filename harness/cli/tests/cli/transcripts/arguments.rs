@@ -112,7 +112,7 @@ fn contradicting_flags_are_rejected() {
         "arguments-conflicts",
         "sim --nemesis partition --nodes 1
         sim --trace
-        sim --life replay.json --seeds 0..5
+        sim --replay replay.json --seeds 0..5
         suite bugs-raft --world outside --shrink
         suite bugs-event-store --world real
         suite bugs-event-store --table x.md
@@ -131,7 +131,7 @@ fn unusable_paths_are_named() {
         run --schedule no/such/schedule.toml
         run --seed 1 --out /dev/null/x
         sim --schedule no/such/schedule.toml
-        sim --life no/such/life.json
+        sim --replay no/such/replay.json
         sim --out /dev/null/x
         sim --out /proc/x
         suite bugs-raft --out /proc/x

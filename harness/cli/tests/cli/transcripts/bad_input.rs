@@ -65,7 +65,7 @@ fn replay_of_another_file_is_rejected_with_a_hint() {
     transcript.write("empty.json", "");
     transcript.write("other.json", r#"{"system": "raft", "nodes": 3}"#);
 
-    transcript.run("sim --life empty.json");
+    transcript.run("sim --replay empty.json");
     transcript.run("sim --replay other.json");
     transcript.run("run --replay other.json");
 
