@@ -9,8 +9,8 @@
 #![forbid(unsafe_code)]
 
 mod model_checker;
-mod page;
-mod real;
+mod markdown;
+mod processes;
 mod report;
 mod servers;
 mod shrunk;
@@ -148,7 +148,7 @@ impl Method {
         match self {
             Method::ModelChecker => model::within(),
             Method::Simulator | Method::BlackBox => bug_search::detectable(),
-            Method::Processes => real::detectable(),
+            Method::Processes => processes::detectable(),
         }
     }
 }
@@ -179,7 +179,7 @@ pub fn suite(args: &SuiteArgs) -> Result<Exit, Refusal> {
     }
     let only = bugs::of_raft("--only", &args.only)?;
     prepare(args)?;
-    let page = args.table.as_deref().map(page::Page::at).transpose()?;
+    let page = args.table.as_deref().map(markdown::Page::at).transpose()?;
     let mut methods = args.method.clone();
     methods.sort_unstable();
     methods.dedup();
@@ -250,7 +250,7 @@ fn search_raft(
     methods: &[Method],
     only: &[Bug],
     budget: Option<Duration>,
-    page: Option<page::Page>,
+    page: Option<markdown::Page>,
     args: &SuiteArgs,
     cases: &mut Vec<TestCase>,
 ) -> Result<Exit, Refusal> {
@@ -337,8 +337,8 @@ fn in_simulator(search: Search, args: &SuiteArgs) -> Findings {
 
 fn with_processes(bugs: &[Bug], budget: Option<Duration>, args: &SuiteArgs) -> Result<Findings, Refusal> {
     let out = args.out.clone().unwrap_or_else(|| PathBuf::from("histories/runs"));
-    let budget = budget.unwrap_or(real::BUDGET);
-    let rounds = args.control.unwrap_or(real::ROUNDS);
+    let budget = budget.unwrap_or(processes::BUDGET);
+    let rounds = args.control.unwrap_or(processes::ROUNDS);
     let all = args.only.is_empty() && !args.control_only;
-    real::suite(&real::Search { bugs, budget, rounds, threads: args.threads, out: &out, all })
+    processes::suite(&processes::Search { bugs, budget, rounds, threads: args.threads, out: &out, all })
 }
