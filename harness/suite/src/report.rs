@@ -1,163 +1,235 @@
-//! The results of a suite in the simulator, as text and as JSON.
+//! Reports the results of any search method as a table, a summary, JSON and test cases for CI.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use frontend::flags::{count, program};
-use runner::report::figures::median;
+use engine::Verdict;
+use frontend::exit::{Exit, Refusal};
+use frontend::formats::TestCase;
+use frontend::{TerminalSummary, render};
+use history::text::{count, table};
 use serde_json::{Value, json};
-use sim::NotShrunk;
-use sim::bug_search::{Found, SearchResult, Visibility};
 
-use super::shrunk::{self, ShrunkCase};
-use super::simulated;
-use super::simulator::{Control, Mutant, Outcome, Row};
-use super::summary::Tally;
+use super::results::{Reduction, Results, Row, Search, Undetectable};
+use super::{Method, SuiteArgs};
 
 /// The maximum length of a finding's description in the table, in characters.
 const MAX_SENTENCE_LENGTH: usize = 72;
+/// The maximum number of ops in a reduced case that counts as small, and so is easy to understand.
+const SMALL_OPS: usize = 12;
+/// The maximum number of faults in a reduced case that counts as small.
+const SMALL_FAULTS: usize = 3;
 
-/// The result of a search, in a few words.
-pub(super) fn describe_result(result: &SearchResult) -> String {
-    let after = count(result.runs, "run");
-    match &result.found {
-        Some(found) => format!("found ({}) after {after}", found.kind),
-        None if result.stopped => format!("stopped after {after}"),
-        None => format!("not found in {after}"),
-    }
+/// A right-aligned column of the table: its heading, and the function that returns a cell.
+type Column = (&'static str, fn(&Search) -> Option<String>);
+
+const SEED: Column = ("seed", |search| Some(search.found.as_ref()?.seed?.to_string()));
+const RUNS: Column = ("runs", |search| Some(search.runs?.to_string()));
+const PROFILE: Column = ("profile", |search| search.found.as_ref()?.profile.clone());
+const STEPS: Column = ("steps", |search| Some(search.found.as_ref()?.steps?.to_string()));
+const STATES: Column = ("states", |search| Some(search.states?.to_string()));
+const VIRTUAL_TIME: Column = ("virtual s", |search| Some(format!("{:.0}", search.virtual_seconds?)));
+const REAL_TIME: Column = (" real s", |search| Some(format!("{:.2}", search.seconds)));
+
+/// The results of one method, with the arguments that printed commands need.
+pub(super) struct Report<'a> {
+    pub(super) args: &'a SuiteArgs,
+    pub(super) method: Method,
+    pub(super) results: &'a Results,
 }
 
-/// Formats the results table, with a row for each bug.
-pub(super) fn table(outcome: &Outcome) -> String {
-    let mut out = String::new();
-    if !outcome.rows.is_empty() {
-        let _ = writeln!(
-            out,
-            "{:4} {:25} {:10} {:>6} {:>6} {:>10} {:>8}  finding",
-            "", "bug", "found by", "seed", "runs", "virtual s", "real s"
-        );
-    }
-    for row in &outcome.rows {
-        let _ = writeln!(out, "{}", line(row));
-    }
-    if outcome.search.all {
-        for (Mutant { number, name, .. }, why) in &outcome.search.undetectable {
-            let _ = writeln!(out, "{:4} {name:25} not searched for, because {why}", number.unwrap_or(""));
+impl Report<'_> {
+    pub(super) fn print(&self) -> Result<Exit, Refusal> {
+        let output = &self.args.output;
+        if output.json {
+            render::json(&self.object())?;
+        } else {
+            render::text(&(self.table() + &self.reductions()))?;
+            output.print_summary(&self.details(), &self.summary())?;
         }
+        Ok(verdict(self.results).into())
     }
-    out + &shrunk_summary(outcome)
-}
 
-/// Returns the text for `--verbose`.
-pub(super) fn details(outcome: &Outcome) -> String {
-    let mut out = String::new();
-    if let (Some(took), Some(lasted)) = (median_seconds(outcome), median_virtual_seconds(outcome)) {
-        let _ = writeln!(out, "median search: {took:.2} s on one core, {lasted:.0} virtual s");
-    }
-    for row in &outcome.rows {
-        let _ = match &row.result.found {
-            Some(found) => writeln!(out, "repeat {}: {}", row.bug.name, repeat_command(found, outcome)),
-            None => {
-                writeln!(out, "search longer for {}: {}", row.bug.name, for_longer(row.bug.name, outcome))
+    /// Returns a test case for each bug, which passes if the bug was found, and a test case for the control,
+    /// which passes if nothing was found.
+    pub(super) fn cases(&self) -> Vec<TestCase> {
+        let case = |name: &str, search: &Search, passes: bool| {
+            let verdict = if passes { Verdict::Valid } else { Verdict::Invalid };
+            let reason = match &search.found {
+                Some(found) => found.to_string(),
+                None if passes => String::new(),
+                None => search.to_string(),
+            };
+            TestCase {
+                took: Duration::from_secs_f64(search.seconds),
+                ..TestCase::new(name, verdict, &reason)
             }
         };
+        let Results { bugs, control, .. } = self.results;
+        let bugs = bugs.iter().map(|row| case(&row.bug, &row.search, row.search.found.is_some()));
+        bugs.chain([case("without a bug", control, control.found.is_none())]).collect()
     }
-    let Control { swept, took, .. } = &outcome.control;
-    let lasted = swept.virtual_time().as_secs_f64();
-    let _ = writeln!(
-        out,
-        "control: {lasted:.0} virtual s in {:.1} s; digest {:016x}",
-        took.as_secs_f64(),
-        swept.digest
-    );
-    out
+
+    fn object(&self) -> Value {
+        let results = self.results;
+        json!({
+            "suite": self.args.name,
+            "method": self.method.to_string(),
+            "bugs": results.bugs,
+            "undetectable": results.undetectable,
+            "bugs_found": results.found().count(),
+            "bugs_searched": results.bugs.len(),
+            "control": results.control,
+            "doubts": doubts(results),
+            "verdict": verdict(results),
+        })
+    }
+
+    /// Formats a row for each search. Without `--only`, also lists the bugs that weren't searched for.
+    fn table(&self) -> String {
+        if self.results.bugs.is_empty() {
+            return String::new();
+        }
+        let columns: &[Column] = match self.method {
+            Method::ModelChecker => &[PROFILE, STEPS, STATES, REAL_TIME],
+            Method::Simulator | Method::BlackBox => &[SEED, RUNS, VIRTUAL_TIME, REAL_TIME],
+            Method::Processes => &[SEED, RUNS, REAL_TIME],
+        };
+        // Pad the headings, so that the columns of different suites line up.
+        let mut headings = vec![" ".repeat(3), format!("{:24}", "bug"), format!("{:10}", "found by")];
+        let right_aligned: Vec<usize> = (headings.len()..).take(columns.len()).collect();
+        headings.extend(columns.iter().map(|(heading, _)| format!("{heading:>5}")));
+        headings.push("finding".to_owned());
+
+        let mut rows = vec![headings];
+        for Row { number, bug, search } in &self.results.bugs {
+            let kind = search.found.as_ref().map_or("not found", |found| &found.kind);
+            let mut cells = vec![number.clone().unwrap_or_default(), bug.clone(), kind.to_owned()];
+            cells.extend(columns.iter().map(|(_, cell)| cell(search).unwrap_or_default()));
+            cells.extend(search.found.as_ref().map(|found| shortened(&found.sentence)));
+            rows.push(cells);
+        }
+        let mut lines = table(rows, &right_aligned);
+
+        if self.args.only.is_empty() {
+            let row = |Undetectable { bug, why, .. }: &Undetectable| {
+                [bug.clone(), format!("not searched for, because {why}")]
+            };
+            lines.extend(table(self.results.undetectable.iter().map(row), &[]));
+        }
+        lines.join("\n") + "\n"
+    }
+
+    /// Formats the results of `--shrink`: how many failures became small, and the size of each.
+    fn reductions(&self) -> String {
+        let rows = self.results.bugs.iter();
+        let reductions: Vec<_> =
+            rows.filter_map(|row| Some((&row.bug, row.search.shrunk.as_ref()?))).collect();
+        if reductions.is_empty() {
+            return String::new();
+        }
+        let small = reductions.iter().filter(|(_, reduction)| is_small(reduction)).count();
+        let all = reductions.len();
+        let mut out =
+            format!("reduced: {small} of {all} to at most {SMALL_OPS} ops and {SMALL_FAULTS} faults\n");
+        for (bug, reduction) in reductions {
+            let _ = writeln!(out, "{bug} reduced: {reduction}");
+        }
+        out
+    }
+
+    /// Returns the text for `--verbose`.
+    fn details(&self) -> String {
+        let mut out = String::new();
+        for Row { bug, search, .. } in &self.results.bugs {
+            if let Some(found) = &search.found {
+                if let Some(directory) = &found.directory {
+                    let _ = writeln!(out, "{bug}: see {}", directory.display());
+                }
+                if let Some(command) = &found.repeat {
+                    let _ = writeln!(out, "repeat {bug}: {command}");
+                }
+            } else if let Some(command) = self.longer_search(bug) {
+                let _ = writeln!(out, "search longer for {bug}: {command}");
+            }
+        }
+        let Search { seconds, virtual_seconds, digest, .. } = &self.results.control;
+        let lasted = virtual_seconds.map_or_default(|lasted| format!("{lasted:.0} virtual s in "));
+        let digest = digest.as_ref().map_or_default(|digest| format!("; digest {digest}"));
+        let _ = writeln!(out, "control: {lasted}{seconds:.1} s{digest}");
+        out
+    }
+
+    fn summary(&self) -> TerminalSummary {
+        let results = self.results;
+        let verdict = verdict(results);
+        let mut summary = TerminalSummary::new(verdict);
+        if let Some(false_alarm) = &results.control.found {
+            summary.section(verdict, "the control test failed, although no bug was enabled");
+            summary.sentence(false_alarm);
+            if let Some(command) = &false_alarm.repeat {
+                summary.command("repeat", command);
+            }
+            return summary;
+        }
+
+        if results.bugs.is_empty() {
+            summary.section(verdict, "searched for no bugs");
+        } else {
+            let searched = count(results.bugs.len(), "known bug");
+            summary.section(verdict, format_args!("found {} of {searched}", results.found().count()));
+        }
+        match results.control.size() {
+            Some(size) => summary.field("control", format_args!("no failure in {size} without a bug")),
+            None => summary.field("not tested", "the code without a bug"),
+        }
+        for doubt in doubts(results) {
+            summary.sentence(doubt);
+        }
+        if let Some(missed) = results.missed().next() {
+            summary.field("hint", "raise --budget, or try a different --method");
+            if let Some(command) = self.longer_search(&missed.bug) {
+                summary.command("search longer", &command);
+            }
+        }
+        summary
+    }
+
+    /// Returns the command that searches for one bug with twice the budget, if the method has a budget.
+    fn longer_search(&self, bug: &str) -> Option<String> {
+        let budget = 2 * self.results.budget?.as_secs().max(1);
+        Some(self.args.command(self.method, bug, &format!("--budget {budget}")))
+    }
 }
 
-pub(super) fn tally(outcome: &Outcome) -> Tally {
-    let Control { swept, false_alarm, .. } = &outcome.control;
-    let missed = outcome.rows.iter().find(|row| row.result.found.is_none());
-    let command = match false_alarm {
-        Some(found) => Some(repeat_command(found, outcome)),
-        None => missed.map(|row| for_longer(row.bug.name, outcome)),
-    };
-    Tally {
-        verdict: outcome.verdict(),
-        found: outcome.found().count(),
-        searched: outcome.rows.len(),
-        control: (swept.table.runs > 0).then(|| count(swept.table.runs, "run")),
-        false_alarm: false_alarm.as_ref().map(|found| format!("seed {}: {}", found.seed, found.sentence)),
-        doubts: outcome.unknown_reasons(),
-        command,
+/// Returns invalid if a run failed with no bug enabled. Otherwise returns unknown if the results are
+/// incomplete, for example because a bug wasn't found.
+fn verdict(results: &Results) -> Verdict {
+    if results.control.found.is_some() {
+        Verdict::Invalid
+    } else if doubts(results).is_empty() {
+        Verdict::Valid
+    } else {
+        Verdict::Unknown
     }
 }
 
-fn line(Row { bug, result, took, .. }: &Row) -> String {
-    let number = bug.number.unwrap_or("");
-    let (kind, seed, sentence) = match &result.found {
-        Some(found) => (found.kind.to_string(), found.seed.to_string(), shortened(&found.sentence)),
-        None => ("not found".to_owned(), String::new(), String::new()),
-    };
-    let lasted = result.virtual_time().as_secs_f64();
-    let row = format!(
-        "{number:4} {:25} {kind:10} {seed:>6} {:>6} {lasted:>10.0} {:>8.2}  {sentence}",
-        bug.name,
-        result.runs,
-        took.as_secs_f64()
-    );
-    row.trim_end().to_owned()
+/// Returns the reasons why the results are incomplete.
+fn doubts(results: &Results) -> Vec<String> {
+    let mut doubts = results.doubts.clone();
+    let missed: Vec<&str> = results.missed().map(|row| row.bug.as_str()).collect();
+    if !missed.is_empty() {
+        doubts.insert(0, format!("not found: {}", missed.join(", ")));
+    }
+    doubts
 }
 
-/// Formats the reduction results: how many failures were reduced to a small case, and the size of each case.
-fn shrunk_summary(outcome: &Outcome) -> String {
-    let tried: Vec<(&str, &Result<ShrunkCase, NotShrunk>)> =
-        outcome.rows.iter().filter_map(|row| Some((row.bug.name, row.shrunk.as_ref()?))).collect();
-    if tried.is_empty() {
-        return String::new();
-    }
-    let is_small = |shrunk: &Result<ShrunkCase, NotShrunk>| shrunk.as_ref().is_ok_and(ShrunkCase::is_small);
-    let enough = tried.iter().filter(|(_, shrunk)| is_small(shrunk)).count();
-    let mut out = format!(
-        "reduced: {enough} of {} to at most {} and {}\n",
-        tried.len(),
-        count(shrunk::OPS as u64, "op"),
-        count(shrunk::FAULTS as u64, "fault")
-    );
-    for (bug, shrunk) in tried {
-        let describe_result = shrunk.as_ref().map_or_else(NotShrunk::to_string, ShrunkCase::text);
-        let _ = writeln!(out, "{bug} reduced: {describe_result}");
-    }
-    out
-}
-
-/// Returns the command that reproduces a failure. For a black-box failure, the command reruns the search,
-/// because `harness sim` would also apply the white-box checks.
-fn repeat_command(found: &Found, outcome: &Outcome) -> String {
-    if let (Visibility::BlackBox, Some(bug)) = (outcome.search.visibility, found.plan.bug_names().first()) {
-        return format!(
-            "{} suite {} --method {} --only {bug} --control 0{}",
-            program(),
-            outcome.search.suite,
-            outcome.method().name(),
-            outcome.out
-        );
-    }
-    simulated::command(&found.plan, None, simulated::only(found.seed)) + &outcome.out
-}
-
-/// Returns the command that searches for one bug with twice the budget.
-fn for_longer(bug: &str, outcome: &Outcome) -> String {
-    let Outcome { search, out, .. } = outcome;
-    let method = outcome.method().name();
-    format!(
-        "{} suite {} --method {method} --only {bug} --budget {}{out}",
-        program(),
-        search.suite,
-        2 * search.budget.as_secs().max(1)
-    )
+fn is_small(reduction: &Reduction) -> bool {
+    matches!(reduction, Reduction::Reduced { ops: ..=SMALL_OPS, faults: ..=SMALL_FAULTS, repeats: true })
 }
 
 /// Truncates a sentence to `MAX_SENTENCE_LENGTH` characters.
-pub(super) fn shortened(sentence: &str) -> String {
+fn shortened(sentence: &str) -> String {
     if sentence.chars().count() <= MAX_SENTENCE_LENGTH {
         return sentence.to_owned();
     }
@@ -165,96 +237,9 @@ pub(super) fn shortened(sentence: &str) -> String {
     format!("{}…", first.trim_end())
 }
 
-fn median_seconds(outcome: &Outcome) -> Option<f64> {
-    median(outcome.found().map(|(row, _)| row.took.as_secs_f64()).collect())
-}
-
-fn median_virtual_seconds(outcome: &Outcome) -> Option<f64> {
-    median(outcome.found().map(|(row, _)| row.result.virtual_time().as_secs_f64()).collect())
-}
-
-/// Returns the results as JSON. Renamed keys also appear under their old names, for compatibility.
-pub(super) fn object(outcome: &Outcome) -> Value {
-    let bugs: Vec<Value> = outcome.rows.iter().map(|row| object_of(row, outcome)).collect();
-    let undetectable: Vec<Value> = outcome
-        .search
-        .undetectable
-        .iter()
-        .map(|(bug, why)| json!({ "number": bug.number, "bug": bug.name, "why": why }))
-        .collect();
-    let Control { swept, false_alarm, took } = &outcome.control;
-    json!({
-        "suite": outcome.search.suite,
-        "method": outcome.method().name(),
-        "world": outcome.method().file_name(),
-        "bugs": bugs,
-        "undetectable": undetectable,
-        "not_in_this_world": undetectable,
-        "bugs_found": outcome.found().count(),
-        "killed": outcome.found().count(),
-        "bugs_searched": outcome.rows.len(),
-        "hunted": outcome.rows.len(),
-        "median_seconds": median_seconds(outcome),
-        "median_virtual_seconds": median_virtual_seconds(outcome),
-        "control": {
-            "runs": swept.table.runs,
-            "lives": swept.table.runs,
-            "virtual_seconds": swept.virtual_time().as_secs_f64(),
-            "seconds": took.as_secs_f64(),
-            "digest": format!("{:016x}", swept.digest),
-            "unknowns": swept.without_verdict,
-            "stopped": swept.stopped,
-            "bad": false_alarm.as_ref().map(|found| find(found, outcome)),
-        },
-        "doubts": outcome.unknown_reasons(),
-        "verdict": outcome.verdict(),
-    })
-}
-
-fn object_of(Row { bug, result, took, shrunk }: &Row, outcome: &Outcome) -> Value {
-    let shrunk = shrunk.as_ref().map(|shrunk| match shrunk {
-        Ok(ShrunkCase { ops, faults, repeats }) => {
-            json!({ "ops": ops, "faults": faults, "repeats": repeats })
-        }
-        Err(why) => json!({ "why_not": why.to_string() }),
-    });
-    let mut object = json!({
-        "number": bug.number,
-        "bug": bug.name,
-        "description": bug.description,
-        "story": bug.description,
-        "expected": bug.expected,
-        "found": result.found.as_ref().map(|found| find(found, outcome)),
-        "runs": result.runs,
-        "lives": result.runs,
-        "virtual_seconds": result.virtual_time().as_secs_f64(),
-        "seconds": rounded(*took),
-        "stopped": result.stopped,
-    });
-    if let Some(shrunk) = shrunk {
-        object["shrunk"] = shrunk.clone();
-        object["small"] = shrunk;
-    }
-    object
-}
-
-fn find(found: &Found, outcome: &Outcome) -> Value {
-    json!({
-        "as": found.kind.to_string(),
-        "sentence": found.sentence,
-        "seed": found.seed,
-        "workload": found.plan.workload.as_str(),
-        "nodes": found.plan.nodes,
-        "repeat": repeat_command(found, outcome),
-    })
-}
-
-pub(super) fn rounded(time: Duration) -> f64 {
-    (time.as_secs_f64() * 1e3).round() / 1e3
-}
-
 #[cfg(test)]
 mod tests {
+    use super::super::results::Detection;
     use super::*;
 
     #[test]
@@ -263,5 +248,14 @@ mod tests {
         let long = shortened(&"é".repeat(200));
         assert_eq!(long.chars().count(), MAX_SENTENCE_LENGTH);
         assert!(long.ends_with('…'));
+    }
+
+    #[test]
+    fn interrupt_does_not_hide_a_failed_control() {
+        let mut results = Results { doubts: vec!["stopped early".to_owned()], ..Results::default() };
+        assert_eq!(verdict(&results), Verdict::Unknown);
+
+        results.control.found = Some(Detection::default());
+        assert_eq!(verdict(&results), Verdict::Invalid);
     }
 }

@@ -10,7 +10,8 @@ use frontend::exit::Refusal;
 use sim::System;
 use sim::bug_search::{self, Visibility};
 
-use super::simulator::{Mutant, Search};
+use super::results::Undetectable;
+use super::simulator::Suite;
 use super::{Method, SuiteArgs};
 
 /// The default limit for each bug's search, in virtual time. This is about 530 runs, or under two minutes on
@@ -19,7 +20,7 @@ const BUDGET: Duration = Duration::from_hours(5);
 /// The default length of the control test (no bug enabled), as a multiple of the longest successful search.
 const CONTROL: u32 = 5;
 /// The first seed of the control test, chosen so that it doesn't reuse the seeds of the bug searches.
-const FIRST: u64 = 1_000_000;
+const FIRST_CONTROL_SEED: u64 = 1_000_000;
 
 /// Bugs of the cache that this suite cannot find or has not found, and why. Other tests find them.
 const NOT_SIMULATED: [(&str, &str); 9] = [
@@ -41,54 +42,54 @@ const NOT_SIMULATED: [(&str, &str); 9] = [
 const NEEDS_QUEUE: &str =
     "it is found by `harness sim --system event-store --workload queue --nemesis all --bug NAME`";
 
-/// Builds the search for `bugs-kv`, `bugs-event-store` or `bugs-cache`. Returns `None` for any other suite.
-pub(super) fn search(args: &SuiteArgs, budget: Option<Duration>) -> Result<Option<Search>, Refusal> {
-    let (suite, system) = match &args.name[..] {
-        STORE => (STORE, System::Raft),
-        EVENT_STORE => (EVENT_STORE, System::EventStore),
-        CACHE => (CACHE, System::Cache),
+/// Builds `bugs-kv`, `bugs-event-store` or `bugs-cache`. Returns `None` for any other suite.
+pub(super) fn suite(args: &SuiteArgs, budget: Option<Duration>) -> Result<Option<Suite>, Refusal> {
+    let (system, known, plans): (_, Vec<KnownBug>, _) = match args.name.as_str() {
+        STORE => (System::Raft, bugs::of_store().collect(), bug_search::store_plans()),
+        EVENT_STORE => (System::EventStore, bugs::of_events().collect(), bug_search::event_store_plans()),
+        CACHE => (System::Cache, bugs::of("cache"), bug_search::cache_plans()),
         _ => return Ok(None),
     };
     if args.method.iter().any(|method| *method != Method::Simulator) {
-        return Err(Refusal::wrong(format_args!("--method: {suite} supports only the simulator")));
+        return Err(Refusal::wrong(format_args!("--method: {} supports only the simulator", args.name)));
     }
     if args.table.is_some() {
         return Err(Refusal::wrong("--table is only supported for bugs-raft"));
     }
-    let (known, plans): (Vec<KnownBug>, _) = match system {
-        System::Cache => (bugs::of("cache"), bug_search::cache_plans()),
-        System::Raft => (bugs::of_store().collect(), bug_search::store_plans()),
-        System::EventStore => (bugs::of_events().collect(), bug_search::event_store_plans()),
-    };
-    let names = bugs::among("--only", &known, &args.only)?;
-    let (mut searched, mut undetectable) = (Vec::new(), Vec::new());
-    for bug in known.iter().filter(|_| !args.control_only) {
-        let why = NOT_SIMULATED.iter().find(|(hidden, _)| *hidden == bug.name);
-        let needs_queue = system == System::EventStore && bugs::of_groups().any(|known| known == *bug);
-        if needs_queue && names.contains(&bug.name) {
-            return Err(Refusal::wrong(format_args!("--only {}: {NEEDS_QUEUE}", bug.name)));
-        }
-        match why.filter(|_| system == System::Cache && names.is_empty()) {
-            _ if needs_queue && names.is_empty() => undetectable.push((mutant(system, bug)?, NEEDS_QUEUE)),
-            Some((_, why)) => undetectable.push((mutant(system, bug)?, *why)),
-            None if names.is_empty() || names.contains(&bug.name) => searched.push(mutant(system, bug)?),
-            None => {}
-        }
+    let only = bugs::among("--only", &known, &args.only)?;
+    if let Some(name) = only.iter().find(|name| needs_queue(system, name)) {
+        return Err(Refusal::wrong(format_args!("--only {name}: {NEEDS_QUEUE}")));
     }
-    Ok(Some(Search {
-        suite,
+
+    let mut suite = Suite {
         visibility: Visibility::WhiteBox,
         plans,
-        bugs: searched,
-        undetectable,
-        all: names.is_empty(),
+        bugs: Vec::new(),
+        undetectable: Vec::new(),
         budget: budget.unwrap_or(BUDGET),
-        control: (args.control.unwrap_or(CONTROL), FIRST),
-    }))
+        control_factor: args.control.unwrap_or(CONTROL),
+        first_control_seed: FIRST_CONTROL_SEED,
+    };
+    if args.control_only {
+        return Ok(Some(suite));
+    }
+    for bug in known.into_iter().filter(|bug| only.is_empty() || only.contains(&bug.name)) {
+        match why_undetectable(system, bug.name) {
+            // `--only` searches for a bug even if the search is unlikely to find it.
+            Some(why) if only.is_empty() => suite.undetectable.push(Undetectable::new(&bug, why)),
+            _ => suite.bugs.push((bug, system.bugs(&[bug.name.to_owned()]).map_err(Refusal::broken)?)),
+        }
+    }
+    Ok(Some(suite))
 }
 
-fn mutant(system: System, bug: &KnownBug) -> Result<Mutant, Refusal> {
-    let KnownBug { name, description, expected, .. } = *bug;
-    let bugs = system.bugs(&[name.to_owned()]).map_err(Refusal::broken)?;
-    Ok(Mutant { name, number: None, description, expected, bugs })
+fn needs_queue(system: System, name: &str) -> bool {
+    system == System::EventStore && bugs::of_groups().any(|bug| bug.name == name)
+}
+
+fn why_undetectable(system: System, name: &str) -> Option<&'static str> {
+    match system {
+        System::Cache => NOT_SIMULATED.iter().find(|(bug, _)| *bug == name).map(|(_, why)| *why),
+        System::Raft | System::EventStore => needs_queue(system, name).then_some(NEEDS_QUEUE),
+    }
 }

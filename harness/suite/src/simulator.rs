@@ -1,213 +1,217 @@
 //! Searches for each deliberate bug in the simulator, then runs a control test with no bug enabled to check
 //! for false alarms.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use engine::Verdict;
 use frontend::Board;
-use frontend::flags::quote;
-use frontend::formats::TestCase;
+use frontend::bugs::KnownBug;
 use frontend::signals::stop_on_signal;
-use raft::Bugs;
+use raft::{Bug, Bugs};
 use rayon::prelude::*;
 use sim::bug_search::{self, Found, SearchResult, Visibility};
-use sim::{NotShrunk, Plan, SweepResult};
+use sim::{Plan, ReplayFile, RunOptions, SweepResult};
+use terminal::simulated;
 
-use super::shrunk::{self, ShrunkCase};
-use super::simulated::{no_verdicts, seeds_run};
-use super::{Method, SuiteArgs, case_of_bug, case_of_control, report, verdict_of};
+use super::results::{Detection, Reduction, Results, Row, Search, Undetectable};
+use super::{Method, SuiteArgs};
 
-/// A bug that a suite searches for.
-#[derive(Clone, Copy)]
-pub(super) struct Mutant {
-    pub(super) name: &'static str,
-    /// The bug's number in `harness list bugs`, if it has one.
-    pub(super) number: Option<&'static str>,
-    /// A description of the faulty behavior.
-    pub(super) description: &'static str,
-    /// The expected symptom.
-    pub(super) expected: &'static str,
-    /// A bug set that contains only this bug.
-    pub(super) bugs: Bugs,
-}
+/// The default limit for each Raft bug's search, in virtual time.
+const RAFT_BUDGET: Duration = Duration::from_mins(1_000);
+/// The default length of Raft's control test, as a multiple of the longest successful search.
+const RAFT_CONTROL: u32 = 20;
 
-/// The settings of the suite.
-pub(super) struct Search {
-    /// The name of the suite.
-    pub(super) suite: &'static str,
+/// The settings of a suite in the simulator.
+pub(super) struct Suite {
     pub(super) visibility: Visibility,
     /// The simulation plans (workload, cluster size and faults) that each bug's search and the control test
     /// use.
     pub(super) plans: Vec<Plan>,
-    pub(super) bugs: Vec<Mutant>,
-    /// The bugs that these plans can't detect, each with the reason.
-    pub(super) undetectable: Vec<(Mutant, &'static str)>,
-    /// True if the suite searches for every detectable bug, rather than a selection.
-    pub(super) all: bool,
+    /// The bugs to search for, each with the set that enables it.
+    pub(super) bugs: Vec<(KnownBug, Bugs)>,
+    pub(super) undetectable: Vec<Undetectable>,
     /// The limit for each bug's search, in virtual time.
     pub(super) budget: Duration,
-    /// The control test's length, as a multiple of the longest successful search, and its first seed.
-    pub(super) control: (u32, u64),
+    /// The control test's length, as a multiple of the longest successful search.
+    pub(super) control_factor: u32,
+    pub(super) first_control_seed: u64,
 }
 
-impl Search {
+impl Suite {
+    /// Creates the suite that searches for these Raft bugs.
+    pub(super) fn raft(
+        bugs: &[Bug],
+        visibility: Visibility,
+        budget: Option<Duration>,
+        args: &SuiteArgs,
+    ) -> Suite {
+        Suite {
+            visibility,
+            plans: bug_search::plans(visibility),
+            bugs: bugs.iter().map(|bug| (*bug.known(), sim::bugs_of(&[*bug]))).collect(),
+            undetectable: bug_search::UNDETECTABLE
+                .map(|(bug, why)| Undetectable::new(bug.known(), why))
+                .into(),
+            budget: budget.unwrap_or(RAFT_BUDGET),
+            control_factor: args.control.unwrap_or(RAFT_CONTROL),
+            first_control_seed: 0,
+        }
+    }
+
+    /// Searches for the bugs in parallel, and then runs the control test.
+    pub(super) fn run(self, args: &SuiteArgs) -> Results {
+        let board = Board::new();
+        let finished = AtomicUsize::new(0);
+        let search = |(bug, enabled): &(KnownBug, Bugs)| {
+            let (row, result) = self.search(bug, *enabled, args, &board);
+            let position = finished.fetch_add(1, Ordering::Relaxed) + 1;
+            board.line(&format!("{position}/{} {}: {}", self.bugs.len(), row.bug, row.search));
+            (row, result)
+        };
+        let (mut rows, searches): (Vec<Row>, Vec<SearchResult>) =
+            self.bugs.par_iter().with_max_len(1).map(search).unzip();
+
+        // Reduce one failure at a time, because each reduction uses all threads.
+        if args.shrink {
+            for (row, result) in rows.iter_mut().zip(&searches) {
+                let Some(found) = &result.found else { continue };
+                let reduction = reduce(&row.bug, found, &board);
+                board.line(&format!("{} reduced: {reduction}", row.bug));
+                row.search.shrunk = Some(reduction);
+            }
+        }
+
+        let successful = searches.iter().filter(|result| result.found.is_some());
+        let length = self.control_length(successful.map(SearchResult::virtual_time).max());
+        let (control, swept) = self.control(length, args, &board);
+        board.end();
+
+        let doubts = self.doubts(&searches, &swept);
+        Results { bugs: rows, undetectable: self.undetectable, control, doubts, budget: Some(self.budget) }
+    }
+
+    fn search(&self, bug: &KnownBug, enabled: Bugs, args: &SuiteArgs, board: &Board) -> (Row, SearchResult) {
+        let started = Instant::now();
+        let progress =
+            &mut |result: &SearchResult| board.state(|| format!("{}: {} runs", bug.name, result.runs));
+        let result = bug_search::search(
+            enabled,
+            &self.plans,
+            self.visibility,
+            self.budget,
+            progress,
+            stop_on_signal(),
+        );
+        let search = Search {
+            found: result.found.as_ref().map(|found| self.detection(found, args)),
+            runs: Some(result.runs),
+            stopped: result.stopped,
+            virtual_seconds: Some(result.virtual_time().as_secs_f64()),
+            ..Search::lasting(started.elapsed())
+        };
+        (Row::new(bug, search), result)
+    }
+
     /// Returns the control test's length in virtual time, given the longest successful search.
     fn control_length(&self, longest: Option<Duration>) -> Duration {
-        let (times, _) = self.control;
         match longest {
-            Some(longest) => longest.saturating_mul(times),
+            Some(longest) => longest.saturating_mul(self.control_factor),
             // `--control-only` searches for no bugs, and always uses the budget.
-            None if times == 0 && !self.bugs.is_empty() => Duration::ZERO,
+            None if self.control_factor == 0 && !self.bugs.is_empty() => Duration::ZERO,
             None => self.budget,
         }
     }
-}
 
-/// The result of the search for a bug.
-pub(super) struct Row {
-    pub(super) bug: Mutant,
-    pub(super) result: SearchResult,
-    /// How long the search took on one core.
-    pub(super) took: Duration,
-    /// The reduced failure, or `None` if reducing wasn't requested or nothing was found.
-    pub(super) shrunk: Option<Result<ShrunkCase, NotShrunk>>,
-}
-
-/// The result of the control test, which runs with no bug enabled to check for false alarms.
-pub(super) struct Control {
-    pub(super) swept: SweepResult,
-    pub(super) false_alarm: Option<Found>,
-    pub(super) took: Duration,
-}
-
-/// The results of a suite in the simulator.
-pub(super) struct Outcome {
-    pub(super) search: Search,
-    pub(super) rows: Vec<Row>,
-    pub(super) control: Control,
-    /// The ` --out DIR` suffix for printed commands, or an empty string.
-    pub(super) out: String,
-}
-
-/// Searches for the bugs in parallel, and then runs the control test with no bug enabled.
-pub(super) fn run(search: Search, args: &SuiteArgs) -> Outcome {
-    let Search { visibility, budget, bugs, plans, control: (_, first), .. } = &search;
-    let board = Board::new();
-    let stop = stop_on_signal();
-    let over = Mutex::new(0);
-    let result = |bug: &Mutant| {
+    fn control(&self, length: Duration, args: &SuiteArgs, board: &Board) -> (Search, SweepResult) {
         let started = Instant::now();
-        let name = bug.name;
-        let progress = &mut |result: &SearchResult| board.state(|| format!("{name}: {} runs", result.runs));
-        let result = bug_search::search(bug.bugs, plans, *visibility, *budget, progress, stop);
-        let mut over = over.lock().unwrap_or_else(PoisonError::into_inner);
-        *over += 1;
-        board.line(&format!("{over}/{} {name}: {}", bugs.len(), report::describe_result(&result)));
-        Row { bug: *bug, result, took: started.elapsed(), shrunk: None }
-    };
-    let mut rows: Vec<Row> = bugs.par_iter().with_max_len(1).map(result).collect();
-    if args.shrink {
-        shrunk::shrink_all(&mut rows, &board, stop);
+        let progress = &mut |swept: &SweepResult| {
+            let so_far = swept.virtual_time().as_secs_f64();
+            board.state(|| {
+                format!("control: {} runs, {so_far:.0}/{:.0} s", swept.table.runs, length.as_secs_f64())
+            });
+        };
+        let swept =
+            bug_search::control_by(&self.plans, self.first_control_seed, length, progress, stop_on_signal());
+        let search = Search {
+            found: bug_search::false_alarm_in(&swept, &self.plans).map(|found| self.detection(&found, args)),
+            runs: Some(swept.table.runs),
+            stopped: swept.stopped,
+            virtual_seconds: Some(swept.virtual_time().as_secs_f64()),
+            digest: Some(format!("{:016x}", swept.digest)),
+            ..Search::lasting(started.elapsed())
+        };
+        (search, swept)
     }
-    let longest =
-        rows.iter().filter(|row| row.result.found.is_some()).map(|row| row.result.virtual_time()).max();
-    let length = search.control_length(longest);
-    let started = Instant::now();
-    let progress = &mut |swept: &SweepResult| {
-        let so_far = swept.virtual_time().as_secs_f64();
-        board.state(|| {
-            format!("control: {} runs, {so_far:.0}/{:.0} s", swept.table.runs, length.as_secs_f64())
-        });
-    };
-    let swept = bug_search::control_by(plans, *first, length, progress, stop);
-    board.end();
-    let false_alarm = bug_search::false_alarm_in(&swept, plans);
-    let out =
-        args.out.as_ref().map_or_else(String::new, |out| format!(" --out {}", quote(&out.to_string_lossy())));
-    Outcome { rows, control: Control { swept, false_alarm, took: started.elapsed() }, search, out }
+
+    fn doubts(&self, searches: &[SearchResult], control: &SweepResult) -> Vec<String> {
+        let mut doubts = Vec::new();
+        if control.stopped || searches.iter().any(|result| result.stopped) {
+            let seeds = simulated::seeds_run(self.first_control_seed, control.table.runs);
+            doubts.push(format!("stopped early: the control finished {seeds}"));
+        }
+        doubts.extend(simulated::no_verdicts(control).iter().map(|line| format!("control: {line}")));
+        doubts
+    }
+
+    fn detection(&self, found: &Found, args: &SuiteArgs) -> Detection {
+        let repeat = match (self.visibility, found.plan.bug_names().first()) {
+            // Rerun the search, because `harness sim` would also apply the white-box checks.
+            (Visibility::BlackBox, Some(bug)) => args.command(Method::BlackBox, bug, "--control 0"),
+            _ => simulated::command(&found.plan, None, simulated::only(found.seed)) + &args.out_flag(),
+        };
+        Detection {
+            kind: found.kind.to_string(),
+            sentence: found.sentence.clone(),
+            seed: Some(found.seed),
+            repeat: Some(repeat),
+            ..Detection::default()
+        }
+    }
 }
 
-impl Outcome {
-    pub(super) fn found(&self) -> impl Iterator<Item = (&Row, &Found)> {
-        self.rows.iter().filter_map(|row| Some((row, row.result.found.as_ref()?)))
-    }
-
-    pub(super) fn method(&self) -> Method {
-        match self.search.visibility {
-            Visibility::WhiteBox => Method::Simulator,
-            Visibility::BlackBox => Method::BlackBox,
-        }
-    }
-
-    /// Why the verdict is unknown.
-    pub(super) fn unknown_reasons(&self) -> Vec<String> {
-        let mut unknown_reasons = Vec::new();
-        let missed: Vec<&str> =
-            self.rows.iter().filter(|row| row.result.found.is_none()).map(|row| row.bug.name).collect();
-        if !missed.is_empty() {
-            unknown_reasons.push(format!("not found: {}", missed.join(", ")));
-        }
-        if self.control.swept.stopped || self.rows.iter().any(|row| row.result.stopped) {
-            let (_, first_seed) = self.search.control;
-            unknown_reasons.push(format!(
-                "stopped early: the control finished {}",
-                seeds_run(first_seed, self.control.swept.table.runs)
-            ));
-        }
-        unknown_reasons
-            .extend(no_verdicts(&self.control.swept).into_iter().map(|line| format!("control: {line}")));
-        unknown_reasons
-    }
-
-    pub(super) fn verdict(&self) -> Verdict {
-        verdict_of(self.control.false_alarm.is_some(), !self.unknown_reasons().is_empty())
-    }
-
-    pub(super) fn cases(&self) -> Vec<TestCase> {
-        let mut cases = Vec::new();
-        for Row { bug, result, took, .. } in &self.rows {
-            let sentence = result.found.as_ref().map(|found| format!(": {}", found.sentence));
-            let said = report::describe_result(result) + &sentence.unwrap_or_default();
-            cases.push(case_of_bug(bug.name, result.found.is_some(), &said, *took));
-        }
-        let false_alarm = self.control.false_alarm.as_ref();
-        let false_alarm = false_alarm.map(|found| format!("seed {}: {}", found.seed, found.sentence));
-        cases.push(case_of_control(false_alarm.as_deref(), self.control.took));
-        cases
-    }
+/// Reduces a failure. The reduced run is serialized, parsed and replayed, to check that it still fails.
+fn reduce(bug: &str, found: &Found, board: &Board) -> Reduction {
+    let progress =
+        &mut |ops: usize, faults: usize, _: u64| board.state(|| format!("{bug}: {ops} ops, {faults} faults"));
+    let shrunk = match found.plan.shrink(found.seed, progress, stop_on_signal()) {
+        Ok(shrunk) => shrunk,
+        Err(error) => return Reduction::Failed { why_not: error.to_string() },
+    };
+    let file = ReplayFile::parse(&shrunk.file.to_json()).expect("a written file can be read");
+    let replayed = file.run(RunOptions::none()).expect("a written file can be run");
+    let repeats = replayed.result.outcome.kind() == found.kind;
+    Reduction::Reduced { ops: shrunk.ops, faults: shrunk.faults, repeats }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn search(times: u32, first_seed: u64) -> Search {
-        let bug = Mutant { name: "bug", number: None, description: "", expected: "", bugs: Bugs::none() };
-        Search {
-            suite: "bugs-cache",
+    fn suite(control_factor: u32, first_control_seed: u64) -> Suite {
+        Suite {
             visibility: Visibility::WhiteBox,
             plans: Vec::new(),
-            bugs: vec![bug],
+            bugs: vec![(*Bug::VoteTwice.known(), Bugs::none())],
             undetectable: Vec::new(),
-            all: false,
             budget: Duration::from_secs(7),
-            control: (times, first_seed),
+            control_factor,
+            first_control_seed,
         }
     }
 
     #[test]
     fn control_of_zero_applies_when_no_bug_is_found() {
-        assert_eq!(search(0, 0).control_length(None), Duration::ZERO);
-        assert_eq!(search(5, 0).control_length(None), Duration::from_secs(7));
+        assert_eq!(suite(0, 0).control_length(None), Duration::ZERO);
+        assert_eq!(suite(5, 0).control_length(None), Duration::from_secs(7));
     }
 
     #[test]
     fn interrupted_control_names_the_seeds_that_it_ran() {
-        let mut control = Control { swept: SweepResult::default(), false_alarm: None, took: Duration::ZERO };
-        control.swept.stopped = true;
-        control.swept.table.runs = 3;
-        let outcome = Outcome { search: search(5, 100), rows: Vec::new(), control, out: String::new() };
-        assert_eq!(outcome.unknown_reasons(), ["stopped early: the control finished seeds 100..103"]);
+        let mut control = SweepResult { stopped: true, ..SweepResult::default() };
+        control.table.runs = 3;
+        assert_eq!(
+            suite(5, 100).doubts(&[], &control),
+            ["stopped early: the control finished seeds 100..103"]
+        );
     }
 }

@@ -21,8 +21,7 @@ fn page() -> String {
     fs::read_to_string(root().join("docs/learning/bugs-raft.md")).unwrap()
 }
 
-/// Loads the stored results of a testing method, such as `sim` or `model`. Returns `None` if its file is
-/// missing.
+/// Loads the stored results of a testing method, such as `simulator`. Returns `None` if its file is missing.
 fn results_of(name: &str) -> Option<Value> {
     let text = fs::read_to_string(root().join(format!("docs/learning/bugs-raft/{name}.json"))).ok()?;
     Some(serde_json::from_str(&text).unwrap())
@@ -74,16 +73,16 @@ fn table_has_every_bug_and_nearly_all_are_detected() {
 #[test]
 fn every_method_has_a_result_for_every_bug() {
     let all: BTreeSet<String> = Bug::ALL.into_iter().map(|bug| bug.name().to_owned()).collect();
-    for name in ["model", "sim", "outside", "real"] {
+    for name in ["model-checker", "simulator", "black-box", "processes"] {
         let results = results_of(name).unwrap();
         let tested = names(&results["bugs"]);
-        let beyond = names(&results["not_in_this_world"]);
+        let beyond = names(&results["undetectable"]);
         let unknown: Vec<&String> = tested.union(&beyond).filter(|bug| !all.contains(*bug)).collect();
         assert!(unknown.is_empty(), "{name}: {unknown:?}");
         let both: Vec<&String> = tested.intersection(&beyond).collect();
         assert!(both.is_empty(), "{name} searched for bugs that it cannot show: {both:?}");
     }
-    let model = results_of("model").unwrap();
+    let model = results_of("model-checker").unwrap();
     assert_eq!(names(&model["bugs"]), model::within().iter().map(|bug| bug.name().to_owned()).collect());
 }
 
@@ -95,7 +94,7 @@ fn is_well_known(row: &Value) -> bool {
 
 #[test]
 fn simulator_detects_and_reduces_well_known_bugs_quickly() {
-    let results = results_of("sim").unwrap();
+    let results = results_of("simulator").unwrap();
     let rows = results["bugs"].as_array().unwrap();
     let famous: Vec<&Value> = rows.iter().filter(|row| is_well_known(row)).collect();
     assert!(famous.len() >= 22, "too few of the well-known bugs were searched for: {}", famous.len());
@@ -106,7 +105,7 @@ fn simulator_detects_and_reduces_well_known_bugs_quickly() {
     assert!(seconds[seconds.len() / 2] < 5.0, "{seconds:?}");
 
     let small: Vec<&Value> =
-        rows.iter().filter(|row| !row["found"].is_null()).map(|row| &row["small"]).collect();
+        rows.iter().filter(|row| !row["found"].is_null()).map(|row| &row["shrunk"]).collect();
     assert!(small.iter().all(|small| small["repeats"] == true), "{small:?}");
     let size = |small: &Value, what: &str| small[what].as_u64().unwrap();
     let followed =
@@ -118,21 +117,36 @@ fn simulator_detects_and_reduces_well_known_bugs_quickly() {
 /// detection took, to show that the detections aren't false alarms.
 #[test]
 fn control_lasted_twenty_times_the_longest_detection() {
-    let results = results_of("sim").unwrap();
+    let results = results_of("simulator").unwrap();
     let lasted = |row: &Value| row["virtual_seconds"].as_f64().unwrap();
     let found = results["bugs"].as_array().unwrap().iter().filter(|row| !row["found"].is_null());
     let longest = found.map(lasted).fold(0.0, f64::max);
     let control = &results["control"];
-    assert_eq!((&control["bad"], &control["stopped"]), (&Value::Null, &Value::Bool(false)));
+    assert_eq!(control["found"], Value::Null);
     assert!(lasted(control) >= 20.0 * longest, "{} s beside {longest} s", lasted(control));
 }
 
+/// Bugs that rarely have an effect that clients can observe: the black-box simulator doesn't find them in
+/// 2,000 seconds.
+const RARE: [Bug; 9] = [
+    Bug::ForgetVote,
+    Bug::ForgetTerm,
+    Bug::CompareIndexFirst,
+    Bug::CommitOldTerm,
+    Bug::ReuseReadRound,
+    Bug::CountOldAnswers,
+    Bug::CountUnsynced,
+    Bug::WrongSnapshotTerm,
+    Bug::ChangeBeforeOwnCommit,
+];
+
 #[test]
 fn real_runs_detect_most_bugs_that_are_not_rare() {
-    let real = results_of("real").unwrap();
-    let outside = results_of("outside").unwrap();
+    let real = results_of("processes").unwrap();
+    let outside = results_of("black-box").unwrap();
     let tested = real["bugs"].as_array().unwrap();
-    let (rare, common): (Vec<&Value>, Vec<&Value>) = tested.iter().partition(|row| row["rare"] == true);
+    let (rare, common): (Vec<&Value>, Vec<&Value>) =
+        tested.iter().partition(|row| RARE.iter().any(|bug| row["bug"] == bug.name()));
     for row in rare {
         let seen =
             outside["bugs"].as_array().unwrap().iter().find(|other| other["bug"] == row["bug"]).unwrap();
@@ -178,15 +192,15 @@ fn table_agrees_with_its_data_files() {
 #[test]
 fn single_bug_can_be_updated_in_the_table() {
     let (_copy, table) = copy();
-    let kept = table.with_extension("").join("model.json");
+    let kept = table.with_extension("").join("model-checker.json");
     let before: Value = serde_json::from_str(&fs::read_to_string(&kept).unwrap()).unwrap();
     let mut other = before.clone();
     for row in other["bugs"].as_array_mut().unwrap() {
         row["found"] = Value::Null;
     }
     fs::write(&kept, other.to_string()).unwrap();
-    let hunt = ["--only", "count-half", "--world", "model", "--control", "0"];
-    let asked = [&["--table", table.to_str().unwrap()][..], &hunt].concat();
+    let search = ["--only", "count-half", "--method", "model-checker", "--control", "0"];
+    let asked = [&["--table", table.to_str().unwrap()][..], &search].concat();
     let output = suite(&asked);
     let text = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(0), "{text}");
@@ -204,8 +218,8 @@ fn invalid_page_or_method_is_rejected() {
     for (wrong, said) in [
         (vec!["--table", "/nowhere/page.md"], "--table /nowhere/page.md"),
         (vec!["--table", empty.path().to_str().unwrap()], "no markers for the table"),
-        (vec!["--world", "model", "--only", "skip-sync"], "is in the crate wal"),
-        (vec!["--world", "model,sim", "--json"], "a single --method"),
+        (vec!["--method", "model-checker", "--only", "skip-sync"], "is in the crate wal"),
+        (vec!["--method", "model-checker,simulator", "--json"], "a single --method"),
     ] {
         let output = suite(&wrong);
         let text = String::from_utf8(output.stderr).unwrap();

@@ -176,7 +176,7 @@ fn suite_finds_event_store_bug_and_replay_repeats_it() {
     let output = harness(&[&search[..], &["--control", "1", "--out", dir.path().to_str().unwrap()]].concat());
     assert_eq!(output.status.code(), Some(0), "{}", words(&output));
     let object: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!((&object["suite"], &object["killed"]), (&"bugs-event-store".into(), &1.into()));
+    assert_eq!((&object["suite"], &object["bugs_found"]), (&"bugs-event-store".into(), &1.into()));
     let again = run_printed_command(&object["bugs"][0]["found"]["repeat"]);
     let reduced = run_printed_command(&again["bad"]["shrunk"]["repeat"]);
     assert!(reduced["verdict"] == "invalid" && reduced["bugs"][0] == "seal-drops-last", "{reduced}");

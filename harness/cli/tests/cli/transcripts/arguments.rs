@@ -65,7 +65,7 @@ fn unknown_name_gets_a_suggestion_or_the_known_names() {
         sim --workload regster
         suite bugs-cash
         suite bugs-raft --only skip-synk
-        suite bugs-raft --world moon
+        suite bugs-raft --method moon
         suite bugs-event-store --only vote-twice
         bench raft --against oracle",
     );
@@ -113,8 +113,8 @@ fn contradicting_flags_are_rejected() {
         "sim --nemesis partition --nodes 1
         sim --trace
         sim --replay replay.json --seeds 0..5
-        suite bugs-raft --world outside --shrink
-        suite bugs-event-store --world real
+        suite bugs-raft --method black-box --shrink
+        suite bugs-event-store --method processes
         suite bugs-event-store --table x.md
         bench raft --failover 3 --nodes 2
         bench raft --failover 3 --rounds 2
