@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, seconds};
+use frontend::flags::{LONGEST, in_seconds, seconds};
 use frontend::render;
 use runner::redis::bench::{self, Bench, Failover, Invalidations, Memory};
 use serde::Serialize;
@@ -58,7 +58,7 @@ pub(super) struct CacheArgs {
     keys: Option<u32>,
 
     /// Duration of each measurement turn, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 0.8)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 0.8, value_parser = in_seconds)]
     turn: f64,
 
     /// Number of turns per system for each row of the results

@@ -23,7 +23,7 @@ use checker::{Budget, Setup};
 use clap::Args;
 use engine::Verdict;
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, seconds, unknown};
+use frontend::flags::{LONGEST, in_seconds, seconds, unknown};
 use frontend::render;
 use runner::report::figures::median;
 use serde_json::json;
@@ -70,7 +70,7 @@ pub(super) struct CheckerArgs {
     threads: usize,
 
     /// Time limit for each check, in seconds [default: 60; 10 with --ablation]
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "SECONDS", value_parser = in_seconds)]
     time_limit: Option<f64>,
 
     /// Repeat the measurements with each search optimization disabled in turn, and with all of them disabled

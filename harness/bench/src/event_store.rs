@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, seconds};
+use frontend::flags::{LONGEST, in_seconds, seconds};
 use frontend::render;
 use runner::kurrent::bench::{Bench, bench};
 
@@ -28,7 +28,7 @@ pub(super) struct EventsArgs {
     nodes: u16,
 
     /// Duration of each measurement turn, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 2.0)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 2.0, value_parser = in_seconds)]
     turn: f64,
 
     /// Number of turns for each row of the results

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, seconds};
+use frontend::flags::{LONGEST, in_seconds, seconds};
 use frontend::render;
 use runner::bench::{Bench, Contender, Failover, Kind};
 
@@ -41,7 +41,7 @@ pub(super) struct RaftArgs {
     clients: Vec<usize>,
 
     /// Duration of each measurement turn, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 2.0)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 2.0, value_parser = in_seconds)]
     turn: f64,
 
     /// Number of turns per system for each row of the results

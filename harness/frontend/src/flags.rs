@@ -5,6 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use nemesis::{DurationError, parse_duration};
+use strsim::sorensen_dice;
 pub use engine::words::{count, program, quote};
 
 use crate::exit::Refusal;
@@ -25,23 +27,12 @@ pub fn unknown(flag: &str, what: &str, name: &str, known: &[impl AsRef<str>]) ->
 /// Returns `; did you mean …?` with the most similar known name, or an empty string if none shares at least
 /// 60% of its letter pairs with `name`.
 pub fn did_you_mean(name: &str, known: &[impl AsRef<str>]) -> String {
-    let pairs = |text: &str| -> Vec<[u8; 2]> {
-        text.to_lowercase().as_bytes().windows(2).map(|pair| [pair[0], pair[1]]).collect()
-    };
-    let asked = pairs(name);
-    let similarity = |other: &str| {
-        let mut rest = pairs(other);
-        let all = asked.len() + rest.len();
-        let shared = asked.iter().filter(|pair| {
-            let place = rest.iter().position(|other| other == *pair);
-            place.map(|place| rest.swap_remove(place)).is_some()
-        });
-        (200 * shared.count()).checked_div(all).unwrap_or(0)
-    };
-    let nearest = known.iter().map(|other| (similarity(other.as_ref()), other.as_ref()));
-    let nearest =
-        nearest.max_by_key(|(similarity, _)| *similarity).filter(|(similarity, _)| *similarity >= 60);
-    nearest.map_or_else(String::new, |(_, name)| format!("; did you mean `{name}`?"))
+    let name = name.to_lowercase();
+    let scored = known.iter().map(AsRef::as_ref).map(|other| (sorensen_dice(&name, &other.to_lowercase()), other));
+    match scored.max_by(|one, other| one.0.total_cmp(&other.0)) {
+        Some((similarity, nearest)) if similarity >= 0.6 => format!("; did you mean `{nearest}`?"),
+        _ => String::new(),
+    }
 }
 
 /// Returns a `map_err` adapter that creates a usage error prefixed with `flag`.
@@ -49,16 +40,18 @@ pub fn of<E: Display>(flag: &str) -> impl Fn(E) -> Refusal {
     move |error| Refusal::wrong(format_args!("{flag}: {error}"))
 }
 
-/// Parses a duration into seconds: `10`, or with a unit as in schedules, `10s`, `500ms`, `5m`, `1h`.
+/// Parses a number of seconds such as `10`, or a duration such as `500ms` or `1m30s`, into seconds.
 pub fn in_seconds(text: &str) -> Result<f64, String> {
-    let text = text.trim();
-    let units = [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
-    let with_unit = units.iter().find_map(|(unit, seconds)| Some((text.strip_suffix(unit)?, *seconds)));
-    let (number, unit) = with_unit.unwrap_or((text, 1.0));
-    let number: Result<f64, _> = number.trim_end().parse();
-    number.map(|number| number * unit).map_err(|_| {
-        "expected a number of seconds such as 10, or a duration such as 10s, 500ms, 5m or 1h".to_owned()
-    })
+    if let Ok(seconds) = text.trim().parse() {
+        return Ok(seconds);
+    }
+    match parse_duration(text) {
+        Ok(duration) => Ok(duration.as_secs_f64()),
+        Err(DurationError::Malformed) => {
+            Err("expected a number of seconds such as 10, or a duration such as 10s, 500ms, 5m or 1h".to_owned())
+        }
+        Err(error) => Err(error.to_string()),
+    }
 }
 
 /// Converts a flag's value in seconds to a `Duration`. Rejects a value that isn't positive or exceeds `most`.
@@ -134,11 +127,19 @@ mod tests {
 
     #[test]
     fn time_flag_takes_a_number_or_a_unit() {
-        for (text, seconds) in [("10", 10.0), ("10s", 10.0), ("500ms", 0.5), ("1.5m", 90.0), ("2 h", 7200.0)]
-        {
+        for (text, seconds) in [
+            ("10", 10.0),
+            (" 1e3 ", 1000.0),
+            ("10s", 10.0),
+            (".5s", 0.5),
+            ("500ms", 0.5),
+            ("1.5m", 90.0),
+            ("1m30s", 90.0),
+            ("2 h", 7200.0),
+        ] {
             assert_eq!(in_seconds(text), Ok(seconds), "{text}");
         }
-        assert!(["", "s", "ten", "10 days"].iter().all(|text| in_seconds(text).is_err()));
+        assert!(["", "s", "ten", "10 parsecs", "-1s", "1mo"].iter().all(|text| in_seconds(text).is_err()));
     }
 
     #[test]

@@ -8,7 +8,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use clap::Args;
 use engine::{Folder, Verdict};
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::in_seconds;
 use frontend::past_runs::{PastRun, RunKind, format_size};
 use frontend::render::{self, Lines};
 use history::text::count;
@@ -31,7 +30,9 @@ pub(crate) struct CleanArgs {
     all: bool,
 
     /// Only delete runs that started longer ago than this, such as 12h or 7d
-    #[arg(long, value_name = "TIME", value_parser = age)]
+    // The unit is required. If `7` meant seconds, as in other flags, a user who meant days would lose recent
+    // runs.
+    #[arg(long, value_name = "TIME", value_parser = nemesis::parse_duration)]
     older_than: Option<Duration>,
 
     /// Print what would be deleted, without deleting anything
@@ -44,19 +45,6 @@ pub(crate) struct CleanArgs {
     /// Print the result as one JSON object, with no other text on standard output
     #[arg(long)]
     json: bool,
-}
-
-fn age(text: &str) -> Result<Duration, String> {
-    let expected = || "expected a duration with a unit, such as 30m, 12h or 7d".to_owned();
-    // Require a unit. If `7` meant seconds, as in other flags, a user who meant days would lose recent runs.
-    if !text.ends_with(['s', 'm', 'h', 'd']) {
-        return Err(expected());
-    }
-    let seconds = match text.strip_suffix('d') {
-        Some(days) => days.trim().parse::<f64>().map_err(|_| expected())? * 86_400.0,
-        None => in_seconds(text).map_err(|_| expected())?,
-    };
-    Duration::try_from_secs_f64(seconds).map_err(|_| expected())
 }
 
 /// The result of cleaning.
