@@ -6,8 +6,9 @@ use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
+use jiff::Timestamp;
 use serde::{Serialize, Serializer};
 
 /// A run directory.
@@ -170,30 +171,12 @@ fn file_error(path: &Path) -> impl FnOnce(io::Error) -> FolderError {
 
 /// Formats a UTC timestamp for a directory name, such as `20261122T235803`.
 pub fn stamp(time: SystemTime) -> String {
-    let seconds = time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    let days = seconds / 86_400;
-    let rest = seconds % 86_400;
-    let (year, month, day) = gregorian_date(days);
-    format!("{year:04}{month:02}{day:02}T{:02}{:02}{:02}", rest / 3600, rest / 60 % 60, rest % 60)
-}
-
-/// The Gregorian date this many days after 1970-01-01. Years are counted from March, so that a leap day is
-/// the last day of its year.
-fn gregorian_date(days: u64) -> (u64, u64, u64) {
-    let days = days + 719_468; // since 0000-03-01
-    let era = days / 146_097;
-    let day = days % 146_097;
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let date = day - (153 * month + 2) / 5 + 1;
-    let (month, year_carry) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    (era * 400 + year + year_carry, month, date)
+    Timestamp::try_from(time).unwrap_or_default().strftime("%Y%m%dT%H%M%S").to_string()
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::time::{Duration, UNIX_EPOCH};
 
     use super::*;
 

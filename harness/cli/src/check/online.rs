@@ -6,7 +6,11 @@ use std::time::{Duration, Instant};
 
 use checker::proof::Excerpt;
 use checker::{Assessment, Budget, Checker, Verdict};
+use hdrhistogram::Histogram;
 use history::{History, Kind, Line, Observation, Operation, ReadError};
+
+/// The precision of [`Lag`]. With two digits, a percentile is at most 1% too high.
+const SIGNIFICANT_DIGITS: u8 = 2;
 
 /// The result of checking line by line.
 pub(crate) struct Watched<O: Operation> {
@@ -96,45 +100,31 @@ impl Pending {
     }
 }
 
-/// A histogram of how long lines waited to be checked. It has eight buckets per power of two, so percentiles
-/// are at most 12.5% too high.
+/// A histogram of how long lines waited to be checked.
 #[derive(Clone, Debug)]
 pub(crate) struct Lag {
-    counts: Vec<u64>,
+    nanos: Histogram<u64>,
+    /// The exact maximum, which the histogram rounds up.
     longest: Duration,
 }
 
-/// The number of histogram buckets: eight for each of the 64 powers of two, in nanoseconds.
-const STEPS: usize = 8 * 64;
-
 impl Default for Lag {
     fn default() -> Lag {
-        Lag { counts: vec![0; STEPS], longest: Duration::ZERO }
+        let nanos = Histogram::new(SIGNIFICANT_DIGITS).expect("the precision is supported");
+        Lag { nanos, longest: Duration::ZERO }
     }
 }
 
 impl Lag {
     fn add(&mut self, took: Duration) {
-        let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX).max(8);
-        let doublings = nanos.ilog2() as usize;
-        let eighth = usize::try_from(nanos >> (doublings - 3) & 7).expect("three bits");
-        self.counts[8 * doublings + eighth] += 1;
+        let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
+        self.nanos.record(nanos).expect("the histogram grows as needed");
         self.longest = self.longest.max(took);
     }
 
-    /// Returns a percentile of the durations. `of_thousand` is in thousandths, so 990 gives p99.
-    pub(crate) fn percentile(&self, of_thousand: u64) -> Duration {
-        let all: u64 = self.counts.iter().sum();
-        let mut rest = all - all * of_thousand / 1000;
-        for (step, &count) in self.counts.iter().enumerate().rev() {
-            if count > rest {
-                let below = u32::try_from(step / 8).expect("few steps");
-                let nanos = (9 + step as u64 % 8) << (below.max(3) - 3);
-                return Duration::from_nanos(nanos).min(self.longest);
-            }
-            rest -= count;
-        }
-        Duration::ZERO
+    /// Returns the 99th percentile of the durations.
+    pub(crate) fn p99(&self) -> Duration {
+        Duration::from_nanos(self.nanos.value_at_quantile(0.99)).min(self.longest)
     }
 
     /// The longest duration.
@@ -148,17 +138,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_exact_to_an_eighth() {
+    fn p99_is_within_one_percent() {
         let mut lag = Lag::default();
+        assert_eq!(lag.p99(), Duration::ZERO);
         (1..=1000).for_each(|micros| lag.add(Duration::from_micros(micros)));
-        let near = |thousandths, micros: u64| {
-            let (found, exact) = (lag.percentile(thousandths), Duration::from_micros(micros));
-            assert!(found >= exact && found <= exact * 9 / 8, "{found:?} for {exact:?}");
-        };
-        near(500, 500);
-        near(990, 990);
-        assert_eq!(lag.percentile(1000), Duration::from_millis(1));
-        assert_eq!(Lag::default().percentile(990), Duration::ZERO);
+        assert!((990..1000).contains(&lag.p99().as_micros()), "{:?}", lag.p99());
     }
 
     #[test]
@@ -172,7 +156,7 @@ mod tests {
             pending.checked(index, start + Duration::from_millis(after));
         }
         assert_eq!(pending.arrived.len(), 0);
-        assert_eq!(pending.lag.counts.iter().sum::<u64>(), 3);
+        assert_eq!(pending.lag.nanos.len(), 3);
         assert_eq!(pending.lag.longest(), Duration::from_millis(2));
     }
 }

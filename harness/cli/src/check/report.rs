@@ -176,7 +176,7 @@ pub(super) fn details(checked: &Checked) -> String {
     if let Some(lag) = lag {
         out.add(format_args!(
             "checked line by line; a line waited {:.1?} for its verdict (p99), {:.1?} at most",
-            lag.percentile(990),
+            lag.p99(),
             lag.longest()
         ));
     }
@@ -265,7 +265,7 @@ pub(super) fn object(name: &str, checked: &Checked) -> Value {
         object["isolation"] = json!(level.to_string());
     }
     if let Some(lag) = lag {
-        object["lag_p99_ms"] = json!(lag.percentile(990).as_secs_f64() * 1e3);
+        object["lag_p99_ms"] = json!(lag.p99().as_secs_f64() * 1e3);
         object["lag_max_ms"] = json!(lag.longest().as_secs_f64() * 1e3);
     }
     if let (Some(object), Ok(Value::Object(verdict))) =
