@@ -196,11 +196,13 @@ fn entries(topic: Topic) -> Value {
 fn table(topic: Topic) -> String {
     let rows = topic.rows();
     let missing = topic.missing(&rows);
-    let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
+    let cells = rows.iter().enumerate().map(|(index, (name, description))| {
+        let state = missing.get(index).map(|why| format!(" [{}]", why.as_deref().unwrap_or("installed")));
+        [name.clone(), format!("{description}{}", state.unwrap_or_default())]
+    });
     let mut text = format!("{}\n", topic.name());
-    for (place, (name, description)) in rows.iter().enumerate() {
-        let state = missing.get(place).map(|why| format!(" [{}]", why.as_deref().unwrap_or("installed")));
-        let _ = writeln!(text, "  {name:width$}  {description}{}", state.unwrap_or_default());
+    for line in history::text::table(cells, &[]) {
+        let _ = writeln!(text, "  {line}");
     }
     if rows.is_empty() {
         text.push_str("  none in this build\n");

@@ -5,9 +5,9 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+pub use engine::words::{count, program, quote};
 use nemesis::{DurationError, parse_duration};
 use strsim::sorensen_dice;
-pub use engine::words::{count, program, quote};
 
 use crate::exit::Refusal;
 use crate::overwrite::may_replace;
@@ -28,7 +28,8 @@ pub fn unknown(flag: &str, what: &str, name: &str, known: &[impl AsRef<str>]) ->
 /// 60% of its letter pairs with `name`.
 pub fn did_you_mean(name: &str, known: &[impl AsRef<str>]) -> String {
     let name = name.to_lowercase();
-    let scored = known.iter().map(AsRef::as_ref).map(|other| (sorensen_dice(&name, &other.to_lowercase()), other));
+    let scored =
+        known.iter().map(AsRef::as_ref).map(|other| (sorensen_dice(&name, &other.to_lowercase()), other));
     match scored.max_by(|one, other| one.0.total_cmp(&other.0)) {
         Some((similarity, nearest)) if similarity >= 0.6 => format!("; did you mean `{nearest}`?"),
         _ => String::new(),
@@ -48,7 +49,8 @@ pub fn in_seconds(text: &str) -> Result<f64, String> {
     match parse_duration(text) {
         Ok(duration) => Ok(duration.as_secs_f64()),
         Err(DurationError::Malformed) => {
-            Err("expected a number of seconds such as 10, or a duration such as 10s, 500ms, 5m or 1h".to_owned())
+            Err("expected a number of seconds such as 10, or a duration such as 10s, 500ms, 5m or 1h"
+                .to_owned())
         }
         Err(error) => Err(error.to_string()),
     }

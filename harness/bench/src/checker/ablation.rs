@@ -83,26 +83,22 @@ pub(super) struct Table {
 /// Prints each case's times in milliseconds, and below them the ratios to the baseline. Ends with the legend.
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:<16}", "ms")?;
-        for variant in &self.variants {
-            write!(f, " {variant:>10}")?;
-        }
-        writeln!(f)?;
+        let mut headings = vec!["ms".to_owned()];
+        headings.extend(self.variants.iter().map(ToString::to_string));
+        let mut rows = vec![headings];
         for row in &self.rows {
-            write!(f, "{:<16}", row.name)?;
-            for cell in &row.cells {
-                write!(f, " {:>10}", cell.as_ref().map_or("-".to_owned(), |cell| marked(cell, cell.ms, "")))?;
-            }
-            write!(f, "\n{:<16}", "")?;
+            let mut times = vec![row.name.clone()];
+            let mut factors = vec![String::new()];
             let base = row.cells.get(BASE).and_then(Option::as_ref);
             for cell in &row.cells {
+                times.push(cell.as_ref().map_or("-".to_owned(), |cell| marked(cell, cell.ms, "")));
                 let factor = base.zip(cell.as_ref()).filter(|(base, _)| base.unknown == 0);
-                let text = factor.map(|(base, cell)| marked(cell, cell.ms / base.ms, "x"));
-                write!(f, " {:>10}", text.unwrap_or_default())?;
+                factors.push(factor.map_or_default(|(base, cell)| marked(cell, cell.ms / base.ms, "x")));
             }
-            writeln!(f)?;
+            rows.extend([times, factors]);
         }
-        write!(f, "\n{LEGEND}")
+        let right_aligned: Vec<usize> = (1..=self.variants.len()).collect();
+        write!(f, "{}\n\n{LEGEND}", history::text::table(rows, &right_aligned).join("\n"))
     }
 }
 

@@ -5,7 +5,7 @@ use frontend::TerminalSummary;
 use frontend::flags::quote;
 use frontend::render::Lines;
 use history::printable;
-use history::text::count;
+use history::text::{count, table};
 use itertools::Itertools as _;
 
 use super::Report;
@@ -103,14 +103,11 @@ impl Report {
 
 /// Returns one line for each row. An arrow marks the cause of the failure.
 fn draw(rows: &[Row]) -> Vec<String> {
-    let cells = rows.iter().map(cells).collect_vec();
-    let width = cells.iter().map(|(_, label, _)| label.len()).max().unwrap_or(0);
-    let line = |(is_cause, label, text): &(bool, String, String)| {
-        let arrow = if *is_cause { '→' } else { ' ' };
-        // Escape control characters, because a file name may contain a newline.
-        format!("{arrow} {label:width$}  {}", printable(text))
-    };
-    cells.iter().map(line).collect()
+    let rows = rows.iter().map(cells).map(|(is_cause, label, text)| {
+        let arrow = if is_cause { '→' } else { ' ' };
+        [format!("{arrow} {label}"), text]
+    });
+    table(rows, &[])
 }
 
 /// Returns whether the row is a cause of the failure, its label, and its text.
