@@ -29,13 +29,6 @@ pub struct IsolationAnomaly {
     pub forbids_stale_reads: bool,
 }
 
-impl IsolationAnomaly {
-    /// Creates an anomaly that has only a label.
-    pub fn new(label: &str) -> IsolationAnomaly {
-        IsolationAnomaly { label: label.to_owned(), ..IsolationAnomaly::default() }
-    }
-}
-
 /// An edge of a cycle: one transaction must come before another.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Dependency {

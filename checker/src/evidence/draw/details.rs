@@ -105,11 +105,6 @@ impl LogLine {
     /// The text of the line that the harness inserts when the test ends. Any later output comes from shutting
     /// the nodes down.
     pub const SHUTDOWN: &str = "the history ends, and the nodes are stopped";
-
-    /// Creates a log line.
-    pub fn new(seconds: f64, node: Option<String>, kind: LogKind, text: String) -> LogLine {
-        LogLine { seconds, node, kind, text }
-    }
 }
 
 /// The kind of a log line: node output, a harness event, or a placeholder for omitted output.

@@ -80,9 +80,11 @@ impl FinalCheck {
             let verdict = Verdict::Invalid { witness: Box::new(witness) };
             let mut assessment = Assessment::new(verdict.clone(), Vec::new());
             checks.insert(0, Check { name: Check::DURABILITY, verdict, remarks: Vec::new() });
-            let mut anomaly = IsolationAnomaly::new("lost commit");
-            anomaly.can_follow_from_missed_write = true;
-            assessment.isolation_anomaly = Some(anomaly);
+            assessment.isolation_anomaly = Some(IsolationAnomaly {
+                label: "lost commit".to_owned(),
+                can_follow_from_missed_write: true,
+                ..IsolationAnomaly::default()
+            });
             violated.insert(0, Some(assessment));
         }
         let took = began.elapsed();

@@ -47,7 +47,7 @@ pub(super) fn parse(line: &str) -> Option<(f64, Option<&str>, LogKind, &str)> {
 
 /// Builds a log line for the HTML report, with `text` truncated to `max` bytes.
 pub(super) fn shown(seconds: f64, node: Option<&str>, kind: LogKind, text: &str, max: usize) -> LogLine {
-    LogLine::new(seconds, node.map(str::to_owned), kind, shortened(text, max))
+    LogLine { seconds, node: node.map(str::to_owned), kind, text: shortened(text, max) }
 }
 
 /// Truncates a string to at most `max` bytes, and appends `…` if it was longer.

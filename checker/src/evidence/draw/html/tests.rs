@@ -111,7 +111,8 @@ fn run_page_has_coverage_logs_and_the_clock_of_the_run() {
     let history = script.history::<Op>();
     let verdict = register().check(&history, &Budget::default());
     let markup = "</script><script>alert(1)</script>{{scene}}\u{1b}[31m";
-    let line = LogLine::new(7.5, Some("n1".to_owned()), LogKind::Output, markup.to_owned());
+    let line =
+        LogLine { seconds: 7.5, node: Some("n1".to_owned()), kind: LogKind::Output, text: markup.to_owned() };
     let more = RunDetails::new(vec!["tested: 1 kill".to_owned()], crate::Leadership::default());
     let more = more.with_logs(vec![line], vec![markup.to_owned()]);
     let page = render("", &history, &verdict, &RunSummary::default(), Some(&more));

@@ -159,11 +159,13 @@ impl Narrator<'_> {
     }
 
     pub(super) fn story(&self) -> Story {
-        let mut story = Story::default();
-        self.trace.origin.field.name().clone_into(&mut story.name);
-        story.value = history::printable(&self.trace.origin.field.text).into_owned();
-        story.id_count = self.followed;
-        story.fault_ids = self.suspects.iter().map(|suspect| suspect.fault).collect();
+        let mut story = Story {
+            name: self.trace.origin.field.name().to_owned(),
+            value: history::printable(&self.trace.origin.field.text).into_owned(),
+            id_count: self.followed,
+            fault_ids: self.suspects.iter().map(|suspect| suspect.fault).collect(),
+            ..Story::default()
+        };
 
         let overlapping =
             self.faults.iter().positions(|fault| fault.overlaps(self.trace.start(), self.trace.end()));
@@ -299,12 +301,9 @@ fn shorten_request(sentence: &str, name: &str) -> String {
 }
 
 fn event(at: Duration, source: String, text: String) -> StoryEvent {
-    let mut event = StoryEvent::default();
     // Round to the nearest millisecond, as `nodes.log` does.
-    event.at_ms = (at + Duration::from_micros(500)).as_millis().try_into().unwrap_or(u64::MAX);
-    event.source = source;
-    event.text = text;
-    event
+    let at_ms = (at + Duration::from_micros(500)).as_millis().try_into().unwrap_or(u64::MAX);
+    StoryEvent { at_ms, source, text, op: None, fault_id: None }
 }
 
 /// Returns at most `max` items, half from each end.
