@@ -406,16 +406,9 @@ fn log_level(given: &str) -> Result<(), BadArgs> {
 }
 
 impl Args {
-    /// Checks the flags of a node without TLS, as far as that is possible without I/O.
-    pub fn plan(&self) -> Result<Plan, BadArgs> {
-        let plan = self.plan_of_any_scheme()?;
-        crate::tls::reject_https(&plan)?;
-        Ok(plan)
-    }
-
-    /// Validates the flags like [`Args::plan`], but allows `https://` URLs. The caller must check those
+    /// Checks the flags, as far as that is possible without I/O. The caller must check `https://` URLs
     /// against the TLS flags.
-    pub(crate) fn plan_of_any_scheme(&self) -> Result<Plan, BadArgs> {
+    pub fn plan(&self) -> Result<Plan, BadArgs> {
         if !Identity::is_token(&self.initial_cluster_token) {
             return Err(BadArgs::Token(self.initial_cluster_token.clone()));
         }
@@ -586,7 +579,9 @@ mod tests {
     use super::*;
 
     fn plan(flags: &[&str]) -> Result<Plan, BadArgs> {
-        Args::try_parse_from(std::iter::once(&"raft-node").chain(flags)).unwrap().plan()
+        let plan = Args::try_parse_from(std::iter::once(&"raft-node").chain(flags)).unwrap().plan()?;
+        crate::tls::check_schemes(&plan, false, false)?;
+        Ok(plan)
     }
 
     #[test]

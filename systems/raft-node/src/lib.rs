@@ -165,7 +165,7 @@ fn recover_from(flags: &recover::Recover) -> u8 {
 }
 
 fn run(args: &Args, MoreFlags { storage, tls, auth, transition }: &MoreFlags, warnings: &[String]) -> u8 {
-    let plan = match args.plan_of_any_scheme() {
+    let plan = match args.plan() {
         Ok(plan) => plan,
         Err(why) => return end_with(&why, USAGE),
     };

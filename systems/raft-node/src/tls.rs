@@ -202,13 +202,8 @@ impl TlsFlags {
     }
 }
 
-/// Rejects `https://` URLs, for a node that runs without certificates.
-pub(crate) fn reject_https(plan: &Plan) -> Result<(), BadArgs> {
-    check_schemes(plan, false, false)
-}
-
 /// Checks that each `https://` URL has a certificate, and that each certificate is used by some URL.
-fn check_schemes(plan: &Plan, has_client_tls: bool, has_peer_tls: bool) -> Result<(), BadArgs> {
+pub(crate) fn check_schemes(plan: &Plan, has_client_tls: bool, has_peer_tls: bool) -> Result<(), BadArgs> {
     let bad = |flag, url: &str, why: String| Err(BadArgs::Url { flag, url: url.to_owned(), why });
 
     let clients = plan.client_listen.iter().map(|listen| ("listen-client-urls", &listen.url));
