@@ -46,10 +46,7 @@ use crate::folder::{Folder, PrivacyGuard, protect_files};
 use crate::logs::Growth;
 use crate::paths::is_file;
 use crate::registry;
-#[doc(hidden)]
-pub use crate::released::results::{run, run_with};
-use crate::report::commands::Commands;
-use crate::report::{RealRun, conclude, write_for_startup_crash};
+use crate::report::{RealRun, commands, conclude, write_for_startup_crash};
 use crate::settings::Settings;
 use crate::settings::layout::Layout;
 use crate::settings::overrides::Overrides;
@@ -78,10 +75,10 @@ async fn start(
 ) -> Result<RealRun, Error> {
     // Look up the system, and apply the user's settings on top of its defaults.
     requested.move_password(&mut overrides)?;
-    let system = requested.check_with(&overrides)?;
+    let system = requested.check(&overrides)?;
     let layout = requested.layout(&*system)?;
     let workload = overrides.workload_of(&requested).entry();
-    let plan = requested.clone().settled_for(&*system, workload);
+    let plan = requested.clone().settled(&*system, workload);
     supplied_secrets::learn(&plan, &layout);
     let has_chosen_level = requested.expect.is_some();
     let settings = Settings { has_chosen_level, ..Settings::new(plan, overrides, layout) };
@@ -134,14 +131,8 @@ async fn start(
         if !is_in_machine {
             outcome.ending.played.retries.save_in_case(&mut settings, &folder);
         }
-        let Commands { check, same_faults, repeat } = Commands::of_run(&requested, &settings, folder.path());
-        conclude(
-            outcome,
-            &output,
-            &settings,
-            &folder,
-            checker::draw::html::Commands { check, same_faults, repeat },
-        )
+        let commands = commands::of_run(&settings, requested.time_limit, folder.path());
+        conclude(outcome, &output, &settings, &folder, commands)
     };
     let ended = AssertUnwindSafe(whole).catch_unwind().await;
     let ended = ended.map(|result| match result {

@@ -10,15 +10,15 @@
 //! * `capture` receives the output of programs and redacts it. `settings` holds the configuration of a run,
 //!   [`folder`] manages its files, and `logs` merges and searches the nodes' output.
 //! * [`cluster`] starts, kills and connects nodes. Faults act on the cluster through this module. It also
-//!   defines the interfaces for a [`system`] and a [`protocol`]. A protocol's client sends each operation
+//!   defines the interfaces for a system and a protocol. A protocol's client sends each operation
 //!   once, and records `fail` only if the error proves that the operation had no effect.
-//! * `execution` runs the phases of a test. [`drive`] hands operations to clients, [`recorder`] writes the
-//!   history, and [`play`] injects the faults. Code that is generic over the workload is confined to `ops.rs`
+//! * `execution` runs the phases of a test. `drive` hands operations to clients, `recorder` writes the
+//!   history, and `play` injects the faults. Code that is generic over the workload is confined to `ops.rs`
 //!   and `open_op.rs`, because it is compiled once per workload.
 //! * `clients` implements each protocol, and the [`registry`] finds clients by name.
 //! * [`report`] derives a verdict from what was observed during the run.
-//! * `systems` finds a system by its name, file or URL, and validates a plan against it.
-//! * [`execute`](mod@execute) ties these parts together, and [`heal()`] cleans up after a run that was
+//! * [`systems`] finds a system by its name, file or URL, and validates a plan against it.
+//! * [`execute()`] ties these parts together, and [`heal()`] cleans up after a run that was
 //!   killed.
 //!
 //! If the system under test misbehaves after its first startup, this crate doesn't return an error. It
@@ -28,60 +28,38 @@
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "bench")]
-mod benchmarks;
+pub mod benchmarks;
 mod capture;
 mod classifier;
 mod clients;
 pub mod cluster;
 mod containers;
-pub mod error;
-pub mod execute;
+mod error;
+mod execute;
 mod execution;
-mod exports;
 pub mod folder;
 mod heal;
 mod logs;
 mod paths;
 pub mod registry;
-mod released;
 pub mod report;
 mod settings;
-mod systems;
+pub mod systems;
 #[cfg(test)]
 mod testing;
-#[cfg(feature = "virtual-time")]
 pub mod virtual_time;
 
-#[cfg(feature = "bench")]
-pub use benchmarks::etcd as bench;
-pub use clients::command;
-pub use cluster::probe;
-pub use execution::{drive, latency, play, progress, recorder};
-pub use exports::{etcd, kurrent, protocol, redis, system};
-#[doc(hidden)]
-pub use released::again;
-pub use settings::plan;
-
 pub use capture::is_disk_nearly_full;
-#[doc(hidden)]
 pub use classifier::Classifier;
-pub use cluster::leaders::LeaderChange;
 pub use cluster::places::Capabilities;
-pub use cluster::places::traced::VIRTUAL_FAULTS;
 pub use containers::{ComposeVariable, ComposeVariables};
 pub use error::Error;
 pub use execute::execute;
-pub use execution::findings::{Check, Failings, FaultReport, OwnFaultReport, Program, Standing};
 pub use execution::progress::{Live, Phase, Progress, Silent};
-pub use execution::{ModelError, model_of, time_for_all, time_for_faults};
-pub use folder::KeptData;
+pub use execution::{ModelError, model_of, time_for_faults};
 pub use heal::{heal, helper};
-pub use logs::{LogReport, ReportedLine};
-#[doc(hidden)]
-pub use released::results::{Report, Results, run, run_with};
-pub use report::commands::Commands;
-pub use report::{Observed, RealRun};
+pub use report::record::{Observed, RealRun};
 pub use settings::overrides::{Overrides, ScriptedOp};
-pub use settings::plan::{Disk, Keep, NetworkKind, Plan, Reads};
+pub use settings::plan::{Disk, Keep, MOST_CLIENTS, MOST_NODES, NetworkKind, Plan, Reads};
 pub use system_file::Variation;
 pub use system_url::Password;

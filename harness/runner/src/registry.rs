@@ -57,7 +57,7 @@ pub(crate) fn program_client(
     Box::new(Command::new(launch, programs, secrets, primary, start_timeout, has_own_ops))
 }
 
-/// Returns the built-in servers. Third-party systems are in [`crate::system::catalogue`].
+/// Returns the built-in servers. Third-party systems are in [`crate::systems::catalogue`].
 pub(crate) fn bundled() -> [Arc<dyn System>; 3] {
     [Arc::new(etcd::system::Raft), Arc::new(redis::cache::Cache), Arc::new(kurrent::EventStore)]
 }
@@ -70,30 +70,4 @@ pub fn places() -> &'static [PlaceEntry] {
 /// Returns the network environment with this name.
 pub fn place(name: &str) -> Option<&'static PlaceEntry> {
     NETWORKS.iter().find(|entry| entry.name() == name)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use workload::Name;
-
-    /// A protocol declares its supported workloads twice: in `workloads()` for callers of earlier releases,
-    /// and in `serves()` for the runner. The two must agree.
-    #[test]
-    fn clients_serve_the_workloads_that_they_list() {
-        let of_systems =
-            crate::system::catalogue::names().into_iter().map(|name| crate::system::find(&name).unwrap());
-        for system in of_systems {
-            let protocol = system.protocol();
-            let served = Name::EVERY.into_iter().filter(|name| protocol.serves(name.entry()));
-            let listed: BTreeSet<Name> = protocol.workloads().iter().copied().collect();
-            assert_eq!(served.collect::<BTreeSet<_>>(), listed, "{}", system.name());
-        }
-    }
-
-    #[test]
-    fn released_protocols_are_in_the_registry() {
-        assert!(crate::system::PROTOCOLS.into_iter().all(|name| crate::system::named(name).is_some()));
-    }
 }

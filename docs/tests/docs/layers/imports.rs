@@ -3,9 +3,6 @@
 //! Any path that begins with `crate`, `super` or `self` counts as an import, even outside a `use`. A name
 //! that `lib.rs` re-exports is attributed to the module that defines it. Comments, strings and `#[cfg(test)]`
 //! items are ignored, and so are method calls, which only the compiler can resolve.
-//!
-//! A `#[doc(hidden)] pub use crate::released::…` only keeps a released path working, so it is not an import.
-//! Any path to that alias counts as an import of `released`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,15 +31,13 @@ pub(super) fn graph(read: &dyn Fn(&str) -> Option<String>) -> Graph {
         read,
         modules: BTreeSet::new(),
         reexports: BTreeMap::new(),
-        aliases: Vec::new(),
         paths: Vec::new(),
     };
     scanner.scan_file(&[]);
 
     let mut imports = BTreeSet::new();
     for (file, from, path) in scanner.paths {
-        let is_alias = scanner.aliases.iter().any(|alias| path.starts_with(alias));
-        let first = if is_alias { "released" } else { path.first().map_or("*", String::as_str) };
+        let first = path.first().map_or("*", String::as_str);
         let to = scanner.reexports.get(first).map_or(first, String::as_str);
         // Skip names that aren't modules of this crate, such as items that the root re-exports from another
         // crate.
@@ -59,8 +54,6 @@ struct Scanner<'a> {
     /// Maps each name that the crate root imports to the first segment of its path. For example,
     /// `use error::Error` maps `Error` to `error`.
     reexports: BTreeMap<String, String>,
-    /// The paths under which other modules re-export items of `released`.
-    aliases: Vec<ItemPath>,
     /// All paths found so far, as (file, the file's top-level module, path).
     paths: Vec<(String, String, ItemPath)>,
 }
@@ -80,13 +73,6 @@ impl Scanner<'_> {
             rest = match rest {
                 [] => return,
                 ["#", "[", "cfg", "(", "test", ")", "]", item @ ..] => &item[item_length(item)..],
-                ["#", "[", "doc", "(", "hidden", ")", "]", "pub", "use", tree @ ..]
-                    if !module.is_empty() && tree.starts_with(&["crate", "::", "released"]) =>
-                {
-                    let (leaves, after) = leaves(tree, module);
-                    self.aliases.extend(leaves.into_iter().map(|(_, name)| [module, &[name]].concat()));
-                    after
-                }
                 ["mod", name, body @ ..] => {
                     let inner = [module, &[(*name).to_owned()]].concat();
                     self.modules.insert(inner[0].clone());

@@ -89,7 +89,7 @@ fn table_lists_every_module() {
 #[test]
 fn wrong_imports_are_found() {
     const ROOT: &str = "
-        mod clients {} mod cluster; mod error {} mod execution {} mod released {} mod report {} mod systems;
+        mod clients {} mod cluster; mod error {} mod execution {} mod report {} mod systems;
         pub use error::Error;
         pub use execution::{drive, play::Player as Nemesis};
         pub use system_url::Password;";
@@ -111,7 +111,6 @@ fn wrong_imports_are_found() {
         "use crate::drive::Drive;",
         "use crate::{Error, Nemesis};",
         "use crate::*;",
-        "#[doc(hidden)] pub use crate::released::old; use self::old::flags;",
         "use crate as root;",
         "mod inner { use super::super::super::report; }",
         "fn quote<'a>() -> char { '\"'; crate::report::quote::<u8>() }",
@@ -122,7 +121,6 @@ fn wrong_imports_are_found() {
     for code in [
         "use crate::{Error, Password, error};",
         "use super::report;",
-        "#[doc(hidden)] pub use crate::released::old;",
         "mod inner { use super::super::report; }",
         "/// [`crate::report`]\nconst TEXTS: [&str; 2] = [\"\\\" crate::report\", r#\"\" crate::report\"#];",
         "#[cfg(test)] mod tests { use crate::report; }",

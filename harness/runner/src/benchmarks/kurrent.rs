@@ -30,6 +30,7 @@ use crate::clients::redis::resp;
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::report::figures::{count, median};
+use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 
 /// The size of an event's data, in bytes.
@@ -122,8 +123,9 @@ async fn start(bench: &Bench, system: &str, nodes: u16) -> Result<(Cluster, Sock
         _ => plan,
     };
     // Apply the default settings for test runs, which make Redis fsync before each response.
-    let system = plan.check()?;
-    let cluster = super::start(&plan.settled(&*system)).await?;
+    let system = plan.check(&Overrides::default())?;
+    let workload = plan.workload.entry();
+    let cluster = super::start(&plan.settled(&*system, workload)).await?;
     let leader = cluster.probes().current_leader().await.map(|seen| seen.leader);
     let addresses = cluster.addresses();
     let address = leader.and_then(|leader| addresses.get(&leader)).or(addresses.values().next());

@@ -13,6 +13,7 @@ use std::time::{Duration, SystemTime};
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::folder::Folder;
+use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 
 /// A callback that reports progress. The public benchmark functions take a generic callback instead, so that
@@ -21,7 +22,7 @@ type Progress<'a> = &'a (dyn Fn(&str) + Send + Sync);
 
 /// Validates `plan`, creates its run directory, and starts its cluster.
 async fn start(plan: &Plan) -> Result<Cluster, Error> {
-    let system = plan.check()?;
+    let system = plan.check(&Overrides::default())?;
     let folder = Folder::create(plan, &*system, SystemTime::now())?;
     Cluster::start(system, plan, &folder).await
 }

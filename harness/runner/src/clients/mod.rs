@@ -4,7 +4,7 @@
 //! through the [registry](crate::registry).
 
 mod bundled;
-pub mod command;
+pub(crate) mod command;
 pub(crate) mod etcd;
 pub(crate) mod grpc;
 pub(crate) mod http;

@@ -21,7 +21,7 @@ pub struct ClusterMap {
     /// if there are proxies. With [`Links::PerDestination`], all links to a node have the same address.
     pub dial: BTreeMap<Link, SocketAddr>,
     /// The address at which all nodes reach the second port of each node, if [it has
-    /// one](crate::system::System::has_second_port).
+    /// one](crate::systems::System::has_second_port).
     pub second_ports: BTreeMap<NodeId, SocketAddr>,
 }
 

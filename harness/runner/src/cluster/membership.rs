@@ -1,5 +1,8 @@
 //! The interface for systems whose members can be replaced while they run.
 
+#[cfg(test)]
+mod tests;
+
 use std::io;
 use std::time::Instant;
 
@@ -8,7 +11,7 @@ use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal, Span};
 use crate::cluster::Cluster;
 
 /// Replaces cluster members. Like the methods of [`Target`](nemesis::Target), these methods block.
-pub(crate) trait Membership: Send + Sync {
+pub trait Membership: Send + Sync {
     /// Implements [`Target::remove`](nemesis::Target::remove). Not called while an earlier removed member has
     /// yet to be replaced. `leader` is the current leader, if known.
     fn remove(&self, cluster: &mut Cluster, node: NodeId, leader: Option<NodeId>) -> io::Result<Removed>;
@@ -19,13 +22,6 @@ pub(crate) trait Membership: Send + Sync {
     /// Makes every node write to its disk, without affecting clients. Needed only for systems that can go
     /// minutes without writing, because a disk fault would otherwise have no effect.
     fn use_disks(&self, _cluster: &Cluster) {}
-}
-
-/// Provides a fallback [`Membership`], chosen by system name, for protocols that were written for earlier
-/// releases and don't define their own. `released.rs` implements this trait for [`Cluster`], because this
-/// module can't depend on the clients.
-pub(crate) trait DefaultMembership {
-    fn default_membership(&self) -> Option<&'static dyn Membership>;
 }
 
 impl Cluster {
@@ -52,8 +48,10 @@ impl Cluster {
 }
 
 /// The result of removing a member. `member` is empty if its name is unknown.
-pub(crate) enum Removed {
+pub enum Removed {
+    /// The member has left the cluster.
     Yes { member: String },
+    /// The member is still in the cluster.
     No { member: String, why: String },
 }
 

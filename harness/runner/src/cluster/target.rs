@@ -136,11 +136,15 @@ impl Target for Cluster {
     }
 
     fn remove(&mut self, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
-        Arc::clone(&self.system).protocol().remove(self, node)
+        let system = Arc::clone(&self.system);
+        let members = system.protocol().membership().ok_or(io::ErrorKind::Unsupported)?;
+        self.remove_member(members, node)
     }
 
     fn join(&mut self, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
-        Arc::clone(&self.system).protocol().join(self, node)
+        let system = Arc::clone(&self.system);
+        let members = system.protocol().membership().ok_or(io::ErrorKind::Unsupported)?;
+        members.join(self, node)
     }
 
     fn pause(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessState>> {

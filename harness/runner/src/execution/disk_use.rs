@@ -99,7 +99,6 @@ mod tests {
     use nemesis::{Time, cluster};
 
     use super::*;
-    use crate::execution::findings::Standing;
 
     const DATABASE: DiskUse = DiskUse { has_synced: true, has_read_back: Some(true) };
     const LOG: DiskUse = DiskUse { has_synced: false, has_read_back: Some(false) };
@@ -121,7 +120,6 @@ mod tests {
                 ops: 1,
                 took_effect: true,
                 because: String::new(),
-                bite: Standing { bit: true, because: String::new() },
             });
         }
         discount_bypassed_disks(&mut ending, &roles);

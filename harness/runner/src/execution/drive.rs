@@ -5,7 +5,6 @@
 //! a new connection, so that it can't receive a late response to the old op.
 
 use std::collections::BTreeMap;
-use std::ops::DerefMut;
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
@@ -62,12 +61,9 @@ type Idle = (Process, NodeId, Box<dyn Client>);
 /// A function that creates a client for the given node.
 type Connect<'a> = Box<dyn Fn(NodeId, &Endpoints) -> Box<dyn Client> + Send + Sync + 'a>;
 
-/// The ops of a workload, borrowed or owned.
-type HeldOps<'a> = Box<dyn DerefMut<Target = dyn Ops + 'a> + Send + 'a>;
-
 /// Drives a run's clients: assigns ops to them, and records the outcomes.
 pub struct Drive<'a> {
-    ops: HeldOps<'a>,
+    ops: &'a mut dyn Ops,
     connect: Connect<'a>,
     recorder: &'a Recorder,
     nodes: BTreeMap<NodeId, Endpoints>,
@@ -84,16 +80,6 @@ impl<'a> Drive<'a> {
     /// Creates a driver that executes `ops` against these nodes.
     pub(crate) fn of(
         ops: &'a mut dyn Ops,
-        connect: impl Fn(NodeId, &Endpoints) -> Box<dyn Client> + Send + Sync + 'a,
-        recorder: &'a Recorder,
-        nodes: BTreeMap<NodeId, Endpoints>,
-    ) -> Drive<'a> {
-        Drive::holding(Box::new(ops), connect, recorder, nodes)
-    }
-
-    /// Like [`Drive::of`], but can take ownership of the ops.
-    pub(crate) fn holding(
-        mut ops: HeldOps<'a>,
         connect: impl Fn(NodeId, &Endpoints) -> Box<dyn Client> + Send + Sync + 'a,
         recorder: &'a Recorder,
         nodes: BTreeMap<NodeId, Endpoints>,
@@ -139,12 +125,8 @@ impl<'a> Drive<'a> {
     /// Like [`Drive::run`], but extends the deadline by any time that the schedule spends waiting, such as
     /// for failovers. If a fault is still being injected, clients continue until shortly afterwards, so that
     /// the fault overlaps with some ops.
-    pub async fn run_past(&mut self, deadline: Instant, cancel: &CancellationToken) -> Result<End, Error> {
-        self.run_beside_faults(deadline, false, cancel).await
-    }
-
-    /// Like [`Drive::run_past`]. If `ends_with_schedule` is set, the phase ends shortly after the schedule's
-    /// last heal.
+    ///
+    /// If `ends_with_schedule` is set, the phase ends shortly after the schedule's last heal.
     pub(crate) async fn run_beside_faults(
         &mut self,
         deadline: Instant,
@@ -395,7 +377,7 @@ mod tests {
     }
 
     fn recorder() -> Arc<Recorder> {
-        Arc::new(Recorder::without_copy(tempfile::tempfile().unwrap()))
+        Arc::new(Recorder::new(tempfile::tempfile().unwrap()))
     }
 
     /// Creates the ops of a `Same` generator with `slots` client slots.
@@ -538,7 +520,7 @@ mod tests {
         let (mut ops, _) = ops(&recorder, Op::Read, usize::MAX, 1);
         let mut drive = Drive::of(&mut ops, scripted, &recorder, nodes());
         let cancel = CancellationToken::new();
-        let end = drive.run_past(Instant::now(), &cancel).await.unwrap();
+        let end = drive.run_beside_faults(Instant::now(), false, &cancel).await.unwrap();
         assert_eq!((end, recorder.counts().ok), (End::OutOfTime, 0), "there is no fault, and no time");
 
         drive.go_on();
@@ -555,7 +537,7 @@ mod tests {
             shared.injects(false);
             late
         });
-        assert_eq!(drive.run_past(Instant::now(), &cancel).await.unwrap(), End::OutOfTime);
+        assert_eq!(drive.run_beside_faults(Instant::now(), false, &cancel).await.unwrap(), End::OutOfTime);
         let ended = Instant::now();
         recorder.injects(false);
         assert!(ended >= fault.join().unwrap() + FAULT_OVERLAP, "clients were active during and after it");

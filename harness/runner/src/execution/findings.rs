@@ -142,17 +142,12 @@ pub struct FaultReport {
     pub took_effect: bool,
     /// The evidence of the effect, or a description of the missing evidence.
     pub because: String,
-    /// `took_effect` and `because` in the format of earlier releases.
-    #[doc(hidden)]
-    pub bite: Standing,
 }
 
 impl FaultReport {
     /// Replaces the effect of the fault, when later evidence has changed it.
     pub(crate) fn set_effect(&mut self, effect: Effect) {
-        self.bite = Standing::from(effect);
-        self.took_effect = self.bite.bit;
-        self.because.clone_from(&self.bite.because);
+        (self.took_effect, self.because) = split_effect(effect);
     }
 }
 
@@ -202,18 +197,10 @@ fn fault_line(times: [Time; 2], fault: &dyn fmt::Display, took_effect: bool, bec
     format!("{from:.3} s to {to:.3} s: {fault}; {effect}: {because}")
 }
 
-/// A fault's effect in the JSON format of earlier releases. `bit` is true if the fault took effect.
-#[doc(hidden)]
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Standing {
-    pub bit: bool,
-    pub because: String,
-}
-
-impl From<Effect> for Standing {
-    fn from(effect: Effect) -> Standing {
-        let bit = effect.is_observed();
-        let (Effect::Observed(because) | Effect::NotObserved(because)) = effect;
-        Standing { bit, because }
+/// Converts an effect to a report's `took_effect` and `because`.
+pub(crate) fn split_effect(effect: Effect) -> (bool, String) {
+    match effect {
+        Effect::Observed(because) => (true, because),
+        Effect::NotObserved(because) => (false, because),
     }
 }

@@ -177,16 +177,12 @@ impl<W: Workload> PendingOp for Open<W> {
         request
     }
 
-    fn replied(&mut self, reply: Reply) -> Result<Option<Request>, InvalidResponse> {
-        Ok(self.advance(reply)?.map(Request::from))
-    }
-
     fn advance(&mut self, reply: Reply) -> Result<Option<Call>, InvalidResponse> {
         let exchange = self.exchange.as_mut().expect("a reply follows a request");
         match exchange.advance(&self.workload, &self.op, self.key.as_ref(), reply)? {
             ControlFlow::Continue(call) => Ok(Some(call)),
             ControlFlow::Break(outcome) => {
-                // The released `Asking` trait can mark a conflict only with this constant.
+                // A workload marks a conflict with this constant.
                 if matches!(&outcome, Outcome::Fail(why) if why == OVERTAKEN) {
                     self.cause = Some(Cause::FailedCondition);
                 }
@@ -226,7 +222,7 @@ impl<W: Workload> PendingOp for Open<W> {
 /// Executes one op with `client` and returns the outcome. SQL clients use the table of registers.
 #[cfg(test)]
 pub(crate) async fn ask<W: workload::Askable>(
-    client: &mut dyn crate::protocol::Client,
+    client: &mut dyn crate::cluster::interface::protocol::Client,
     workload: &W,
     key: Option<&Key>,
     op: &W::Op,

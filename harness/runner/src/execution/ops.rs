@@ -329,7 +329,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             is_conflict,
             is_late_success,
         };
-        let line = self.recorder.complete_as(process, outcome.map(|ret| op.answer(ret)), invalid, meaning)?;
+        let line = self.recorder.complete(process, outcome.map(|ret| op.answer(ret)), invalid, meaning)?;
         self.observe(line, outcome.into());
         if has_failed && cause == Some(Cause::Conflict) {
             self.clients.conflicted(process);
@@ -523,7 +523,7 @@ mod tests {
         // key `a` unless it only sees the earlier read.
         let all = [wrote("b"), read("b", None), wrote("a"), read("a", None)];
         let check = |may_lose_from| {
-            let recorder = Recorder::without_copy(tempfile::tempfile().unwrap());
+            let recorder = Recorder::new(tempfile::tempfile().unwrap());
             let registers = Registers::register();
             let generator = registers.generator(1);
             let mut ops = OpsOf::new(

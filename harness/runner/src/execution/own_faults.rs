@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::effects::Onset;
 use super::play::{Played, Player};
 use crate::error::Error;
-use crate::execution::findings::{OwnFaultReport, Standing, Untested};
+use crate::execution::findings::{OwnFaultReport, split_effect, Untested};
 use crate::execution::recorder::ClientState;
 
 /// The custom faults of a run.
@@ -105,7 +105,7 @@ impl Player {
             0 => Effect::NotObserved("no client was active while it lasted".to_owned()),
             _ => self.effect(&active, &nodes, played),
         };
-        let Standing { bit: took_effect, because } = effect.into();
+        let (took_effect, because) = split_effect(effect);
 
         // Check this write's result only after the heal, so that the fault is healed even if the history
         // can't be written.

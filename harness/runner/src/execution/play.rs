@@ -257,18 +257,8 @@ fn waits_for_heal(fault: &Fault, healing: &Fault) -> bool {
 impl Player {
     /// Injects and heals faults until `stop` is cancelled, heals the remaining faults, and returns the
     /// cluster. If the whole run is cancelled, only custom faults are healed, because the cluster is about to
-    /// stop anyway.
-    pub fn play(
-        self,
-        runtime: &Handle,
-        stop: &CancellationToken,
-        cancel: &CancellationToken,
-    ) -> (Cluster, Result<Played, Error>) {
-        self.play_with(Played::default(), runtime, stop, cancel)
-    }
-
-    /// Like [`Player::play`], but starts from a `played` state that the caller has configured.
-    pub(crate) fn play_with(
+    /// stop anyway. `played` is the initial state, which the caller has configured.
+    pub(crate) fn play(
         mut self,
         mut played: Played,
         runtime: &Handle,
@@ -615,7 +605,6 @@ pub fn untested(asked: &[Kind], played: &Played) -> Vec<Untested> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::execution::findings::Standing;
 
     #[test]
     fn planned_and_damaging_faults_wait_for_a_starting_node() {
@@ -637,7 +626,6 @@ mod tests {
             ops: 1,
             took_effect,
             because: "so it was".to_owned(),
-            bite: Standing { bit: took_effect, because: "so it was".to_owned() },
         };
         let played = |took_effect| Played {
             faults: vec![report(took_effect)],

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use history::{
-    Answered, Asked, Key, Kind, Line, NemesisOp, Observation, Outcome, Pairing, Plain, Process, Writer,
+    Answered, Asked, Key, Kind, NemesisOp, Observation, Outcome, Plain, Process, Writer,
 };
 use nemesis::{NodeId, Nodes, Time};
 use serde::{Deserialize, Serialize};
@@ -99,8 +99,6 @@ struct Inner {
     writer: Writer<File, Plain>,
     /// The lines of the nemesis that [`Recorder::take_nemesis`] has not returned yet.
     nemesis: Vec<NemesisOp>,
-    /// An in-memory copy of the history, or `None` if the recorder only writes to the file.
-    copy: Option<Pairing<Plain, Answered>>,
     tally: Tally,
     open: BTreeMap<Process, Open>,
     /// How many ops ended as `info`, by node.
@@ -147,21 +145,11 @@ pub(crate) struct Meaning {
 pub type PlainLine = Observation<Plain, Answered>;
 
 impl Recorder {
-    /// Creates a recorder that writes the history to `file` and keeps a copy in memory. Timestamps are
-    /// relative to this call.
-    pub fn new(file: File) -> Recorder {
-        let recorder = Recorder::without_copy(file);
-        recorder.lock().copy = Some(Pairing::default());
-        recorder
-    }
-
-    /// Starts a history without an in-memory copy. A run doesn't need the copy, because it keeps a typed
-    /// history.
-    pub(crate) fn without_copy(file: File) -> Recorder {
+    /// Creates a recorder that writes the history to `file`. Timestamps are relative to this call.
+    pub(crate) fn new(file: File) -> Recorder {
         let inner = Inner {
             writer: Writer::new(file),
             nemesis: Vec::new(),
-            copy: None,
             tally: Tally::default(),
             open: BTreeMap::new(),
             lost: BTreeMap::new(),
@@ -319,23 +307,12 @@ impl Recorder {
         let met_fault = inner.faults > usize::from(self.is_injecting());
         inner.open.insert(process, Open { began: time, index: seen.index, f, node, met_fault });
         inner.tally.invoked += 1;
-        inner.keep(|| Line::Client(seen.clone()));
         Ok(seen)
     }
 
     /// Records the outcome of the open op of `process`. `invalid` is set if no correct node could have sent
     /// the response.
-    pub fn complete(
-        &self,
-        process: Process,
-        outcome: Outcome<Answered>,
-        invalid: Option<InvalidResponse>,
-    ) -> Result<PlainLine, Error> {
-        self.complete_as(process, outcome, invalid, Meaning::default())
-    }
-
-    /// Like [`Recorder::complete`], but also records how the op is classified.
-    pub(crate) fn complete_as(
+    pub(crate) fn complete(
         &self,
         process: Process,
         mut outcome: Outcome<Answered>,
@@ -353,7 +330,6 @@ impl Recorder {
         let open = inner.open.remove(&process).expect("the writer rejects an outcome without an open op");
         inner.count(&open, &seen);
         inner.log(&open, &seen, meaning, original_error.as_deref());
-        inner.keep(|| Line::Client(seen.clone()));
         if let Some(response) = invalid {
             inner.violations.add(&response, open.index, &open.f, open.node, &seen);
         }
@@ -375,7 +351,6 @@ impl Recorder {
         let mut inner = self.lock();
         let time = self.time();
         let line = inner.writer.nemesis(time.0, f, value, None)?;
-        inner.keep(|| Line::Nemesis(line.clone()));
         inner.nemesis.push(line);
         Ok(time)
     }
@@ -388,11 +363,6 @@ impl Recorder {
     /// Takes the nemesis lines that were recorded since the last call.
     pub(crate) fn take_nemesis(&self) -> Vec<NemesisOp> {
         mem::take(&mut self.lock().nemesis)
-    }
-
-    /// Takes the in-memory copy of the history. It is empty if the recorder keeps no copy.
-    pub(crate) fn take_copy(&self) -> Pairing<Plain, Answered> {
-        self.lock().copy.take().unwrap_or_default()
     }
 
     /// Records that a fault has become active.
@@ -437,12 +407,6 @@ impl Recorder {
 }
 
 impl Inner {
-    fn keep(&mut self, line: impl FnOnce() -> Line<Plain, Answered>) {
-        if let Some(copy) = &mut self.copy {
-            copy.push(line());
-        }
-    }
-
     fn log(&mut self, open: &Open, seen: &PlainLine, meaning: Meaning, original_error: Option<&str>) {
         let Meaning { is_write, is_read, is_refused, is_conflict, is_late_success } = meaning;
         let (answer, error) = match &seen.kind {
@@ -533,10 +497,10 @@ mod tests {
         assert_eq!((lines(), recorder.tally().open()), (1, 1));
         recorder.nemesis("kill", json!({"nodes": ["n1"]})).unwrap();
         recorder.fault_began();
-        recorder.complete(Process(0), ok(), None).unwrap();
+        recorder.complete(Process(0), ok(), None, Meaning::default()).unwrap();
         recorder.fault_ended();
         recorder.invoke(Process(0), NodeId(1), Some(Key::new("k0")), op("read")).unwrap();
-        recorder.complete(Process(0), Outcome::Info("no answer within 1s".to_owned()), None).unwrap();
+        recorder.complete(Process(0), Outcome::Info("no answer within 1s".to_owned()), None, Meaning::default()).unwrap();
         assert_eq!(lines(), 5);
 
         assert_eq!((recorder.take_nemesis().len(), recorder.take_nemesis().len()), (1, 0));
@@ -551,7 +515,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let recorder = Recorder::new(File::create(folder.path().join("history")).unwrap());
         let ask = |process, node| recorder.invoke(Process(process), NodeId(node), None, op("read")).unwrap();
-        let end = |process, outcome| recorder.complete(Process(process), outcome, None).unwrap();
+        let end = |process, outcome| recorder.complete(Process(process), outcome, None, Meaning::default()).unwrap();
         let lost = || Outcome::Info("lost".to_owned());
         for (process, node) in [(0, 1), (1, 2), (2, 1), (3, 1)] {
             ask(process, node);
@@ -574,7 +538,7 @@ mod tests {
             recorder.invoke(Process(process), NodeId(2), Some(Key::new("k0")), op("read")).unwrap();
             let response = InvalidResponse("a value that no client wrote: `x`".to_owned());
             let outcome = Outcome::Info(format!("invalid response: {response}"));
-            recorder.complete(Process(process), outcome, Some(response)).unwrap();
+            recorder.complete(Process(process), outcome, Some(response), Meaning::default()).unwrap();
         }
         let violations = recorder.violations();
         assert_eq!(violations.len(), MAX_KEPT);
@@ -593,7 +557,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let recorder = Recorder::new(File::create(folder.path().join("history")).unwrap());
         recorder.invoke(Process(3), NodeId(1), None, op("read")).unwrap();
-        recorder.complete(Process(3), Outcome::Info("lost".to_owned()), None).unwrap();
+        recorder.complete(Process(3), Outcome::Info("lost".to_owned()), None, Meaning::default()).unwrap();
         let error = recorder.invoke(Process(3), NodeId(1), None, op("read")).unwrap_err();
         assert!(error.to_string().contains("needs a new process number"), "{error}");
         assert_eq!(error.exit_code(), 255);

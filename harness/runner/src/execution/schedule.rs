@@ -138,13 +138,7 @@ fn on_connections(aim: &mut Aim) {
 }
 
 /// Returns the time needed to inject each kind of fault once, including the quiet period after it. Clock
-/// faults overlap the other faults.
-pub fn time_for_all(system: &dyn System, kinds: &Kinds, rhythm: Rhythm) -> Duration {
-    time_for_faults(system, &kinds.clone().into(), rhythm)
-}
-
-/// Like [`time_for_all`], but includes custom faults. Returns zero for an explicit schedule, which sets its
-/// own times.
+/// faults overlap the other faults. Returns zero for an explicit schedule, which sets its own times.
 pub fn time_for_faults(system: &dyn System, faults: &Faults, rhythm: Rhythm) -> Duration {
     if !faults.are_drawn() {
         return Duration::ZERO;
@@ -334,7 +328,7 @@ mod tests {
     fn next_fault_comes_after_a_slow_replacement() {
         let starts = |kinds: &[Kind], system: &dyn System| {
             let plan = Plan { nemesis: Kinds::of(kinds.iter().copied()), ..Plan::default() };
-            let limit = Time(0).after(time_for_all(system, &plan.nemesis, plan.rhythm));
+            let limit = Time(0).after(time_for_faults(system, &faults(kinds), plan.rhythm));
             let steps = drawn(&plan, &faults(kinds), system, 5, limit).steps;
             let shown = steps.iter().map(|step| format!("{} {}", step.start, step.aim.name()));
             (limit.to_string(), shown.filter(|shown| !shown.contains("clock")).collect::<Vec<String>>())

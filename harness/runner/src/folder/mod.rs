@@ -259,15 +259,15 @@ mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
     use super::*;
-    use crate::released::systems::systems;
+    use crate::clients::etcd::system::Raft;
 
     #[test]
     fn each_run_has_its_own_directory_and_latest_links_to_the_newest() {
         let out = tempfile::tempdir().unwrap();
         let plan = Plan { out: out.path().join("runs"), seed: 7, ..Plan::default() };
         let started = UNIX_EPOCH + Duration::from_secs(1_795_391_883);
-        let first = Folder::create(&plan, &*systems()[0], started).unwrap();
-        let second = Folder::create(&plan, &*systems()[0], started).unwrap();
+        let first = Folder::create(&plan, &Raft, started).unwrap();
+        let second = Folder::create(&plan, &Raft, started).unwrap();
         assert!(first.path().ends_with("runs/raft-register-none/20261122T235803-7"));
         assert!(second.path().ends_with("runs/raft-register-none/20261122T235803-7.2"));
         let latest = plan.out.join("latest");
@@ -279,7 +279,7 @@ mod tests {
     fn only_data_is_dropped() {
         let out = tempfile::tempdir().unwrap();
         let plan = Plan { out: out.path().to_owned(), ..Plan::default() };
-        let folder = Folder::create(&plan, &*systems()[0], UNIX_EPOCH).unwrap();
+        let folder = Folder::create(&plan, &Raft, UNIX_EPOCH).unwrap();
         let node = folder.node(NodeId(1)).unwrap();
         folder.node(NodeId(2)).unwrap();
         fs::create_dir(node.join("data")).unwrap();
@@ -298,13 +298,13 @@ mod tests {
         let file = out.path().join("runs");
         fs::write(&file, "not a directory").unwrap();
         let plan = Plan { out: file.clone(), ..Plan::default() };
-        let error = Folder::create(&plan, &*systems()[0], UNIX_EPOCH).unwrap_err();
+        let error = Folder::create(&plan, &Raft, UNIX_EPOCH).unwrap_err();
         assert!(error.to_string().starts_with(&file.display().to_string()), "{error}");
         assert_eq!(error.exit_code(), 254, "the user can choose another directory");
 
         let plan = Plan { out: out.path().join("other"), ..plan };
         fs::create_dir_all(plan.out.join("latest")).unwrap();
-        let error = Folder::create(&plan, &*systems()[0], UNIX_EPOCH).unwrap_err().to_string();
+        let error = Folder::create(&plan, &Raft, UNIX_EPOCH).unwrap_err().to_string();
         assert!(error.contains("/latest: "), "{error}");
         let left = fs::read_dir(&plan.out).unwrap().map(|entry| entry.unwrap().file_name());
         let left: BTreeSet<_> = left.collect();

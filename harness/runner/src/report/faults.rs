@@ -14,11 +14,14 @@ use crate::execution::play::Played;
 pub(super) fn recorded(played: &Played) -> Vec<(String, RecordedFault)> {
     let mut faults = Vec::new();
     for report in &played.faults {
-        faults.push((report.fault.to_string(), convert(report, &Targets::from(&report.fault))));
+        let mut fault = convert(report, &Targets::from(&report.fault));
+        // The documented key `bite` repeats `took_effect` and `because`.
+        let bite = json!({ "bit": report.took_effect, "because": report.because });
+        fault.details.insert("bite".to_owned(), bite);
+        faults.push((report.fault.to_string(), fault));
     }
     for report in &played.own.reports {
-        let mut targets = Targets::default();
-        targets.nodes.clone_from(&report.nodes);
+        let targets = Targets { nodes: report.nodes.clone(), ..Targets::default() };
         let description = format!("{} {}", report.fault, report.nodes.iter().join(" "));
         faults.push((description, convert(report, &targets)));
     }
@@ -32,8 +35,8 @@ pub(super) fn recorded(played: &Played) -> Vec<(String, RecordedFault)> {
     faults
 }
 
-/// Converts a fault report to a `RecordedFault`. Going through JSON preserves all keys that earlier releases
-/// wrote.
+/// Converts a fault report to a `RecordedFault`. Going through JSON puts the keys that are specific to the
+/// fault into `details`.
 fn convert(report: &(impl Serialize + Display), targets: &Targets) -> RecordedFault {
     let mut keys = json!(report);
     keys["targets"] = json!(targets);

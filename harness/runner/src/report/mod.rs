@@ -11,7 +11,7 @@ mod html;
 mod invariants;
 mod judgment;
 mod preconditions;
-mod record;
+pub(crate) mod record;
 mod startup;
 mod story;
 mod suspects;
@@ -26,17 +26,13 @@ pub(crate) use self::conclude::conclude;
 pub use self::details::page_details;
 pub(crate) use self::html::write_for_startup_crash;
 pub use self::html::{html_of_stored_run, html_summary};
-pub use self::record::{Observed, RealRun, VirtualTime, note_on_service};
-pub use crate::execution::findings::{
-    Check, Failings, FaultReport, OwnFaultReport, Program, Sent, Standing, Untested,
-};
-use crate::execution::recorder::{Counts, Tally};
-pub use crate::execution::{latency, progress};
-pub use crate::folder::{self, KeptData};
-#[doc(hidden)]
-pub use crate::released::again;
-#[doc(hidden)]
-pub use crate::released::results::{Report, Results};
+pub(crate) use self::record::{Observed, RealRun};
+pub use self::record::{VirtualTime, note_on_service};
+pub(crate) use crate::execution::findings::Failings;
+pub use crate::execution::findings::{Check, Program, Sent, Untested};
+pub use crate::execution::recorder::Counts;
+use crate::execution::recorder::Tally;
+use crate::folder::KeptData;
 
 /// The statistics of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -1,14 +1,13 @@
 //! The settings of a run.
 //!
-//! [`Plan`] and [`Overrides`] hold the user's choices. They are separate types only because adding a field to
-//! `Plan` would break the released API. [`Layout`] holds the system's settings. [`Settings`] combines all
-//! three, and is what the rest of the run reads.
+//! [`Plan`] and [`Overrides`] hold the user's choices. [`Layout`] holds the system's settings.
+//! [`Settings`] combines all three, and is what the rest of the run reads.
 //!
 //! Add new command-line flags to `Overrides`, and new system file keys to `Layout`.
 
 pub(crate) mod layout;
 pub(crate) mod overrides;
-pub mod plan;
+pub(crate) mod plan;
 pub(crate) mod secrets;
 
 use std::sync::Arc;

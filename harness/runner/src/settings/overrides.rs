@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use history::Key;
-use nemesis::{FaultEntry, Faults, Targets};
+use nemesis::{AnySchedule, FaultEntry, Faults};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use system_file::Timeouts;
@@ -45,9 +45,6 @@ pub struct Overrides {
     /// The request faults that earlier runs have injected. `--nemesis requests` prefers faults that are not
     /// in this table.
     pub earlier_requests: engine::RequestTable,
-    /// The targets of the plan's faults. Kept for callers written for earlier releases.
-    #[doc(hidden)]
-    pub targets: Targets,
     /// If true, faults are healed at the planned time, instead of being extended until a failover has
     /// happened.
     pub keeps_fault_durations: bool,
@@ -67,7 +64,7 @@ pub struct Overrides {
     /// Whether the run uses virtual time. It must then execute under the [tracer](crate::virtual_time).
     pub is_virtual: bool,
     /// The container image ID of each Compose service, if a parent process already called
-    /// [`System::prepare`](crate::system::System::prepare). The run then builds no images.
+    /// [`System::prepare`](crate::systems::System::prepare). The run then builds no images.
     pub images: BTreeMap<String, String>,
     /// A fixed list of ops for clients to invoke, instead of generated ops.
     pub script: Option<Vec<ScriptedOp>>,
@@ -78,11 +75,11 @@ pub struct Overrides {
     pub fails_on_crash: bool,
     /// The content of `case.json`, which the run saves in its directory before it starts any node.
     pub case_file: Option<String>,
-    /// The flags that repeat the run. By default, they are those of the plan's command line, plus the seed.
-    pub repeat_flags: Option<Vec<String>>,
+    /// The flags that repeat the run.
+    pub repeat_flags: Vec<String>,
     /// Like `repeat_flags`, but without the flags for faults and the time limit. Used for the command that
-    /// replays the run's fault schedule. By default, the flags are derived from the plan.
-    pub flags_without_faults: Option<Vec<String>>,
+    /// replays the run's fault schedule.
+    pub flags_without_faults: Vec<String>,
 }
 
 /// An op to invoke at a fixed time. It has the same fields as an `invoke` line of a history.
@@ -112,7 +109,11 @@ impl Overrides {
 
     /// Returns the effective faults: the override if there is one, or else the plan's faults.
     pub fn requested_faults(&self, plan: &Plan) -> Faults {
-        self.faults.clone().unwrap_or_else(|| self.targets.faults_with(&plan.nemesis, plan.schedule.as_ref()))
+        match (&self.faults, &plan.schedule) {
+            (Some(faults), _) => faults.clone(),
+            (None, Some(schedule)) => AnySchedule::from(schedule.clone()).into(),
+            (None, None) => plan.nemesis.clone().into(),
+        }
     }
 
     /// Returns the requested faults in the syntax of `--nemesis`.

@@ -218,14 +218,9 @@ impl Plan {
             .partition(|((whose, _), _)| !whose.is_empty());
         common.into_iter().chain(own).map(|((_, name), value)| (name, value)).collect()
     }
-
-    /// Returns the name of the directory that groups similar runs, such as `raft-register-partition+kill`.
-    pub fn title(&self, system: &str) -> String {
-        title(system, self.workload.entry(), &self.faults().to_string())
-    }
 }
 
-/// Like [`Plan::title`], but accepts any registered workload and any fault names.
+/// Returns the name of the directory that groups similar runs, such as `raft-register-partition+kill`.
 pub(crate) fn title(system: &str, workload: &workload::registry::Entry, faults: &str) -> String {
     format!("{system}-{workload}-{}", faults.replace(',', "+"))
 }

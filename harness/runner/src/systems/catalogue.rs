@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn each_entry_is_a_system_with_a_description() {
         for entry in entries() {
-            let system = crate::system::find(entry.name).unwrap();
+            let system = crate::systems::find(entry.name, &crate::Overrides::default()).unwrap();
             assert_eq!(system.name(), entry.name);
             assert!(!system.description().contains("described by a file"), "{}", entry.name);
             for (name, _, about) in entry.options() {

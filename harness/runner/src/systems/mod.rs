@@ -14,28 +14,25 @@ use std::path::Path;
 use std::sync::Arc;
 
 use system_url::is_url;
+pub use system_url::take_password;
 
 pub use self::compose::draft_system_file;
 use self::file_defined::Described;
 pub use self::file_defined::secrets::FROM_ENVIRONMENT;
-use crate::cluster::interface::system::System;
+pub use crate::cluster::interface::system::System;
 use crate::error::Error;
-use crate::paths::{is_compose_file, is_file};
+pub use crate::paths::{is_compose_file, is_file};
 use crate::registry::bundled;
+pub use crate::settings::layout::{Layout, LeaderSource};
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::NetworkKind;
 
-/// The system with this name, file or URL.
-pub fn find(name: &str) -> Result<Arc<dyn System>, Error> {
-    find_with(name, &Overrides::default())
-}
-
-/// Like [`find`], but applies the user's overrides.
-pub fn find_with(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
+/// Returns the system with this name, file or URL, with the user's overrides applied.
+pub fn find(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
     find_in(name, None, overrides)
 }
 
-/// Like [`find_with`], but prepares the system to run in `network`.
+/// Like [`find`], but prepares the system to run in `network`.
 fn find_in(
     name: &str,
     network: Option<NetworkKind>,

@@ -122,7 +122,7 @@ impl Plan {
 
     /// Like [`Plan::enter_network`], but applies the user's overrides.
     pub fn enter_network_with(&mut self, overrides: &Overrides) -> Result<Option<String>, Error> {
-        let system = self.check_with(overrides)?;
+        let system = self.check(overrides)?;
         if Capabilities::of(overrides).has_own_network() {
             // Virtual time gives nodes the same addresses as the private network.
             self.network = Some(NetworkKind::Private);

@@ -15,7 +15,7 @@ use crate::registry;
 use crate::settings::layout::Layout;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::{MOST_CLIENTS, MOST_NODES, Plan, Reads};
-use crate::systems::{find_with, network_choice};
+use crate::systems::{find, network_choice};
 
 /// The maximum number of random faults in a run. More would exhaust memory, and most likely come from a typo.
 const MAX_FAULTS: u128 = 1_000_000;
@@ -41,12 +41,7 @@ impl Plan {
     }
 
     /// Validates the plan before anything starts, and returns its system.
-    pub fn check(&self) -> Result<Arc<dyn System>, Error> {
-        self.check_with(&Overrides::default())
-    }
-
-    /// Like [`Plan::check`], but applies the user's overrides.
-    pub fn check_with(&self, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
+    pub fn check(&self, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
         let system = super::find_in(&self.system, self.network, overrides)?;
         let turn = self.rhythm.on.saturating_add(self.rhythm.off);
         let faults = overrides.requested_faults(self);
@@ -123,7 +118,7 @@ impl Plan {
 
     /// Whether the nodes of this run get faulty disks.
     pub fn mounts_disks(&self, overrides: &Overrides) -> bool {
-        find_with(&self.system, overrides)
+        find(&self.system, overrides)
             .is_ok_and(|system| disks::needs_mounts(self, &*system, overrides).is_some())
     }
 
@@ -153,12 +148,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn default_plan_is_valid_and_has_a_title() {
+    fn default_plan_is_valid() {
         let plan = Plan::default();
-        assert!(plan.check().is_ok());
-        assert_eq!((plan.title("raft").as_str(), plan.concurrency()), ("raft-register-none", 6));
-        let faults = Plan { nemesis: Kinds::of([Kind::Partition, Kind::Kill, Kind::Pause]), ..plan };
-        assert_eq!(faults.title("raft"), "raft-register-partition+kill+pause");
+        assert!(plan.check(&Overrides::default()).is_ok());
+        assert_eq!(plan.concurrency(), 6);
     }
 
     #[test]
@@ -166,17 +159,17 @@ mod tests {
         let settings = [("sync-delay", "1"), ("n2:sync-delay", "80"), ("n2:read-lease", "50")];
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let plan = Plan { settings: settings.into(), ..Plan::default() };
-        assert!(plan.check().is_ok());
+        assert!(plan.check(&Overrides::default()).is_ok());
         assert_eq!(plan.settings_of(NodeId(1)), [("sync-delay", "1")].into());
         assert_eq!(plan.settings_of(NodeId(2)), [("sync-delay", "80"), ("read-lease", "50")].into());
-        let error = Plan { nodes: 1, ..plan }.check().err().expect("there is no n2");
+        let error = Plan { nodes: 1, ..plan }.check(&Overrides::default()).err().expect("there is no n2");
         assert_eq!(error.to_string(), "--set n2:read-lease: there is no such node; the nodes are n1");
     }
 
     #[test]
     fn impossible_plans_are_rejected_as_wrong_input() {
         let refused = |plan: Plan| {
-            let error = plan.check().err().expect("this cannot be run");
+            let error = plan.check(&Overrides::default()).err().expect("this cannot be run");
             assert_eq!(error.exit_code(), 254);
             error.to_string()
         };
@@ -199,7 +192,7 @@ mod tests {
             let schedule = Some(Schedule::parse(&text, &nemesis::cluster(3)).unwrap());
             Plan { schedule, time_limit: Duration::from_hours(hours), ..Plan::default() }
         };
-        assert!(chance("kill", 24).check().is_ok());
+        assert!(chance("kill", 24).check(&Overrides::default()).is_ok());
         assert_eq!(
             refused(chance("kill", 25)),
             "random faults for 90000s: a run with random faults is limited to 86400s"
@@ -212,7 +205,7 @@ mod tests {
             let schedule = Some(Schedule::parse(&text, &nemesis::cluster(3)).unwrap());
             Plan { schedule, network: Some(crate::NetworkKind::Proxy), ..Plan::default() }
         };
-        assert!(conditions("duplicate = 5, delay = \"5ms\"").check().is_ok());
+        assert!(conditions("duplicate = 5, delay = \"5ms\"").check(&Overrides::default()).is_ok());
         assert_eq!(
             refused(conditions("duplicate = 5")),
             "--schedule: packets (duplicate 5%) needs a private network, so it cannot be combined with --network proxy"

@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use engine::{RecordedFault, Verdict};
 use nemesis::{Kind, Kinds, Rhythm, Schedule, Time};
-use runner::{Error, Phase, Plan, Progress, Report, Silent, run};
+use runner::{Error, Overrides, Phase, Plan, Progress, RealRun, Silent, execute};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
@@ -43,70 +44,82 @@ fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-async fn go(plan: Plan) -> Result<Report, Error> {
+async fn run(plan: Plan, progress: Arc<dyn Progress>, cancel: CancellationToken) -> Result<RealRun, Error> {
+    execute(plan, Overrides::default(), progress, cancel).await
+}
+
+async fn go(plan: Plan) -> Result<RealRun, Error> {
     run(plan, Arc::new(Silent), CancellationToken::new()).await
 }
 
 /// Runs until the first violation.
-async fn detect(plan: Plan) -> Report {
+async fn detect(plan: Plan) -> RealRun {
     go(Plan { fail_fast: true, time_limit: LONG, ..plan }).await.unwrap()
 }
 
 /// Repeats a run, doubling its time limit each time, until `is_enough` accepts the report.
-async fn go_until(mut plan: Plan, is_enough: impl Fn(&Report) -> bool) -> Report {
+async fn go_until(mut plan: Plan, is_enough: impl Fn(&RealRun) -> bool) -> RealRun {
     loop {
         let report = go(plan.clone()).await.unwrap();
         if is_enough(&report) {
             return report;
         }
         assert_no_false_alarm(&report);
-        assert!(plan.time_limit < LONG, "{:?}, {:?}", report.figures.ops, report.faults);
+        assert!(plan.time_limit < LONG, "{:?}, {:?}", report.details.figures.ops, report.faults);
         plan.time_limit *= 2;
     }
 }
 
 #[track_caller]
-fn assert_no_false_alarm(report: &Report) {
-    assert!(report.verdict != "invalid", "false alarm: {}", reasons_and_notes(report));
+fn assert_no_false_alarm(report: &RealRun) {
+    assert!(report.verdict != Verdict::Invalid, "false alarm: {}", reasons_and_notes(report));
 }
 
 #[track_caller]
-fn assert_valid(report: &Report) {
+fn assert_valid(report: &RealRun) {
     assert_no_false_alarm(report);
-    assert_eq!((report.verdict, report.exit_code()), ("valid", 0), "{}", reasons_and_notes(report));
+    assert_eq!(report.verdict, Verdict::Valid, "{}", reasons_and_notes(report));
 }
 
 /// Asserts that a short run is invalid. If the run merely missed the bug, the panic message starts with
 /// `BAD_LUCK`, so that nightly CI retries the test.
 #[track_caller]
-fn assert_invalid_with_luck(report: &Report) {
-    let results = fs::read_to_string(report.folder.join("results.json")).unwrap();
+fn assert_invalid_with_luck(report: &RealRun) {
+    let results = fs::read_to_string(folder_of(report).join("results.json")).unwrap();
     let results: Value = serde_json::from_str(&results).unwrap();
     let mut problems = ["findings", "doubts"].into_iter().flat_map(|key| results[key].as_array().unwrap());
     let has_missed = problems.all(|problem| problem["kind"] == "inconclusive");
     assert!(!has_missed, "{BAD_LUCK}the bug did not appear: {}", reasons_and_notes(report));
-    assert_eq!(report.verdict, "invalid", "{}", reasons_and_notes(report));
+    assert_eq!(report.verdict, Verdict::Invalid, "{}", reasons_and_notes(report));
 }
 
 /// Whether the history is long enough for a verdict.
-fn has_many_ops(report: &Report) -> bool {
-    report.figures.ops.ok >= 100
+fn has_many_ops(report: &RealRun) -> bool {
+    report.details.figures.ops.ok >= 100
 }
 
-fn has_ops_and_effective_fault(report: &Report) -> bool {
-    has_many_ops(report) && report.faults.iter().any(|fault| fault.took_effect)
+fn took_effect(fault: &RecordedFault) -> bool {
+    fault.took_effect == Some(true)
+}
+
+fn folder_of(report: &RealRun) -> &Path {
+    report.folder.as_deref().unwrap()
+}
+
+fn has_ops_and_effective_fault(report: &RealRun) -> bool {
+    has_many_ops(report) && report.faults.iter().any(took_effect)
 }
 
 /// True if at least one fault had an effect, and so did every fault that overlapped an op.
-fn faults_took_effect(report: &Report) -> bool {
+fn faults_took_effect(report: &RealRun) -> bool {
     let faults = &report.faults;
-    faults.iter().any(|fault| fault.took_effect)
-        && faults.iter().all(|fault| fault.took_effect || fault.ops == 0)
+    faults.iter().any(took_effect)
+        && faults.iter().all(|fault| took_effect(fault) || fault.details["ops"] == 0)
 }
 
 /// All reasons and notes of a report.
-fn reasons_and_notes(report: &Report) -> String {
-    format!("{:?} {:?}", report.reason, report.notes)
+fn reasons_and_notes(report: &RealRun) -> String {
+    format!("{:?} {:?}", report.reason, report.details.notes)
 }
 
 fn lines(folder: &Path, f: &str) -> Vec<Value> {
@@ -121,10 +134,10 @@ async fn correct_run_is_valid_and_writes_all_files() {
     let out = tempfile::tempdir().unwrap();
     let report = go_until(plan(&out), has_many_ops).await;
     assert_valid(&report);
-    assert!(report.figures.p50_ms.is_some());
+    assert!(report.details.figures.p50_ms.is_some());
 
     let folder = out.path().join("latest");
-    assert_eq!(fs::canonicalize(&folder).unwrap(), report.folder);
+    assert_eq!(fs::canonicalize(&folder).unwrap(), folder_of(&report));
     let json = |name: &str| -> Value {
         serde_json::from_str(&fs::read_to_string(folder.join(name)).unwrap()).unwrap()
     };
@@ -148,17 +161,17 @@ async fn lost_data_after_a_kill_is_invalid() {
     let out = tempfile::tempdir().unwrap();
     let killed = Plan { nemesis: Kinds::of([Kind::Kill]), ..plan(&out) };
     let report = detect(killed).await;
-    assert_eq!((report.verdict, report.exit_code()), ("invalid", 1), "{:?}", report.reason);
+    assert_eq!(report.verdict, Verdict::Invalid, "{:?}", report.reason);
     assert!(report.reason.is_some());
     assert!(faults_took_effect(&report), "{:?}", report.faults);
 
-    let kills = lines(&report.folder, "kill");
+    let kills = lines(folder_of(&report), "kill");
     assert_eq!(kills[0]["value"]["nodes"][0], "n1");
     assert_eq!(kills[1]["value"]["evidence"]["deaths"][0]["status"], "signal 9");
-    let heals = lines(&report.folder, "heal-kill");
+    let heals = lines(folder_of(&report), "heal-kill");
     assert!(heals[1]["value"]["evidence"]["births"][0]["pid"].is_u64());
 
-    let schedule = fs::read_to_string(report.folder.join("schedule.toml")).unwrap();
+    let schedule = fs::read_to_string(folder_of(&report).join("schedule.toml")).unwrap();
     let schedule = Schedule::parse(&schedule, &nemesis::cluster(1)).unwrap();
     assert_eq!(schedule.steps.len(), report.faults.len());
 }
@@ -169,11 +182,11 @@ async fn recorded_faults_show_the_same_bug_again() {
     let out = tempfile::tempdir().unwrap();
     let report = go(Plan { nemesis: Kinds::of([Kind::Kill]), ..plan(&out) }).await.unwrap();
     assert_invalid_with_luck(&report);
-    let schedule = fs::read_to_string(report.folder.join("schedule.toml")).unwrap();
+    let schedule = fs::read_to_string(folder_of(&report).join("schedule.toml")).unwrap();
     let schedule = Schedule::parse(&schedule, &nemesis::cluster(1)).unwrap();
     let again = go(Plan { schedule: Some(schedule), ..plan(&out) }).await.unwrap();
     assert_invalid_with_luck(&again);
-    assert!(again.skipped.is_empty(), "{BAD_LUCK}the run missed the time of a step: {:?}", again.skipped);
+    assert!(again.details.skipped.is_empty(), "{BAD_LUCK}the run missed the time of a step: {:?}", again.details.skipped);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -183,7 +196,7 @@ async fn step_after_the_time_limit_is_reported() {
     let text = "[[step]]\nat = \"600s\"\nlasting = \"1s\"\nfault = \"kill\"\nnodes = \"leader\"\n";
     let schedule = Schedule::parse(text, &nemesis::cluster(1)).unwrap();
     let report = go(Plan { schedule: Some(schedule), time_limit: millis(100), ..plan(&out) }).await.unwrap();
-    assert_eq!(report.skipped, ["kill leader at 600s: not injected, the run had ended"]);
+    assert_eq!(report.details.skipped, ["kill leader at 600s: not injected, the run had ended"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -192,12 +205,12 @@ async fn lost_data_after_a_restart_is_invalid() {
     let out = tempfile::tempdir().unwrap();
     let restarted = Plan { nemesis: Kinds::of([Kind::Restart]), ..plan(&out) };
     let report = detect(restarted).await;
-    assert_eq!((report.verdict, report.exit_code()), ("invalid", 1), "{}", reasons_and_notes(&report));
+    assert_eq!(report.verdict, Verdict::Invalid, "{}", reasons_and_notes(&report));
     assert!(faults_took_effect(&report), "{:?}", report.faults);
     assert!(!reasons_and_notes(&report).contains("exited unexpectedly"), "{}", reasons_and_notes(&report));
-    let death = &lines(&report.folder, "restart")[1]["value"]["evidence"]["deaths"][0];
+    let death = &lines(folder_of(&report), "restart")[1]["value"]["evidence"]["deaths"][0];
     assert_eq!((&death["status"], &death["killed"]), (&Value::from("signal 15"), &Value::from(true)));
-    assert!(lines(&report.folder, "heal-restart")[1]["value"]["evidence"]["births"][0]["pid"].is_u64());
+    assert!(lines(folder_of(&report), "heal-restart")[1]["value"]["evidence"]["births"][0]["pid"].is_u64());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -216,9 +229,10 @@ async fn restart_of_a_node_that_must_be_killed_counts_only_with_a_finding() {
     let fault = &report.faults[0];
     // A forced restart only counts as effective if a finding follows. That usually happens here, because the
     // server loses its data.
-    assert_eq!(fault.took_effect, report.verdict == "invalid", "{fault}");
-    assert!(fault.because.ends_with("no process stopped when it was asked to") || fault.ops == 0, "{fault}");
-    let death = &lines(&report.folder, "restart")[1]["value"]["evidence"]["deaths"][0];
+    assert_eq!(took_effect(fault), report.verdict == Verdict::Invalid, "{}", fault.text);
+    let was_forced = fault.text.ends_with("no process stopped when it was asked to");
+    assert!(was_forced || fault.details["ops"] == 0, "{}", fault.text);
+    let death = &lines(folder_of(&report), "restart")[1]["value"]["evidence"]["deaths"][0];
     assert_eq!((&death["status"], &death["killed"]), (&Value::from("signal 9"), &Value::from(false)));
 }
 
@@ -232,17 +246,17 @@ async fn repeated_and_conditional_faults_are_recorded_with_their_times() {
     let schedule = Schedule::parse(text, &nemesis::cluster(1)).unwrap();
     let repeated = Plan { schedule: Some(schedule), ..plan(&out) };
     let report = go_until(repeated, |report| report.faults.len() >= 2).await;
-    let before = fs::read_to_string(report.folder.join("history.jsonl")).unwrap();
+    let before = fs::read_to_string(folder_of(&report).join("history.jsonl")).unwrap();
     let before = before.lines().take_while(|line| !line.contains("\"nemesis\""));
     let invoked = before.filter(|line| line.contains("\"invoke\"")).count();
     assert!(invoked >= 60, "after {invoked} ops");
-    assert!(report.faults.iter().all(|fault| fault.fault.kind() == Kind::Pause), "one node has one leader");
+    assert!(report.faults.iter().all(|fault| fault.kind == "pause"), "one node has one leader");
     assert_eq!(
-        report.skipped.last().unwrap(),
+        report.details.skipped.last().unwrap(),
         "kill one when leader-changed: not injected, the run had ended"
     );
 
-    let recorded = fs::read_to_string(report.folder.join("schedule.toml")).unwrap();
+    let recorded = fs::read_to_string(folder_of(&report).join("schedule.toml")).unwrap();
     let recorded = Schedule::parse(&recorded, &nemesis::cluster(1)).unwrap();
     let applied = recorded.exact_faults().expect("a recorded schedule has fixed times only");
     let times: Vec<Time> = report.faults.iter().map(|fault| fault.began).collect();
@@ -256,10 +270,10 @@ async fn fail_fast_ends_the_run_at_the_first_violation() {
     let out = tempfile::tempdir().unwrap();
     let settings = [("defect".to_owned(), "invented-values".to_owned())].into();
     let report = detect(Plan { settings, ..plan(&out) }).await;
-    assert_eq!((report.verdict, report.exit_code()), ("invalid", 1), "{:?}", report.reason);
-    let why = report.notes.iter().find(|note| note.starts_with("ended early"));
-    assert!(why.is_some_and(|note| note.contains("returned 4711")), "{:?}", report.notes);
-    assert_eq!(lines(&report.folder, "await-health").len(), 2, "the cluster recovers for the final reads");
+    assert_eq!(report.verdict, Verdict::Invalid, "{:?}", report.reason);
+    let why = report.details.notes.iter().find(|note| note.starts_with("ended early"));
+    assert!(why.is_some_and(|note| note.contains("returned 4711")), "{:?}", report.details.notes);
+    assert_eq!(lines(folder_of(&report), "await-health").len(), 2, "the cluster recovers for the final reads");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -268,7 +282,7 @@ async fn fail_fast_does_not_end_a_valid_run() {
     let out = tempfile::tempdir().unwrap();
     let report = go_until(Plan { fail_fast: true, ..plan(&out) }, has_many_ops).await;
     assert_valid(&report);
-    assert_eq!(lines(&report.folder, "await-health").len(), 2);
+    assert_eq!(lines(folder_of(&report), "await-health").len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -276,14 +290,14 @@ async fn data_that_no_client_wrote_is_invalid() {
     let out = tempfile::tempdir().unwrap();
     let settings = [("defect".to_owned(), "text-values".to_owned())].into();
     let report = go(Plan { settings, ..plan(&out) }).await.unwrap();
-    assert_eq!((report.verdict, report.exit_code()), ("invalid", 1), "{}", reasons_and_notes(&report));
+    assert_eq!(report.verdict, Verdict::Invalid, "{}", reasons_and_notes(&report));
 
     let words = "a value that no client wrote: `blah`";
-    let results = fs::read_to_string(report.folder.join("results.json")).unwrap();
+    let results = fs::read_to_string(folder_of(&report).join("results.json")).unwrap();
     let results: Value = serde_json::from_str(&results).unwrap();
     assert!(results["reason"].as_str().unwrap().contains(words), "{results:#}");
     let violation = &results["violations"][0];
-    let line = lines(&report.folder, "read").into_iter().find(|line| line["index"] == violation["index"]);
+    let line = lines(folder_of(&report), "read").into_iter().find(|line| line["index"] == violation["index"]);
     let line = line.unwrap();
     assert_eq!((&line["type"], &line["node"]), (&Value::from("info"), &violation["node"]));
     assert!(line["error"].as_str().unwrap().contains(words), "{line}");
@@ -294,7 +308,7 @@ async fn data_that_no_client_wrote_is_invalid() {
 async fn nodes_without_replication_are_invalid() {
     let out = tempfile::tempdir().unwrap();
     let report = detect(Plan { nodes: 3, ..plan(&out) }).await;
-    assert_eq!(report.verdict, "invalid");
+    assert_eq!(report.verdict, Verdict::Invalid);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -303,7 +317,7 @@ async fn faults_without_effect_make_the_verdict_unknown() {
     let out = tempfile::tempdir().unwrap();
     let alone = Plan { nemesis: Kinds::of([Kind::Partition]), ..plan(&out) };
     let report = go_until(alone, has_many_ops).await;
-    assert_eq!((report.verdict, report.exit_code()), ("unknown", 2));
+    assert_eq!(report.verdict, Verdict::Unknown);
     let reason = report.reason.unwrap();
     assert!(reason.contains("none had an effect") && reason.contains("needs 2 nodes"), "{reason}");
 }
@@ -315,8 +329,8 @@ async fn kinds_of_fault_without_time_are_reported_as_untested() {
     let rhythm = Rhythm { calm: millis(300), on: millis(1500), off: LONG };
     let short = Plan { nemesis: Kinds::of([Kind::Pause, Kind::Kill]), rhythm, ..plan(&out) };
     let report = go_until(short, has_ops_and_effective_fault).await;
-    assert_eq!(report.verdict, "unknown");
-    let results = fs::read_to_string(report.folder.join("results.json")).unwrap();
+    assert_eq!(report.verdict, Verdict::Unknown);
+    let results = fs::read_to_string(folder_of(&report).join("results.json")).unwrap();
     let results: Value = serde_json::from_str(&results).unwrap();
     assert_eq!(results["untested"].as_array().unwrap().len(), 1);
     assert_eq!(results["untested"][0]["fault"], "kill");
@@ -330,7 +344,7 @@ async fn cancelled_run_ends_immediately() {
     let cancel = CancellationToken::new();
     let endless = Plan { time_limit: Duration::from_hours(1), ..plan(&out) };
     let report = run(endless, Arc::new(CancelAt(Phase::Running, cancel.clone())), cancel).await.unwrap();
-    assert_eq!(report.verdict, "unknown");
+    assert_eq!(report.verdict, Verdict::Unknown);
     assert!(report.reason.unwrap().contains("interrupted"));
 }
 
@@ -353,9 +367,9 @@ async fn run_that_is_cancelled_in_any_phase_is_unknown_and_has_a_report() {
         let out = tempfile::tempdir().unwrap();
         let cancel = CancellationToken::new();
         let report = run(plan(&out), Arc::new(CancelAt(phase, cancel.clone())), cancel).await.unwrap();
-        assert_eq!(report.exit_code(), 2, "{phase:?}");
-        assert!(report.reason.unwrap().contains("interrupted"), "{phase:?}");
-        assert!(report.folder.join("report.html").exists(), "{phase:?}");
+        assert_eq!(report.verdict, Verdict::Unknown, "{phase:?}");
+        assert!(report.reason.as_ref().unwrap().contains("interrupted"), "{phase:?}");
+        assert!(folder_of(&report).join("report.html").exists(), "{phase:?}");
     }
 }
 
@@ -385,10 +399,10 @@ async fn paused_node_loses_no_data() {
     let paused = Plan { nemesis: Kinds::of([Kind::Pause]), ..plan(&out) };
     let report = go_until(paused, has_ops_and_effective_fault).await;
     assert_valid(&report);
-    let state = |f: &str| lines(&report.folder, f)[1]["value"]["evidence"]["states"][0].clone();
+    let state = |f: &str| lines(folder_of(&report), f)[1]["value"]["evidence"]["states"][0].clone();
     let (before, after) = (state("pause"), state("heal-pause"));
     assert_eq!((&before["node"], &before["state"]), (&Value::from("n1"), &Value::from("T")));
-    assert_eq!(lines(&report.folder, "heal-pause")[1]["value"]["evidence"]["found"][0], before);
+    assert_eq!(lines(folder_of(&report), "heal-pause")[1]["value"]["evidence"]["found"][0], before);
     assert_eq!(before["pid"], after["pid"]);
     assert_ne!(after["state"], "T");
 }
@@ -438,7 +452,7 @@ async fn assert_exit_is_detected(nemesis: Kinds) {
     let rhythm = Rhythm { calm: Duration::from_secs(1), on: millis(300), off: Duration::from_secs(9) };
     let plan = Plan { bin: Some(script), nemesis, rhythm, rate: 3.0, ..plan(&out) };
     let report = run(plan, Arc::new(EndNode(out.path().to_owned())), CancellationToken::new()).await.unwrap();
-    assert_ne!(report.verdict, "valid");
+    assert_ne!(report.verdict, Verdict::Valid);
     let said = reasons_and_notes(&report);
     assert!(said.contains("n1 exited unexpectedly (exit 3)"), "{said}");
 }

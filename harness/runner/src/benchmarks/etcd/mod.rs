@@ -42,6 +42,7 @@ use crate::cluster::probe::TermLeader;
 use crate::error::Error;
 use crate::folder::Folder;
 use crate::report::figures::count;
+use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 
 /// The settings of the throughput and watch benchmarks.
@@ -114,7 +115,7 @@ impl Bench {
                 out: self.out.clone(),
                 ..Plan::default()
             };
-            plan.check().map(|system| (system, plan))
+            plan.check(&Overrides::default()).map(|system| (system, plan))
         };
         self.systems.iter().map(plan).collect()
     }

@@ -56,7 +56,7 @@ pub fn memory<'a>(
         let both =
             [System::Cache, System::Redis].map(|system| (system, system.plan(asked.out.clone(), None)));
         for (_, plan) in &both {
-            plan.check()?;
+            plan.check(&Overrides::default())?;
         }
         let mut systems = Vec::new();
         for (system, plan) in both {

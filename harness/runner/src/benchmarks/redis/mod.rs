@@ -28,6 +28,7 @@ pub use table::{Measured, Row, Sample, Table};
 
 use crate::benchmarks::order;
 use crate::error::Error;
+use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 
 /// The settings of the benchmark.
@@ -83,7 +84,7 @@ fn compare<'a>(
         };
         let plans: Vec<Plan> = systems.iter().map(plan).collect();
         for plan in &plans {
-            plan.check()?;
+            plan.check(&Overrides::default())?;
         }
         let mut subjects = Vec::new();
         for (system, plan) in systems.iter().zip(plans) {

@@ -33,7 +33,7 @@ use tokio::time::{Instant, sleep, timeout};
 use workload::application::Ruling;
 use workload::registry::{Entry, Via};
 use workload::store::InvalidResponse;
-use workload::{Name, PATIENCE, application};
+use workload::{PATIENCE, application};
 
 use crate::capture::Transcript;
 use crate::cluster::addresses::Endpoints;
@@ -120,10 +120,6 @@ impl Protocol for Command {
 
     fn serves(&self, workload: &Entry) -> bool {
         if self.has_own_ops { workload.name() == application::NAME } else { workload.offers(Via::Program) }
-    }
-
-    fn workloads(&self) -> &'static [Name] {
-        if self.has_own_ops { &[] } else { &Name::STORED }
     }
 
     fn reads_locally(&self) -> bool {

@@ -24,13 +24,12 @@ mod watch;
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal};
+use nemesis::NodeId;
 use tokio::time::{Instant, timeout_at};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint};
@@ -43,11 +42,10 @@ use workload::registry::{Entry, Via};
 use workload::store::{Answer, Call, InvalidResponse, Reply, Request, Revision, Watch};
 
 use crate::clients::grpc::{COMPACT, LEASE_GRANT, LEASE_KEEP_ALIVE, LEASE_REVOKE, PUT, RANGE, TXN};
-use crate::cluster::Cluster;
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::{ClientEntry, ForRunning};
 use crate::cluster::interface::protocol::{self, ClientError, PendingOp, Protocol};
-use crate::cluster::membership::Membership as _;
+use crate::cluster::membership::Membership;
 use crate::settings::layout::Ports;
 use crate::settings::plan::Reads;
 
@@ -107,10 +105,6 @@ impl Protocol for Etcd {
         workload.offers(Via::Store)
     }
 
-    fn workloads(&self) -> &'static [workload::Name] {
-        &workload::Name::ETCD
-    }
-
     fn requests(&self, workload: &Entry) -> Option<&'static str> {
         Some(match workload.name() {
             "register" => "write: Put\nread: Range",
@@ -143,12 +137,8 @@ impl Protocol for Etcd {
         stores::disagreement(addresses).boxed()
     }
 
-    fn remove(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
-        cluster.remove_member(&membership::Members, node)
-    }
-
-    fn join(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
-        membership::Members.join(cluster, node)
+    fn membership(&self) -> Option<&dyn Membership> {
+        Some(&membership::Members)
     }
 }
 

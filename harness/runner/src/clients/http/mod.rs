@@ -67,10 +67,6 @@ impl Protocol for Http {
         workload.name() == application::NAME
     }
 
-    fn workloads(&self) -> &'static [workload::Name] {
-        &[]
-    }
-
     fn ports(&self) -> Ports {
         Ports::starting_at(8000)
     }

@@ -76,8 +76,8 @@ impl Protocol for LoggedIn {
         Kurrent::KURRENT.workload_flags()
     }
 
-    fn workloads(&self) -> &'static [workload::Name] {
-        Kurrent::KURRENT.workloads()
+    fn default_workload(&self) -> workload::Name {
+        Kurrent::KURRENT.default_workload()
     }
 
     fn ports(&self) -> Ports {

@@ -12,7 +12,6 @@ mod system;
 mod topic;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -22,7 +21,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use history::{Key, Operation};
 use login::{AuthorizedChannel, Credentials, LoggedIn};
-use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal};
+use nemesis::NodeId;
 use prost::Message as _;
 use read_models::ReadModels;
 pub use system::EventStore;
@@ -44,11 +43,10 @@ use workload::store::InvalidResponse;
 
 use crate::clients::etcd::membership::Members;
 use crate::clients::etcd::{channel, root, was_sent};
-use crate::cluster::Cluster;
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::ClientEntry;
 use crate::cluster::interface::protocol::{self, ClientError, PendingOp, Protocol};
-use crate::cluster::membership::Membership as _;
+use crate::cluster::membership::Membership;
 use crate::settings::layout::Ports;
 use crate::settings::plan::Reads;
 
@@ -111,8 +109,8 @@ impl Protocol for Kurrent {
         &[workload::GROUP_REDELIVERY]
     }
 
-    fn workloads(&self) -> &'static [workload::Name] {
-        self.workloads
+    fn default_workload(&self) -> workload::Name {
+        workload::Name::Events
     }
 
     fn ports(&self) -> Ports {
@@ -134,12 +132,8 @@ impl Protocol for Kurrent {
         if self.has_audit { stored::reports_damage(address).boxed() } else { ready(false).boxed() }
     }
 
-    fn remove(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
-        cluster.remove_member(&Members, node)
-    }
-
-    fn join(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
-        Members.join(cluster, node)
+    fn membership(&self) -> Option<&dyn Membership> {
+        Some(&Members)
     }
 }
 

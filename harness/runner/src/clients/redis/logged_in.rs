@@ -31,10 +31,6 @@ impl Protocol for LoggedIn {
         REDIS.serves(workload)
     }
 
-    fn workloads(&self) -> &'static [workload::Name] {
-        REDIS.workloads()
-    }
-
     fn requests(&self, workload: &Entry) -> Option<&'static str> {
         REDIS.requests(workload)
     }

@@ -72,10 +72,6 @@ impl Protocol for Redis {
         self.0.supports(workload)
     }
 
-    fn workloads(&self) -> &'static [workload::Name] {
-        self.0.workloads()
-    }
-
     fn requests(&self, workload: &Entry) -> Option<&'static str> {
         if self.0 != Dialect::Redis {
             return None;

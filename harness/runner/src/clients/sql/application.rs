@@ -45,10 +45,6 @@ impl Protocol for OwnOps {
         workload.name() == application::NAME
     }
 
-    fn workloads(&self) -> &'static [workload::Name] {
-        &[]
-    }
-
     fn ports(&self) -> Ports {
         self.sql.ports()
     }

@@ -58,18 +58,6 @@ use crate::cluster::interface::protocol::{self, ClientError, NoAgreement, Pendin
 use crate::settings::layout::Ports;
 use crate::settings::plan::{Plan, Reads};
 
-/// The supported workloads, starting with the one most likely to find a bug.
-const WORKLOADS: [Name; 8] = [
-    Name::ListAppend,
-    Name::Register,
-    Name::CasRegister,
-    Name::Set,
-    Name::Counter,
-    Name::UniqueIds,
-    Name::Bank,
-    Name::Lock,
-];
-
 /// How long a node may take to read all of its rows.
 const READ_ALL: Duration = Duration::from_secs(10);
 
@@ -170,8 +158,8 @@ impl Protocol for Sql {
         workload.offers(Via::Sql)
     }
 
-    fn workloads(&self) -> &'static [Name] {
-        &WORKLOADS
+    fn default_workload(&self) -> Name {
+        Name::ListAppend
     }
 
     fn requests(&self, workload: &Entry) -> Option<&'static str> {

@@ -68,7 +68,9 @@ impl Cluster {
             self.disks.before.push((*node, trouble, disk.counts()?));
             set(&disk, trouble, true)?;
         }
-        self.system.protocol().use_disks(self);
+        if let Some(members) = self.system.protocol().membership() {
+ members.use_disks(self);
+}
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! The traits that systems and clients implement, so that the runner doesn't depend on any particular system.
 //!
 //! They live in the `cluster` module because their public signatures refer to it. A
-//! [`System`](system::System) has a [`Protocol`](protocol::Protocol), whose membership methods take a
+//! [`System`](system::System) has a [`Protocol`](protocol::Protocol), which replaces the members of a
 //! [`Cluster`](super::Cluster).
 
 pub(crate) mod client_entry;

@@ -12,7 +12,6 @@
 //! workload.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -21,16 +20,15 @@ use std::time::Duration;
 use checker::WitnessOp;
 use futures_util::future::{BoxFuture, FutureExt as _, ready};
 use history::{Answered, Asked, Key};
-use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal};
+use nemesis::NodeId;
 use workload::redis::{Command, Dialect, Reply as RedisReply};
 use workload::registry::{Entry, Flag};
 use workload::sql::Terms;
 use workload::store::{Call, InvalidResponse, Reply, Request};
-use workload::{Isolation, PATIENCE};
+use workload::Isolation;
 
-use crate::cluster::Cluster;
 use crate::cluster::addresses::Endpoints;
-use crate::cluster::membership::DefaultMembership as _;
+use crate::cluster::membership::Membership;
 use crate::settings::layout::Ports;
 use crate::settings::plan::{Plan, Reads};
 
@@ -40,20 +38,16 @@ pub trait Protocol: Send + Sync {
     fn client(&self, node: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn Client>;
 
     /// True if this protocol's clients can run the workload.
-    fn serves(&self, workload: &Entry) -> bool {
-        self.workloads().iter().any(|name| name.as_str() == workload.name())
-    }
+    fn serves(&self, workload: &Entry) -> bool;
 
     /// Explains why the workload is not supported, if there is a specific reason.
     fn objection_to(&self, _workload: &Entry) -> Option<&'static str> {
         None
     }
 
-    /// Returns the supported workloads, starting with the default. Only the workloads in the
-    /// [`Name`](workload::Name) enum can be listed here. To support any other workload, override
-    /// [`serves`](Protocol::serves).
-    fn workloads(&self) -> &'static [workload::Name] {
-        &workload::Name::STORED
+    /// Returns the workload that runs if neither the user nor the system file chooses one.
+    fn default_workload(&self) -> workload::Name {
+        workload::Name::Register
     }
 
     /// Returns the ports on which servers for this protocol usually listen.
@@ -167,25 +161,9 @@ pub trait Protocol: Send + Sync {
         ready(None).boxed()
     }
 
-    /// Makes every node write to its disk, without affecting clients. Implement this for systems that can go
-    /// minutes without writing, because a disk fault would otherwise have no effect.
-    fn use_disks(&self, cluster: &Cluster) {
-        if let Some(members) = cluster.default_membership() {
-            members.use_disks(cluster);
-        }
-    }
-
-    /// Implements [`Target::remove`](nemesis::Target::remove) for systems that support the `membership`
-    /// fault.
-    fn remove(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
-        let members = cluster.default_membership().ok_or(io::ErrorKind::Unsupported)?;
-        cluster.remove_member(members, node)
-    }
-
-    /// Implements [`Target::join`](nemesis::Target::join) for systems that support the `membership` fault.
-    fn join(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
-        let members = cluster.default_membership().ok_or(io::ErrorKind::Unsupported)?;
-        members.join(cluster, node)
+    /// Returns the means to replace members, if the protocol supports the `membership` fault.
+    fn membership(&self) -> Option<&dyn Membership> {
+        None
     }
 }
 
@@ -246,74 +224,50 @@ pub trait PendingOp: Send {
     fn failed(&mut self, why: String);
 
     /// Records `fail` because the operation conflicted with another client's operation. The node is healthy.
-    fn conflicted(&mut self, why: String) {
-        self.failed(why);
-    }
+    fn conflicted(&mut self, why: String);
 
     /// Records `fail` because the application rejected the operation, for example when a seat is already
     /// booked. The system is healthy.
-    fn refused(&mut self, why: String) {
-        self.failed(why);
-    }
+    fn refused(&mut self, why: String);
 
     /// Records `fail` because the system no longer accepts the client's login.
-    fn logged_out(&mut self, why: String) {
-        self.failed(why);
-    }
+    fn logged_out(&mut self, why: String);
 
     /// Records `info`: the operation may have happened, or may still happen.
     fn unknown(&mut self, why: String);
 
     /// Records `info` because a check inside the client was inconclusive. The run's verdict can then be
     /// *unknown* or *invalid*, but not *valid*.
-    fn doubted(&mut self, why: String) {
-        self.unknown(why);
-    }
+    fn doubted(&mut self, why: String);
 
     /// Returns how long the client waits for the outcome.
-    fn timeout(&self) -> Duration {
-        PATIENCE
-    }
+    fn timeout(&self) -> Duration;
 
     /// Returns this operation's first request for an etcd-style [key-value store](workload::store).
     fn request(&mut self) -> Request;
 
-    /// Handles the store's reply to the last request. Returns the next request, or `None` if the operation is
+    /// Handles the store's reply to the last request. Returns the next call, or `None` if the operation is
     /// complete.
-    fn replied(&mut self, reply: Reply) -> Result<Option<Request>, InvalidResponse>;
-
-    /// Handles a reply like [`replied`](PendingOp::replied), except that the next step can be any kind of
-    /// [`Call`], not just a [`Request`].
-    fn advance(&mut self, reply: Reply) -> Result<Option<Call>, InvalidResponse> {
-        Ok(self.replied(reply)?.map(Call::from))
-    }
+    fn advance(&mut self, reply: Reply) -> Result<Option<Call>, InvalidResponse>;
 
     /// Returns the command to send to [Redis](workload::redis), or to a server with the same protocol.
     fn command(&self, dialect: Dialect) -> Command;
 
     /// Returns the command to send instead, after `cache-server` has rejected the Redis command with `error`.
-    fn fallback(&self, _error: &str) -> Option<Command> {
-        None
-    }
+    fn fallback(&self, error: &str) -> Option<Command>;
 
     /// Handles the reply to the Redis command.
     fn redis_replied(&mut self, reply: RedisReply) -> Result<(), InvalidResponse>;
 
     /// Returns the commands to send between `MULTI` and `EXEC`, given the values of the watched keys. Used
     /// only if the Redis command is `WATCH`.
-    fn transaction(&self, _watched: &RedisReply) -> Result<Vec<Command>, InvalidResponse> {
-        Ok(Vec::new())
-    }
+    fn transaction(&self, watched: &RedisReply) -> Result<Vec<Command>, InvalidResponse>;
 
     /// Returns the table and transaction settings for a SQL database, if the workload supports SQL.
-    fn sql(&self) -> Option<Terms> {
-        None
-    }
+    fn sql(&self) -> Option<Terms>;
 
     /// True if the client caches each value that it reads, and keeps it until the server invalidates it.
-    fn keeps_values(&self) -> bool {
-        false
-    }
+    fn keeps_values(&self) -> bool;
 }
 
 impl dyn PendingOp + '_ {

@@ -43,12 +43,6 @@ pub trait System: Send + Sync {
     /// Returns a one-line description.
     fn description(&self) -> &str;
 
-    /// An alias for `description`, which had this name in earlier releases.
-    #[doc(hidden)]
-    fn story(&self) -> &str {
-        self.description()
-    }
-
     /// Returns the protocol that clients use.
     fn protocol(&self) -> &dyn Protocol;
 
@@ -174,11 +168,6 @@ pub trait System: Send + Sync {
         Timeouts::default().for_start()
     }
 
-    /// Returns a command to run once, after all nodes have started accepting connections.
-    fn setup(&self, _map: &ClusterMap) -> Option<Launch> {
-        None
-    }
-
     /// Returns the default for `--nodes`.
     fn usual_nodes(&self) -> u16 {
         3
@@ -237,12 +226,12 @@ pub trait System: Send + Sync {
     /// Writes the files that the nodes need, and returns the steps that start the cluster. Called once per
     /// cluster, before any probe or client is created.
     fn commands(&self, map: &ClusterMap, _plan: &Plan) -> Result<Commands, Error> {
-        let stage =
-            Stage { nodes: map.nodes.keys().copied().collect(), setup: self.setup(map), ..Stage::default() };
+        let stage = Stage { nodes: map.nodes.keys().copied().collect(), ..Stage::default() };
         Ok(Commands { stages: vec![stage], ..Commands::default() })
     }
 
     /// Returns the command that starts this node. The runner redirects the command's output to log files.
+    /// Called after [`commands`](System::commands).
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch;
 
     /// Returns the path of the program under test. Override this if `launch` runs a wrapper script instead of
@@ -324,13 +313,7 @@ impl Plan {
     /// Completes the plan with the values that depend on the system: its default settings and the isolation
     /// level to check.
     #[must_use]
-    pub fn settled(self, system: &dyn System) -> Plan {
-        let workload = self.workload.entry();
-        self.settled_for(system, workload)
-    }
-
-    /// Completes the plan like [`Plan::settled`], but uses the given workload instead of the plan's own.
-    pub(crate) fn settled_for(mut self, system: &dyn System, workload: &Entry) -> Plan {
+    pub fn settled(mut self, system: &dyn System, workload: &Entry) -> Plan {
         let mut settings = system.settings();
         settings.append(&mut self.settings);
         let isolates = system.protocol().isolates();

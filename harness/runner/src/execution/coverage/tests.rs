@@ -14,7 +14,7 @@ use super::op_log::{LoggedOp, Reason};
 use super::service::{Cause, Gap, Requirement};
 use super::symptoms::symptom;
 use super::*;
-use crate::execution::findings::{FaultReport, Standing};
+use crate::execution::findings::FaultReport;
 use crate::settings::layout::Ports;
 
 /// The name of an op, and whether it is a write.
@@ -606,7 +606,6 @@ fn ops_that_hang_are_a_symptom() {
 }
 
 fn effective(fault: Fault, began: Time, healed: Time) -> FaultReport {
-    let bite = Standing { bit: true, because: String::new() };
     let because = String::new();
     FaultReport {
         fault,
@@ -616,7 +615,6 @@ fn effective(fault: Fault, began: Time, healed: Time) -> FaultReport {
         ops: 1,
         took_effect: true,
         because,
-        bite,
     }
 }
 

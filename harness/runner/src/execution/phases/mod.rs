@@ -139,7 +139,7 @@ impl Run {
         self.ending.startup = began.elapsed();
 
         // Run clients and faults. A run that is interrupted before that still gets a history, which is empty.
-        let recorder = Recorder::without_copy(self.folder.create_file("history.jsonl")?);
+        let recorder = Recorder::new(self.folder.create_file("history.jsonl")?);
         let recorder = Arc::new(recorder.redacting(&self.settings.layout.secrets));
         let mut ops = ops_of(&self.settings, &recorder)?;
         ops.rely_on_file(self.folder.file("history.jsonl"));
@@ -449,7 +449,7 @@ impl Run {
         let _stops_when_dropped = stop.clone().drop_guard();
         let stopped = stop.clone();
         let played = self.new_record_of_faults(observer, limit);
-        let play = move || player.play_with(played, &runtime, &stopped, &cancel);
+        let play = move || player.play(played, &runtime, &stopped, &cancel);
         let mut nemesis = tokio::task::spawn_blocking(play);
 
         // Run the clients until the time limit, or until a violation is found.

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::{ActiveFault, Played, Player, failed, heals_last, line_value, met, ops_since};
 use crate::error::Error;
 use crate::execution::effects::{self, Symptoms};
-use crate::execution::findings::{FaultReport, Standing};
+use crate::execution::findings::{FaultReport, split_effect};
 
 /// The polling interval for unfinished heals.
 pub(super) const POLL: Duration = Duration::from_millis(10);
@@ -145,7 +145,7 @@ impl Player {
         if effect.is_observed() && is_on_links {
             played.disturbed.push((fault.kind(), effects::disturbed_nodes(&evidence)));
         }
-        let bite = Standing::from(effect);
+        let (took_effect, because) = split_effect(effect);
         self.report(&format!("healed: {}", self.roles().describe(fault)));
         played.faults.push(FaultReport {
             fault: fault.clone(),
@@ -153,9 +153,8 @@ impl Player {
             heal_requested: requested,
             heal_effective: effective,
             ops: met.ops,
-            took_effect: bite.bit,
-            because: bite.because.clone(),
-            bite,
+            took_effect,
+because,
         });
         played.aftermath.add(fault, active.onset.time, active.evidence, evidence);
         self.publish(played)

@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{Played, Player};
 use crate::error::Error;
-use crate::execution::findings::{OwnFaultReport, Standing};
+use crate::execution::findings::{OwnFaultReport, split_effect};
 use crate::execution::own_faults;
 use crate::execution::recorder::ClientState;
 
@@ -168,7 +168,7 @@ impl Player {
                     Err(format!("it was still running {} s after its step", GRACE_PERIOD.as_secs()))
                 }
             });
-            let Standing { bit: took_effect, because } = played.maintenance.record(&name, result).into();
+            let (took_effect, because) = split_effect(played.maintenance.record(&name, result));
             self.recorder.fault_ended();
             let heal_effective = self.recorder.nemesis(HEAL, line_value(&fault, Some(&because)))?;
             self.report(&format!("ended: {}", self.describe_own(&fault)));

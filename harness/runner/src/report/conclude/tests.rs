@@ -16,12 +16,11 @@ use crate::capture::Transcript;
 use crate::cluster::disks::{PowerLoss, Repair};
 use crate::cluster::failures::NodeFailure;
 use crate::execution::doubt::Reason;
-use crate::execution::findings::{FaultReport, Standing};
+use crate::execution::findings::FaultReport;
 use crate::execution::invariants::{FinalState, QueryRecord};
 use crate::execution::outcome::Ending;
 use crate::execution::recorder::{Counts, Recorder, Tally};
 use crate::execution::required_faults::Injection;
-use crate::released::results::Results;
 use crate::report::judgment::never_acknowledged;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
@@ -49,7 +48,6 @@ fn good_run() -> Scenario {
         ops: 1,
         took_effect: true,
         because: "n1 ended".to_owned(),
-        bite: Standing { bit: true, because: "n1 ended".to_owned() },
     });
     let valid = Verdict::Valid { linearization: None };
     let checked = Checked {
@@ -79,7 +77,7 @@ fn good_run() -> Scenario {
 }
 
 /// Applies `change` to the scenario from `good_run`, and returns the results.
-fn results_after(change: impl FnOnce(&mut Scenario)) -> Results {
+fn results_after(change: impl FnOnce(&mut Scenario)) -> RealRun {
     let mut scenario = good_run();
     change(&mut scenario);
     let Scenario { plan, overrides, ending, checked, printed, patterns, can_check_durability } = scenario;
@@ -90,20 +88,16 @@ fn results_after(change: impl FnOnce(&mut Scenario)) -> Results {
     stdout.append(Instant::now(), printed.as_bytes());
     let output = [Growth::new(NodeId(1), stdout)];
     let recorder = Arc::new(Recorder::new(folder.create_file("history.jsonl").unwrap()));
-    let mut layout = plan.layout(&*plan.check().unwrap()).unwrap();
+    let mut layout = plan.layout(&*plan.check(&Overrides::default()).unwrap()).unwrap();
     layout.can_check_durability = can_check_durability;
     layout.output_patterns.extend(patterns.map(|patterns| (NodeId(1), parse_patterns(patterns))));
     let settings = Settings::new(plan, overrides, layout);
     let outcome = Outcome { recorder, ending, checked };
     let record = conclude(outcome, &output, &settings, &folder, Commands::default()).unwrap();
 
-    // In every scenario, the record on disk and the legacy `Results` type must agree with the returned
-    // record.
+    // In every scenario, the record on disk must agree with the returned record.
     assert_eq!(json!(Observed::read(folder.path()).unwrap()), json!(record));
-    let results = Results::new(record.clone());
-    assert_eq!(json!(results)["faults"][0]["text"], json!(record.faults)[0]["text"]);
-    assert_eq!(results.report.faults.len() + results.own_faults.len(), record.faults.len());
-    results
+    record
 }
 
 fn parse_patterns(key: &str) -> OutputPatterns {
@@ -114,9 +108,9 @@ fn parse_patterns(key: &str) -> OutputPatterns {
 
 #[track_caller]
 fn assert_verdict(verdict: &str, words: &str, change: impl FnOnce(&mut Scenario)) {
-    let report = results_after(change).report;
+    let report = results_after(change);
     let reason = report.reason.unwrap_or_default();
-    assert!(report.verdict == verdict && reason.contains(words), "{}: {reason}", report.verdict);
+    assert!(report.verdict.word() == verdict && reason.contains(words), "{}: {reason}", report.verdict.word());
 }
 
 fn contradict(scenario: &mut Scenario) {
@@ -235,9 +229,9 @@ fn run_that_stopped_for_lack_of_memory_keeps_its_verdict_and_says_so() {
             run.ending.played.failovers.was_cut_short = true;
         })
     };
-    let report = stopped_with(1).report;
-    assert_eq!((report.verdict, &report.notes[..]), ("valid", &["stopped early".to_owned()][..]));
-    assert_eq!(stopped_with(2).report.verdict, "unknown");
+    let report = stopped_with(1);
+    assert_eq!((report.verdict.word(), &report.details.notes[..]), ("valid", &["stopped early".to_owned()][..]));
+    assert_eq!(stopped_with(2).verdict.word(), "unknown");
 }
 
 #[test]
@@ -245,9 +239,9 @@ fn each_doubt_makes_a_run_unknown_and_says_whether_it_is_suspicious() {
     use engine::Kind::{Inconclusive, Undecided};
     let kind_of = |change: &dyn Fn(&mut Scenario)| {
         let results = results_after(change);
-        assert_eq!(results.report.verdict, "unknown");
+        assert_eq!(results.verdict.word(), "unknown");
         let [doubt] = &results.doubts[..] else { panic!("{:?}", results.doubts) };
-        assert_eq!(results.report.reason.as_ref(), Some(&doubt.sentence));
+        assert_eq!(results.reason.as_ref(), Some(&doubt.sentence));
         doubt.kind
     };
     let doubt = || "the doubt".to_owned();
@@ -272,7 +266,7 @@ fn crash_is_a_finding_but_fails_the_run_only_on_request() {
             run.ending.outage = Some("n1 did not resume".to_owned());
             run.overrides.fails_on_crash = fails_on_crash;
         });
-        assert_eq!(results.report.verdict, verdict);
+        assert_eq!(results.verdict.word(), verdict);
         assert_eq!(
             signatures(&results.findings),
             ["crash: SIGSEGV in apply"],
@@ -288,7 +282,7 @@ fn stalled_election_is_a_finding_but_fails_the_run_only_on_request() {
             run.ending.played.elections.stalled = Some((Time::seconds(2), "no node replaced n1".to_owned()));
             run.overrides.fails_on_crash = fails_on_crash;
         });
-        assert_eq!(results.report.verdict, verdict);
+        assert_eq!(results.verdict.word(), verdict);
         assert_eq!(signatures(&results.findings), ["no leader was elected"]);
     }
 }
@@ -310,7 +304,7 @@ fn run_with_a_kill_says_if_nothing_checks_durability() {
             run.can_check_durability = can_check;
             run.ending.played.faults[0].fault = fault;
         });
-        results.coverage_notes.iter().any(|note| note.starts_with("not tested: whether acknowledged writes"))
+        results.details.coverage_notes.iter().any(|note| note.starts_with("not tested: whether acknowledged writes"))
     };
     let nodes = || nemesis::cluster(1);
     assert!(
@@ -407,8 +401,8 @@ fn optional_kind_of_fault_decides_only_if_strict() {
         run.plan.nemesis = Kinds::of([Kind::Kill, Kind::Pause]);
         run.overrides.has_optional_kinds = true;
     };
-    let report = results_after(optional).report;
-    assert_eq!((report.verdict, report.untested[0].fault), ("valid", "pause"));
+    let report = results_after(optional);
+    assert_eq!((report.verdict.word(), report.details.untested[0].fault), ("valid", "pause"));
     assert_verdict("unknown", "requested but not tested: pause", |run| {
         optional(run);
         run.plan.strict = true;
@@ -565,15 +559,15 @@ fn fault_that_a_finding_names_counts_as_tried() {
         report.set_effect(nemesis::Effect::NotObserved("it had to be killed".to_owned()));
     };
     let quiet = results_after(forced_restart);
-    assert_eq!((quiet.coverage.effective("restart"), quiet.report.untested.len()), (0, 1));
+    assert_eq!((quiet.coverage.effective("restart"), quiet.details.untested.len()), (0, 1));
 
     let crashed = results_after(|scenario| {
         forced_restart(scenario);
         crash(scenario);
     });
-    assert_eq!((crashed.coverage.effective("restart"), crashed.report.untested.len()), (1, 0));
+    assert_eq!((crashed.coverage.effective("restart"), crashed.details.untested.len()), (1, 0));
     assert_eq!(
-        crashed.report.faults[0].because,
+        crashed.faults[0].details["because"],
         "a finding followed the restart, although it had to be killed"
     );
 }

@@ -47,5 +47,6 @@ fn own_plan(roster: &Roster, node: NodeId, system: &dyn System, plan: &Plan) -> 
         network: plan.network,
         ..Plan::default()
     };
-    own.settled(system)
+    let workload = own.workload.entry();
+    own.settled(system, workload)
 }

@@ -20,8 +20,9 @@ mod roster;
 mod running;
 pub(super) mod secrets;
 mod services;
+#[cfg(test)]
+mod tests;
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -85,9 +86,6 @@ pub(super) struct Described {
 
 /// The state that the probes of a cluster share.
 struct Current {
-    /// The unique ID (`ClusterMap::token`) of the cluster that this state was built for. The state is rebuilt
-    /// when a node of another cluster is launched.
-    token: Option<String>,
     roster: Roster,
     /// The nodes' leadership claims, by role.
     claims: BTreeMap<String, Arc<Mutex<Claims>>>,
@@ -96,9 +94,9 @@ struct Current {
 }
 
 impl Current {
-    fn of(roster: Roster, running: &ExternalRoles, token: Option<String>) -> Arc<Current> {
+    fn of(roster: Roster, running: &ExternalRoles) -> Arc<Current> {
         let claims = roster.roles.iter().map(|role| (role.spec.name.clone(), Arc::default())).collect();
-        Arc::new(Current { token, roster, claims, clients: running.clients() })
+        Arc::new(Current { roster, claims, clients: running.clients() })
     }
 }
 
@@ -150,7 +148,7 @@ impl Described {
         let latest_pages = LatestPages::default();
         let protocol =
             protocol_of(&file, overrides, &running, &launchers, &programs, &secrets, &latest_pages);
-        let current = Mutex::new(Current::of(roster, &running, None));
+        let current = Mutex::new(Current::of(roster, &running));
         Ok(Described {
             file,
             is_inferred,
@@ -401,13 +399,6 @@ impl System for Described {
         self.current().roster.forgets
     }
 
-    fn setup(&self, map: &ClusterMap) -> Option<Launch> {
-        let Current { roster, .. } = &*self.current();
-        let role = &roster.roles[roster.client_role];
-        let (first, endpoints) = map.nodes.first_key_value()?;
-        Some(commands::on_node(role.spec.setup.as_ref()?, role, &self.launchers.of(*first, endpoints)))
-    }
-
     fn usual_nodes(&self) -> u16 {
         let Current { roster, .. } = &*self.current();
         roster.roles[roster.client_role].spec.nodes.expect("each role has a default")
@@ -550,7 +541,7 @@ impl System for Described {
 
         self.launchers.replace(launchers);
         *self.current.lock().unwrap_or_else(PoisonError::into_inner) =
-            Current::of(roster, &self.running, Some(map.token.clone()));
+            Current::of(roster, &self.running);
         Ok(Commands {
             stages,
             agree,
@@ -564,18 +555,6 @@ impl System for Described {
     }
 
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
-        // Library code written for earlier releases calls `launch` without `commands`. For such callers, take
-        // the node count from the map, and call `commands` here to write the nodes' files. Its error can be
-        // ignored, because the node then fails to start.
-        let mut plan = Cow::Borrowed(plan);
-        if self.file.roles.len() == 1 && map.nodes.len() != usize::from(plan.nodes) {
-            plan.to_mut().nodes = u16::try_from(map.nodes.len()).expect("a cluster has few nodes");
-        }
-        let plan = &*plan;
-        if self.current().token.as_ref() != Some(&map.token) {
-            drop(self.commands(map, plan));
-        }
-
         let roster = self.roster_of(plan).expect("the plan was checked");
         let role = roster.role_of(node);
         let start = match &role.spec.runs {

@@ -5,25 +5,23 @@ pub(crate) mod membership;
 mod probe;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use nemesis::{Joining, Kind, NodeId, ProcessExit, ProcessStart, Removal};
+use nemesis::{Kind, NodeId};
 use nemesis_net::Launch;
 use workload::redis::Dialect;
 use workload::registry::Entry;
 
 use super::Client;
 use crate::clients::bundled;
-use crate::cluster::Cluster;
 use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::cluster::interface::protocol::{self, Protocol};
 use crate::cluster::interface::system::System;
-use crate::cluster::membership::Membership as _;
+use crate::cluster::membership::Membership;
 use crate::error::Error;
 use crate::settings::layout::Ports;
 use crate::settings::plan::{Disk, Plan, Reads};
@@ -159,10 +157,6 @@ impl Protocol for Nodes {
         Dialect::Cache.supports(workload)
     }
 
-    fn workloads(&self) -> &'static [workload::Name] {
-        Dialect::Cache.workloads()
-    }
-
     fn ports(&self) -> Ports {
         super::PORTS
     }
@@ -178,15 +172,7 @@ impl Protocol for Nodes {
         copies::disagreement(addresses).boxed()
     }
 
-    fn use_disks(&self, cluster: &Cluster) {
-        membership::Members.use_disks(cluster);
-    }
-
-    fn remove(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
-        cluster.remove_member(&membership::Members, node)
-    }
-
-    fn join(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
-        membership::Members.join(cluster, node)
+    fn membership(&self) -> Option<&dyn Membership> {
+        Some(&membership::Members)
     }
 }

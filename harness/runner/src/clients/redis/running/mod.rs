@@ -56,10 +56,6 @@ impl Protocol for RunningRedis {
         Dialect::Redis.supports(workload)
     }
 
-    fn workloads(&self) -> &'static [workload::Name] {
-        Dialect::Redis.workloads()
-    }
-
     fn ports(&self) -> Ports {
         PORTS
     }

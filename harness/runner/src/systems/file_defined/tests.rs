@@ -1,5 +1,4 @@
-//! Tests that calling only `System::launch` is still enough to start the systems that were Rust types in
-//! earlier releases and are now system files.
+//! Tests the commands that start the systems of the catalog.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -7,9 +6,10 @@ use std::path::Path;
 use nemesis::ids::cluster;
 use nemesis::{Link, NodeId};
 
-use crate::etcd::systems::Etcd;
-use crate::plan::Plan;
-use crate::system::{ClusterMap, Endpoints, System as _, find};
+use crate::cluster::addresses::{ClusterMap, Endpoints};
+use crate::settings::overrides::Overrides;
+use crate::settings::plan::Plan;
+use crate::systems::find;
 
 /// Returns the addresses for one node, or for two nodes with a proxy each.
 fn map(nodes: u16, run_folder: &Path) -> ClusterMap {
@@ -31,12 +31,18 @@ fn map(nodes: u16, run_folder: &Path) -> ClusterMap {
 
 #[test]
 fn etcd_member_is_known_by_its_proxy_and_listens_elsewhere() {
-    let plan = Plan { bin: Some("/opt/etcd".into()), settings: Etcd.settings(), ..Plan::default() };
-    let launch = Etcd.launch(NodeId(1), &map(2, Path::new("run")), &plan);
+    let run = tempfile::tempdir().unwrap();
+    let etcd = find("etcd", &Overrides::default()).unwrap();
+    let plan = Plan { nodes: 2, bin: Some("/opt/etcd".into()), settings: etcd.settings(), ..Plan::default() };
+    let map = map(2, run.path());
+
+    etcd.commands(&map, &plan).unwrap();
+    let launch = etcd.launch(NodeId(1), &map, &plan);
 
     assert_eq!((launch.program.as_path(), launch.folder), (Path::new("/opt/etcd"), None));
+    let arguments = itertools::join(launch.arguments.iter().map(|argument| argument.display()), " ");
     assert_eq!(
-        itertools::join(launch.arguments.iter().map(|argument| argument.display()), " "),
+        arguments.replace(run.path().to_str().unwrap(), "run"),
         "--name n1 --initial-cluster n1=http://127.0.0.1:4001,n2=http://127.0.0.1:4002 \
          --initial-cluster-token t --initial-advertise-peer-urls http://127.0.0.1:4001 \
          --listen-peer-urls http://127.0.0.1:2001 --listen-client-urls http://127.0.0.1:1001 \
@@ -46,10 +52,16 @@ fn etcd_member_is_known_by_its_proxy_and_listens_elsewhere() {
 }
 
 #[test]
-fn launch_alone_writes_the_files_of_a_system() {
+fn start_script_is_written_before_a_node_starts() {
     for name in ["redis", "postgres", "mariadb", "galera"] {
         let run = tempfile::tempdir().unwrap();
-        let launch = find(name).unwrap().launch(NodeId(1), &map(1, run.path()), &Plan::default());
+        let system = find(name, &Overrides::default()).unwrap();
+        let plan = Plan { nodes: 1, ..Plan::default() };
+        let map = map(1, run.path());
+
+        system.commands(&map, &plan).unwrap();
+        let launch = system.launch(NodeId(1), &map, &plan);
+
         assert!(launch.folder.unwrap().join(&launch.arguments[0]).is_file(), "{name}");
     }
 }

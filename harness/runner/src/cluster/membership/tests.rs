@@ -1,5 +1,5 @@
-//! Tests membership changes for systems that library users define. The node processes only sleep. If a
-//! protocol needs responses, a mock server listens on the address of `n1`.
+//! Tests membership changes. The node processes only sleep. If a protocol needs responses, a mock server
+//! listens on the address of `n1`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use nemesis::{
-    Joining, Kind, Nemesis, NodeId, ProcessExit, ProcessStart, Removal, Schedule, Span, Target as _, Time,
+    Joining, Kind, Nemesis, NodeId, ProcessStart, AnySchedule, Target as _, Time,
 };
 use nemesis_net::Launch;
 use tempfile::TempDir;
@@ -25,29 +25,33 @@ use tonic::{Request, Response, Status};
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::cluster_server::{self, ClusterServer};
 use workload::redis::{Answer, Reply};
+use workload::registry::Entry;
 
+use super::{Membership, Removed};
+use crate::clients::redis::cache::Cache;
 use crate::clients::redis::resp;
+use crate::clients::{etcd, kurrent};
 use crate::cluster::Cluster;
+use crate::cluster::addresses::{ClusterMap, Endpoints};
+use crate::cluster::interface::protocol::{Client, NodeStatus, Probe, Protocol};
+use crate::cluster::interface::system::System;
+use crate::cluster::probe::Leadership;
+use crate::execution::play::{Played, Player, Recovery};
+use crate::execution::progress::Silent;
+use crate::execution::recorder::Recorder;
 use crate::folder::Folder;
-use crate::play::{Player, Recovery};
-use crate::probe::Leadership;
-use crate::protocol::{Client, NodeStatus, Probe, Protocol};
-use crate::recorder::Recorder;
-use crate::redis::cache::Cache;
-use crate::system::{ClusterMap, Endpoints, System};
-use crate::{Plan, Reads, Silent, etcd, kurrent};
+use crate::settings::plan::{Plan, Reads};
 
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
 
 struct Sleepers {
-    name: &'static str,
     protocol: &'static dyn Protocol,
 }
 
 impl System for Sleepers {
-    fn name(&self) -> &str {
-        self.name
+    fn name(&self) -> &'static str {
+        "sleepers"
     }
 
     fn description(&self) -> &'static str {
@@ -95,11 +99,11 @@ struct Running {
     _out: TempDir,
 }
 
-fn start(name: &'static str, protocol: &'static dyn Protocol, nodes: u16) -> Running {
+fn start(protocol: &'static dyn Protocol, nodes: u16) -> Running {
     let runtime = Runtime::new().unwrap();
     let out = tempfile::tempdir().unwrap();
     let plan = Plan { nodes, out: out.path().to_owned(), ..Plan::default() };
-    let system = Arc::new(Sleepers { name, protocol });
+    let system = Arc::new(Sleepers { protocol });
     let folder = Folder::create(&plan, &*system, SystemTime::now()).unwrap();
     let cluster = runtime.block_on(Cluster::start(system, &plan, &folder)).unwrap();
     Running { cluster, folder, runtime, _out: out }
@@ -114,16 +118,16 @@ impl Running {
         self.cluster.table().find(|started| started.node == N2)?.pid
     }
 
-    /// Replaces `n2` through this protocol, and returns the names of the old and the new member.
-    fn replace_n2(&mut self, protocol: &dyn Protocol) -> [String; 2] {
+    /// Replaces `n2`, and returns the names of the old and the new member.
+    fn replace_n2(&mut self) -> [String; 2] {
         // Enter the runtime, as on the blocking thread that runs the nemesis.
         let _context = self.runtime.enter();
         let old_pid = self.pid_of_n2();
-        let (removal, exits) = protocol.remove(&mut self.cluster, N2).unwrap();
+        let (removal, exits) = self.cluster.remove(N2).unwrap();
         assert_eq!(removal.refused, None);
         assert_eq!((Some(exits[0].pid), self.pid_of_n2()), (old_pid, None));
 
-        let (joining, starts) = protocol.join(&mut self.cluster, N2).unwrap();
+        let (joining, starts) = self.cluster.join(N2).unwrap();
         let joining = joining.unwrap();
         assert!(joining.votes);
         assert_eq!(Some(starts[0].pid), self.pid_of_n2());
@@ -147,6 +151,10 @@ impl Protocol for Bare {
         unreachable!("no test has clients")
     }
 
+    fn serves(&self, _: &Entry) -> bool {
+        false
+    }
+
     fn probe(&self, _: NodeId, _: &Endpoints) -> Arc<dyn Probe> {
         Arc::new(Serving)
     }
@@ -168,15 +176,24 @@ impl Protocol for Noting {
         Bare.probe(node, endpoints)
     }
 
+    fn serves(&self, workload: &Entry) -> bool {
+        Bare.serves(workload)
+    }
+
+    fn membership(&self) -> Option<&dyn Membership> {
+        Some(self)
+    }
+}
+
+impl Membership for Noting {
     fn use_disks(&self, _: &Cluster) {
         self.calls.lock().unwrap().push("use_disks".to_owned());
     }
 
-    fn remove(&self, _: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
+    fn remove(&self, _: &mut Cluster, node: NodeId, _: Option<NodeId>) -> io::Result<Removed> {
         self.calls.lock().unwrap().push(format!("remove {node}"));
         self.stop.cancel();
-        let removal = Removal { member: "old".to_owned(), led: false, took: Span::millis(1), refused: None };
-        Ok((removal, Vec::new()))
+        Ok(Removed::Yes { member: "old".to_owned() })
     }
 
     fn join(&self, _: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
@@ -186,7 +203,7 @@ impl Protocol for Noting {
 }
 
 #[test]
-fn nemesis_calls_the_overrides_of_a_protocol() {
+fn nemesis_uses_the_membership_of_the_protocol() {
     const FAULTS: &str = r#"
         [[step]]
         at = "0ms"
@@ -201,14 +218,12 @@ fn nemesis_calls_the_overrides_of_a_protocol() {
         fault = "membership"
         nodes = ["n2"]
     "#;
-    // The protocol's overrides must be called even if the system has the name of a built-in system (`cache`).
-    for name in ["mine", "cache"] {
         let protocol: &Noting = Box::leak(Box::default());
-        let running = start(name, protocol, 3);
-        let nodes = nemesis::cluster(3);
+        let running = start(protocol, 3);
+        let roles = nemesis::Roles::single(nemesis::cluster(3));
         let limit = Time::default().after(Duration::from_hours(1));
         let player = Player {
-            nemesis: Nemesis::new(Schedule::parse(FAULTS, &nodes).unwrap(), nodes, 0, limit),
+            nemesis: Nemesis::playing(AnySchedule::parse(FAULTS, &roles).unwrap(), roles, 0, limit),
             cluster: running.cluster,
             recorder: Arc::new(Recorder::new(tempfile::tempfile().unwrap())),
             folder: running.folder,
@@ -218,16 +233,15 @@ fn nemesis_calls_the_overrides_of_a_protocol() {
             recovery: Recovery::default(),
         };
 
-        let (_, played) = player.play(running.runtime.handle(), &protocol.stop, &CancellationToken::new());
+        let (_, played) = player.play(Played::default(), running.runtime.handle(), &protocol.stop, &CancellationToken::new());
 
         assert_eq!(played.unwrap().faults.len(), 2);
         assert_eq!(*protocol.calls.lock().unwrap(), ["use_disks", "remove n2", "join n2"]);
-    }
 }
 
 #[test]
 fn members_cannot_be_replaced_by_default() {
-    let mut running = start("mine", &Bare, 2);
+    let mut running = start(&Bare, 2);
     assert_eq!(running.cluster.remove(N2).unwrap_err().kind(), io::ErrorKind::Unsupported);
     assert_eq!(running.cluster.join(N2).unwrap_err().kind(), io::ErrorKind::Unsupported);
 }
@@ -236,33 +250,23 @@ fn members_cannot_be_replaced_by_default() {
 fn etcd_and_kurrent_replace_members_of_any_system() {
     let protocols: [&dyn Protocol; 2] = [&etcd::Etcd, &kurrent::Kurrent::KURRENT];
     for protocol in protocols {
-        let mut running = start("mine", protocol, 2);
+        let mut running = start(protocol, 2);
         running.serve_etcd_members();
-        assert_eq!(running.replace_n2(protocol), ["7", "8"]);
+        assert_eq!(running.replace_n2(), ["7", "8"]);
     }
-}
-
-#[test]
-fn name_of_a_built_in_system_decides_by_default() {
-    let mut running = start("raft", &Bare, 2);
-    running.serve_etcd_members();
-    assert_eq!(running.replace_n2(&Bare), ["7", "8"]);
 }
 
 #[test]
 fn cache_replaces_members_and_uses_disks() {
-    // The cache's behavior can be selected in two ways: by using its protocol, or by naming the system
-    // `cache`.
-    for (name, protocol) in [("mine", Cache.protocol()), ("cache", &Bare)] {
-        let mut running = start(name, protocol, 2);
+    let protocol = Cache.protocol();
+        let mut running = start(protocol, 2);
         let (sender, commands) = mpsc::channel();
         let n2 = running.cluster.addresses()[&N2];
         running.runtime.spawn(serve_cache(running.listen_at_n1(), n2, sender));
 
-        protocol.use_disks(&running.cluster);
+        protocol.membership().unwrap().use_disks(&running.cluster);
         assert_eq!(commands.recv_timeout(Duration::from_mins(1)).unwrap(), "CACHE MOVES RESUME");
-        assert_eq!(running.replace_n2(protocol), ["n7", "n8"]);
-    }
+        assert_eq!(running.replace_n2(), ["n7", "n8"]);
 }
 
 /// Mocks a cache node, and forwards each command to `commands`. Reports member 7 at `n2` until it receives
