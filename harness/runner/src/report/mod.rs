@@ -67,15 +67,15 @@ impl Figures {
         let mut reasons: Vec<(String, u64)> = tally.reasons.into_iter().collect();
         reasons.sort_by_key(|(_, count)| Reverse(*count));
         reasons.truncate(SHOWN_REASONS);
-        let quantile = |share| tally.latencies.permille(share).map(|took| took.as_secs_f64() * 1000.0);
+        let quantile = |share| tally.latencies.quantile(share).map(|took| took.as_secs_f64() * 1000.0);
         Figures {
             ops: tally.counts,
             reasons,
             ok_under_fault: tally.ok_under_fault,
             leader_changes,
             seconds: lasted.as_secs_f64(),
-            p50_ms: quantile(500),
-            p99_ms: quantile(990),
+            p50_ms: quantile(0.5),
+            p99_ms: quantile(0.99),
             check_seconds: 0.0,
             by_f: tally.by_f,
         }

@@ -250,7 +250,7 @@ mod tests {
         let counted = |begun, ended| {
             let mut done = Done::default();
             done.count(begun, ended, slow, Ok(()));
-            (done.ops, done.latencies.permille(500).is_some())
+            (done.ops, done.latencies.quantile(0.5).is_some())
         };
         assert_eq!(counted(WARMING, WARMING), (0, false));
         assert_eq!(counted(WARMING, COUNTING), (1, false));

@@ -278,8 +278,8 @@ fn why_discarded(before: TermLeader, after: TermLeader, done: &Done) -> Option<S
 fn sample(done: &Done, began: Usage, ended: Usage) -> Sample {
     Sample {
         ops_per_second: f64::from(done.ops) / done.seconds,
-        p50: done.latencies.permille(500).unwrap_or_default(),
-        p99: done.latencies.permille(990).unwrap_or_default(),
+        p50: done.latencies.quantile(0.5).unwrap_or_default(),
+        p99: done.latencies.quantile(0.99).unwrap_or_default(),
         cpu_per_op: ended.cpu.saturating_sub(began.cpu).checked_div(done.ops).unwrap_or_default(),
         memory: ended.memory,
     }

@@ -209,6 +209,6 @@ async fn deliver(
         scenario,
         expected,
         received,
-        p99_ms: delays.permille(990).unwrap_or_default().as_secs_f64() * 1e3,
+        p99_ms: delays.quantile(0.99).unwrap_or_default().as_secs_f64() * 1e3,
     })
 }

@@ -247,13 +247,13 @@ impl Load {
 
 fn sample(first: &Moment, last: &Moment, latencies: &Latencies) -> Sample {
     let micros = |time: Duration| time.as_secs_f64() * 1e6;
-    let share = |permille| micros(latencies.permille(permille).unwrap_or_default());
+    let share = |quantile| micros(latencies.quantile(quantile).unwrap_or_default());
     let answered = u32::try_from(last.answered - first.answered).map_or(f64::INFINITY, f64::from);
     let cpu = |whose: usize| micros(last.cpu[whose].saturating_sub(first.cpu[whose])) / answered;
     Sample {
         commands_per_second: answered / (last.at - first.at).as_secs_f64(),
-        p50_us: share(500),
-        p99_us: share(990),
+        p50_us: share(0.5),
+        p99_us: share(0.99),
         cpu_per_command_us: cpu(0),
         client_cpu_per_command_us: cpu(1),
     }
