@@ -72,25 +72,11 @@ impl HealthTiming {
     }
 }
 
-/// Parses a duration such as `1m30s` or `1.5s`.
+/// Parses a duration in Go's syntax, such as `1m30s` or `1.5s`.
 fn parse_duration(written: &str) -> Option<Duration> {
-    let numbers = written.split(char::is_alphabetic).filter(|number| !number.is_empty());
-    let units = written.split(|letter: char| !letter.is_alphabetic()).filter(|unit| !unit.is_empty());
-    let mut seconds = 0.0;
-    for (number, unit) in numbers.zip(units) {
-        let scale = match unit {
-            "h" => 3600.0,
-            "m" => 60.0,
-            "s" => 1.0,
-            "ms" => 1e-3,
-            "us" | "µs" => 1e-6,
-            "ns" => 1e-9,
-            _ => return None,
-        };
-        seconds += number.parse::<f64>().ok()? * scale;
-    }
+    let duration = nemesis::parse_duration(written).ok()?;
     // Cap the duration, so that adding a huge value to an `Instant` can't overflow.
-    Duration::try_from_secs_f64(f64::min(seconds, f64::from(u32::MAX))).ok()
+    Some(duration.min(Duration::from_secs(u32::MAX.into())))
 }
 
 /// The health of a container since its latest start.
