@@ -1,4 +1,4 @@
-//! Connects clients to nodes. This covers credentials, name resolution, TLS and gRPC calls.
+//! Connects clients to nodes. This covers credentials, name resolution, TLS, HTTP and gRPC calls.
 //!
 //! Each built-in client receives a [`Login`], and opens connections through that login's [`Transport`]. For
 //! nodes that the harness started, the transport is plain TCP to an address on this machine. For an external
@@ -10,6 +10,7 @@
 
 mod error;
 mod grpc;
+pub mod http;
 mod login;
 mod remote;
 #[cfg_attr(not(feature = "tls"), path = "without_tls.rs")]

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{env, mem};
 
+use connection::Transport;
+use connection::http::Connection;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use history::{Answered, Asked, printable};
@@ -17,7 +19,6 @@ use system_file::{HttpRequest, LOGIN, Origin, Placeholders};
 use tokio::time::{Instant, timeout_at};
 use workload::application::part_of;
 
-use super::connection::Connection;
 use super::cookies::Cookies;
 use super::login_pages::{Target, Visit, login_pages};
 use super::request::{self, Request};
@@ -25,6 +26,9 @@ use super::response::{self, Response, header_text};
 use super::{AnyError, Service};
 use crate::cluster::interface::protocol::{self, ClientError, PendingOp};
 use crate::settings::secrets::for_each_scalar;
+
+/// The maximum size of a response body, in bytes.
+const MAX_BODY: usize = 64 << 20;
 
 pub(super) struct Client {
     service: Arc<Service>,
@@ -174,11 +178,11 @@ impl Client {
         // yet.
         let request = self.request(kind, exchange.arguments, &exchange.taken).map_err(not_sent)?;
         let path = request.uri().to_string();
-        let connecting = Connection::ready(self.connection.take(), &self.service.transport, self.address);
+        let connecting = reuse_or_connect(self.connection.take(), &self.service.transport, self.address);
         let mut connection =
             timeout_at(deadline, connecting).await.unwrap_or_else(|_| Err(late())).map_err(not_sent)?;
         let response =
-            timeout_at(deadline, connection.exchange(request)).await.unwrap_or_else(|_| Err(late()));
+            timeout_at(deadline, connection.exchange(request, MAX_BODY)).await.unwrap_or_else(|_| Err(late()));
         let response = response.map_err(|error| Cause::Unknown.because(error))?;
         self.connection = Some(connection);
         if self.service.api.keeps_cookies {
@@ -356,6 +360,20 @@ fn of_op(failure: Failure, requests: &[HttpRequest], position: usize) -> Failure
 fn is_about_data(status: StatusCode) -> bool {
     let is_about_access = [401, 403, 405, 407, 408, 421, 429].contains(&status.as_u16());
     status.is_success() || (status.is_client_error() && !is_about_access)
+}
+
+/// Reuses `old` if it can take another request, and otherwise opens a new connection. Sends no request.
+async fn reuse_or_connect(
+    old: Option<Connection>,
+    transport: &Transport,
+    address: SocketAddr,
+) -> Result<Connection, AnyError> {
+    if let Some(mut connection) = old
+        && connection.is_reusable().await
+    {
+        return Ok(connection);
+    }
+    Ok(Connection::open(transport.connect(address).await?).await?)
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@
 //! truncated body, a write's outcome is unknown.
 
 mod client;
-mod connection;
 mod cookies;
 mod login_pages;
 mod request;
@@ -17,7 +16,7 @@ mod tests;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ::connection::Transport;
+use connection::Transport;
 use nemesis::NodeId;
 use system_file::{HttpApi, Placeholders};
 use workload::application;

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use connection::PROBE_TIMEOUT;
 use nemesis_net::Launch;
 use system_file::Check;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -21,7 +20,7 @@ use crate::cluster::programs::Programs;
 /// The timeout for a check command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of response bytes to search for the expected string.
-const MAX_RESPONSE_BYTES: u64 = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// The maximum number of characters to quote from a response that lacks the expected string.
 const MAX_QUOTE: usize = 200;
 
@@ -104,37 +103,36 @@ impl NodeCheck {
 /// Sends a GET request. Returns the status, and the body if `needs_body` is set.
 async fn get(address: &str, path: &str, needs_body: bool) -> io::Result<(u16, String)> {
     let has_port = address.contains(':');
-    let mut stream =
+    let stream =
         TcpStream::connect(if has_port { address.to_owned() } else { format!("{address}:80") }).await?;
-    // Use HTTP/1.0 if the body is needed, so that the server can't use chunked encoding.
-    let version = if needs_body { "1.0" } else { "1.1" };
-    let request = format!("GET {path} HTTP/{version}\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-
-    // Read the status line up to the end of the code, as in `HTTP/1.1 200`.
-    let mut line = [0; 12];
-    stream.read_exact(&mut line).await?;
-    let status = str::from_utf8(&line).ok().and_then(|line| line.split(' ').nth(1)?.parse().ok());
-    let mut rest = Vec::new();
-    if needs_body {
-        (&mut stream).take(MAX_RESPONSE_BYTES).read_to_end(&mut rest).await?;
-    }
-    // Drain the response, because servers log an error if the connection is reset while they are writing.
-    tokio::spawn(timeout(PROBE_TIMEOUT, async move {
-        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
-    }));
-
-    let rest = String::from_utf8_lossy(&rest);
-    let (_, body) = rest.split_once("\r\n\r\n").unwrap_or_default();
-    Ok((status.ok_or(io::ErrorKind::InvalidData)?, body.to_owned()))
+    let max_bytes = if needs_body { MAX_RESPONSE_BYTES } else { 0 };
+    let (status, body) = connection::http::get(Box::new(stream), address, path, max_bytes).await?;
+    Ok((status.as_u16(), body))
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncBufReadExt as _, BufReader};
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
     use tokio::net::TcpListener;
 
     use super::*;
+
+    #[tokio::test]
+    async fn status_is_returned_without_waiting_for_the_body() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let serve = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut lines = BufReader::new(&mut stream).lines();
+            while lines.next_line().await.unwrap().is_some_and(|line| !line.is_empty()) {}
+            stream.write_all(b"HTTP/1.1 503 Starting\r\nContent-Length: 9\r\n\r\n").await.unwrap();
+            stream
+        };
+
+        let (response, _open_stream) = tokio::join!(get(&address, "/", false), serve);
+
+        assert_eq!(response.unwrap(), (503, String::new()));
+    }
 
     #[tokio::test]
     async fn expected_string_must_be_in_the_response_body() {

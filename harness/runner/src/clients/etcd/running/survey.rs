@@ -5,13 +5,12 @@ use std::io;
 use std::net::SocketAddr;
 
 use connection::{Login, Transport};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use crate::cluster::interface::client_entry::{MIN_FREE_BYTES, Survey, Surveyed};
 
 /// The maximum number of bytes to read from `/metrics`.
-const MAX_PAGE: u64 = 16 << 20;
+const MAX_PAGE: usize = 16 << 20;
 
 pub(in crate::clients::etcd) async fn survey(login: &Login, node: Surveyed) -> Result<Survey, String> {
     let page = timeout(login.transport.probe_timeout(), metrics(&login.transport, node.address)).await;
@@ -42,14 +41,11 @@ fn of_metrics(page: &str) -> Survey {
     survey
 }
 
-/// Fetches `/metrics`. Uses HTTP/1.0, so that the response isn't chunked and ends when the connection closes.
+/// Fetches `/metrics`.
 async fn metrics(transport: &Transport, address: SocketAddr) -> io::Result<String> {
-    let mut stream = transport.connect(address).await?;
-    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await?;
-    stream.flush().await?;
-    let mut page = Vec::new();
-    stream.take(MAX_PAGE).read_to_end(&mut page).await?;
-    Ok(String::from_utf8_lossy(&page).into_owned())
+    let stream = transport.connect(address).await?;
+    let (_, page) = connection::http::get(stream, &address.to_string(), "/metrics", MAX_PAGE).await?;
+    Ok(page)
 }
 
 #[cfg(test)]
@@ -72,6 +68,6 @@ mod tests {
         assert_eq!(counts(&page("20480", 0)), (0, 0));
         assert_eq!(counts(&page("2.1e+09", 0)), (1, 0));
         assert_eq!(counts(&page("20480", 3)), (0, 1));
-        assert_eq!(counts("HTTP/1.0 404 Not Found"), (0, 1));
+        assert_eq!(counts("404 page not found"), (0, 1));
     }
 }
