@@ -238,7 +238,6 @@ impl Client {
                 let answer = if response.ttl > 0 { Answer::Done } else { Answer::NoLease };
                 return Ok(Ok(Reply { answer, ..done(response.header) }));
             }
-            _ => unreachable!("no workload makes another call"),
         };
         match request {
             Request::Range(keys) => {

@@ -47,7 +47,6 @@ pub(super) fn take(part: &Take, response: &Response) -> Option<Value> {
         Take::Field(path) => part_of(&body_of(response), path).cloned(),
         Take::Header(name) => Some(header_text(response.headers().get(name)?).into()),
         Take::Pattern(regex) => Some(regex.captures(response.body())?.get(1)?.as_str().into()),
-        _ => unreachable!("the parser has no other part"),
     }
 }
 

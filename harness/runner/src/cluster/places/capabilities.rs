@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn released_lists_agree_with_the_table_of_faults() {
+    fn lists_agree_with_the_table_of_faults() {
         let supported = Kind::ALL.into_iter().filter(|kind| traced::CAPABILITIES.supports(*kind));
         assert_equal(supported, traced::VIRTUAL_FAULTS.iter().copied().sorted());
         assert_equal(Kind::needing(Capability::Disks), system_file::DISK_FAULTS.iter().copied());

@@ -53,11 +53,9 @@ pub(super) fn of_cluster(
                         system.latest_pages.watch(&field.op);
                         Source::FinalOp { field: field.clone(), pages: system.latest_pages.clone() }
                     }
-                    _ => unreachable!("the parser has no other listing"),
                 };
                 Subject::Durability { rule: rule.clone(), source }
             }
-            _ => unreachable!("the parser has no other rule"),
         };
         Invariant { name: name.clone(), subject, eventually: *eventually }
     };
@@ -73,7 +71,6 @@ pub(super) fn requirements(file: &Description) -> BTreeMap<String, String> {
                 format!("This program accepts the operations and their results:\n{}", command.words.join(" "))
             }
             Rule::Durability(rule) => durability_requirement(rule),
-            _ => unreachable!("the parser has no other rule"),
         };
         let deadline =
             eventually.map(|time| format!(" within {} s of the last operation", time.as_secs_f64()));
@@ -91,7 +88,6 @@ fn durability_requirement(
     let listing = match listing {
         Listing::Query { sql, .. } => format!("the result of this query:\n{}", sql.trim()),
         Listing::FinalOp(field) => format!("the final `{field}`."),
-        _ => unreachable!("the parser has no other listing"),
     };
     let removals = unless.iter().map(|field| format!("`{field}`")).join(" or ");
     let exception =

@@ -62,7 +62,6 @@ impl NodeCheck {
                 let launch = Launch { stdout: output.clone(), stderr: output, ..launcher.launch(command) };
                 NodeCheck::Command(Box::new(launch), programs.clone())
             }
-            _ => unreachable!("the parser has no other check"),
         }
     }
 
