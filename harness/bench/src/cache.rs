@@ -8,7 +8,7 @@ use clap::builder::RangedU64ValueParser;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, in_seconds, seconds};
 use frontend::render;
-use runner::redis::bench::{self, Bench, Failover, Invalidations, Memory};
+use runner::benchmarks::redis::{self as bench, Bench, Failover, Invalidations, Memory};
 use serde::Serialize;
 
 use super::{progress, runtime, to_refusal};

@@ -6,7 +6,7 @@ use clap::Args;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, in_seconds, seconds};
 use frontend::render;
-use runner::kurrent::bench::{Bench, bench};
+use runner::benchmarks::kurrent::{Bench, bench};
 
 use super::{progress, runtime, to_refusal};
 

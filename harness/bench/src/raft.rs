@@ -9,7 +9,7 @@ use clap::Args;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, in_seconds, seconds};
 use frontend::render;
-use runner::bench::{Bench, Contender, Failover, Kind};
+use runner::benchmarks::etcd::{Bench, Contender, Failover, Kind};
 
 use super::{progress, runtime, to_refusal};
 
@@ -112,7 +112,7 @@ pub(super) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
         }
         let asked = Failover { systems, nodes: args.nodes, kills, out };
         let outages = runtime
-            .block_on(runner::bench::failover(&asked, progress))
+            .block_on(runner::benchmarks::etcd::failover(&asked, progress))
             .map_err(|error| to_refusal(&error))?;
         if args.json {
             render::json(&outages)?;
@@ -133,8 +133,9 @@ pub(super) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
         out,
     };
     if args.watches {
-        let all =
-            runtime.block_on(runner::bench::watches(&bench, progress)).map_err(|error| to_refusal(&error))?;
+        let all = runtime
+            .block_on(runner::benchmarks::etcd::watches(&bench, progress))
+            .map_err(|error| to_refusal(&error))?;
         if args.json {
             render::json(&serde_json::json!({ "systems": all }))?;
         } else {
@@ -142,8 +143,9 @@ pub(super) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
         }
         return Ok(Exit::Valid);
     }
-    let table =
-        runtime.block_on(runner::bench::bench(&bench, progress)).map_err(|error| to_refusal(&error))?;
+    let table = runtime
+        .block_on(runner::benchmarks::etcd::bench(&bench, progress))
+        .map_err(|error| to_refusal(&error))?;
     if args.json {
         render::json(&table)?;
     } else {

@@ -14,7 +14,7 @@ use engine::words::program;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{quote, unknown};
 use frontend::render;
-use runner::system::catalogue::{self, Entry};
+use runner::systems::catalogue::{self, Entry};
 
 use self::examples::{EXAMPLES, Example};
 use crate::logging::log_warnings;
@@ -43,7 +43,7 @@ enum Template {
 
 /// Runs `harness init`.
 pub(crate) fn init(args: InitArgs) -> Result<Exit, Refusal> {
-    if runner::system::is_compose_file(&args.name) {
+    if runner::systems::is_compose_file(&args.name) {
         if args.folder.is_some() {
             return Err(Refusal::wrong(
                 "init: the draft is written next to the Compose file, so leave out DIR",
@@ -92,7 +92,7 @@ fn template_named(name: &str) -> Result<Template, Refusal> {
 /// Writes `system.toml` next to a Compose file, and returns what to tell the user.
 fn draft(compose_file: &Path) -> Result<String, Refusal> {
     log_warnings();
-    let (content, is_complete) = runner::system::draft_system_file(compose_file).map_err(Refusal::wrong)?;
+    let (content, is_complete) = runner::systems::draft_system_file(compose_file).map_err(Refusal::wrong)?;
     let path = compose_file.with_file_name("system.toml");
     let written = fs::File::create_new(&path).and_then(|mut file| file.write_all(content.as_bytes()));
     written.map_err(|error| match error.kind() {

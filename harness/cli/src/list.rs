@@ -9,7 +9,7 @@ use frontend::render;
 use itertools::Itertools as _;
 use nemesis::{Kind, KindSpec};
 use rayon::prelude::*;
-use runner::system::catalogue;
+use runner::systems::catalogue;
 use runner::{Plan, registry};
 use serde_json::{Map, Value, json};
 use strum::IntoStaticStr;
@@ -65,8 +65,9 @@ type Row = (String, String);
 /// Returns the reason why a catalog system can't run on this machine, if any. This can be slow, because its
 /// dependency checks may start an interpreter.
 fn missing(name: &str) -> Option<String> {
-    let system = runner::system::find(name).expect("the system is in the catalog");
-    let workload = system.protocol().workloads().first().copied().unwrap_or(Plan::default().workload);
+    let system =
+        runner::systems::find(name, &runner::Overrides::default()).expect("the system is in the catalog");
+    let workload = system.protocol().default_workload();
     let plan = Plan { system: name.to_owned(), nodes: system.usual_nodes(), workload, ..Plan::default() };
     let why = system.check(&plan).err()?.to_string();
     Some(why.strip_prefix(&format!("{name}: ")).unwrap_or(&why).to_owned())
@@ -74,7 +75,8 @@ fn missing(name: &str) -> Option<String> {
 
 fn systems() -> Vec<Row> {
     let row = |name: String| {
-        let system = runner::system::find(&name).expect("the system is in the catalog");
+        let system = runner::systems::find(&name, &runner::Overrides::default())
+            .expect("the system is in the catalog");
         (name, system.description().to_owned())
     };
     catalogue::names().into_iter().map(row).collect()
@@ -140,7 +142,9 @@ impl Topic {
 
 /// Each fault, with the commands that can inject it.
 fn faults() -> Vec<Row> {
-    let systems = catalogue::names().into_iter().filter_map(|name| runner::system::find(&name).ok());
+    let systems = catalogue::names()
+        .into_iter()
+        .filter_map(|name| runner::systems::find(&name, &runner::Overrides::default()).ok());
     let real: Vec<Kind> = systems.flat_map(|system| system.allowed_faults()).collect();
     let row = |spec: &KindSpec| {
         // List the commands that can inject this fault. A name that doesn't parse as a `Kind` is unknown to

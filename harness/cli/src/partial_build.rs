@@ -77,7 +77,7 @@ pub(crate) fn server(plan: &Plan) -> Option<&str> {
     if plan.bin.is_none() && ["cache", "event-store"].contains(&plan.system.as_str()) {
         return Some(&plan.system);
     }
-    runner::system::find(&plan.system).ok()?.missing_feature()
+    runner::systems::find(&plan.system, &runner::Overrides::default()).ok()?.missing_feature()
 }
 
 /// Builds the full program with Cargo, and executes it with the same arguments. Returns only on failure.
@@ -179,7 +179,7 @@ mod tests {
                     invariant = [{ name = 'holds', command = ['true'] }]\n\
                     role.db = { system = 'mariadb' }\nrole.api = { start = ['api', '{host}', '{port}'] }";
         std::fs::write(&file, text).unwrap();
-        let system = runner::system::find(file.to_str().unwrap()).unwrap();
+        let system = runner::systems::find(file.to_str().unwrap(), &runner::Overrides::default()).unwrap();
         let is_missing = !cfg!(feature = "full");
         assert_eq!(system.missing_feature(), is_missing.then_some("mysql"));
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use frontend::exit::Refusal;
-use runner::system::FROM_ENVIRONMENT;
+use runner::systems::FROM_ENVIRONMENT;
 use runner::{Classifier, Password};
 
 use crate::case::{Case, variable_for};
@@ -37,7 +37,7 @@ pub(crate) fn take(arguments: &mut [OsString]) -> Result<Option<Password>, Refus
             None => None,
         };
         if let Some(system) = system
-            && let (url, Some(found)) = runner::system::take_password(system).map_err(Refusal::wrong)?
+            && let (url, Some(found)) = runner::systems::take_password(system).map_err(Refusal::wrong)?
         {
             *argument = word.replace(system, &url).into();
             password = Some(found);
@@ -68,8 +68,8 @@ pub(crate) fn move_secret_settings(words: &[String]) -> Result<(), Refusal> {
     let case = paths.find_map(|path| Case::read(Path::new(path)).ok()).unwrap_or_default();
     let of_case = case.chosen.common.system.as_deref();
     let mut names = values_of("--system").map(|(_, name)| name).chain(of_case);
-    let file = names.find(|name| runner::system::is_file(name));
-    let system = file.and_then(|file| runner::system::find(file).ok());
+    let file = names.find(|name| runner::systems::is_file(name));
+    let system = file.and_then(|file| runner::systems::find(file, &runner::Overrides::default()).ok());
 
     let mut hidden = words.to_vec();
     let mut variables = Vec::new();

@@ -15,9 +15,9 @@ use itertools::Itertools as _;
 use nemesis::{
     AnySchedule, BadFaults, ChainStyle, FaultEntry, FaultList, Faults, Kind, Kinds, Rhythm, UnknownFault,
 };
-use runner::plan::{MOST_CLIENTS, MOST_NODES};
-use runner::system::{Layout, System, catalogue};
+use runner::systems::{Layout, System, Timeouts, catalogue};
 use runner::{Capabilities, Disk, Overrides, Plan};
+use runner::{MOST_CLIENTS, MOST_NODES};
 use workload::registry::{Choice, Flag};
 
 use crate::args::{DiskArg, RunArgs, RunFlags, parse_schedule, role_and_program};
@@ -41,10 +41,10 @@ pub(crate) struct Settings {
 }
 
 fn find_system(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Refusal> {
-    runner::system::find_with(name, overrides).map_err(|error| {
+    runner::systems::find(name, overrides).map_err(|error| {
         let names = catalogue::names();
         let is_known = names.iter().any(|known| known == name);
-        let is_misspelt = !runner::system::is_file(name) && !name.contains("://") && !is_known;
+        let is_misspelt = !runner::systems::is_file(name) && !name.contains("://") && !is_known;
         let near = if is_misspelt { did_you_mean(name, &names) } else { String::new() };
         if near.is_empty() {
             return Refusal::wrong(format_args!("--system: {error}"));
@@ -161,7 +161,7 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
         ..default
     };
     overrides.faults = Some(faults);
-    plan.check_with(&overrides).map_err(Refusal::wrong)?;
+    plan.check(&overrides).map_err(Refusal::wrong)?;
     // A build without the `full` feature omits some servers. If the plan needs one of them, build the full
     // program and rerun the command with it. This is safe because no command has written a file or started a
     // node yet.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use engine::{Finding, Folder, Synopsis, Verdict};
 use frontend::TerminalSummary;
 use history::text::count;
-use runner::recorder::Counts;
+use runner::report::Counts;
 use runner::report::{Untested, VirtualTime};
 use runner::{Observed, RealRun};
 

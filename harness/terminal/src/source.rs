@@ -430,8 +430,8 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
         reason =
             failure.as_ref().map(|failure| format!("{}: {}", failure.kind(), failure.sentence)).or(reason);
     }
-    let is_contradiction = |check: &runner::Check| {
-        Verdict::from(&check.verdict) == Verdict::Invalid && check.name != runner::Check::DURABILITY
+    let is_contradiction = |check: &runner::report::Check| {
+        Verdict::from(&check.verdict) == Verdict::Invalid && check.name != runner::report::Check::DURABILITY
     };
     let has_contradiction = record.details.checks.iter().any(is_contradiction)
         || failure.is_some_and(|failure| failure.kind() == "history");

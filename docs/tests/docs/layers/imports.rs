@@ -27,12 +27,8 @@ pub(super) struct Graph {
 /// Builds the import graph of a crate. `read` takes a path relative to `src`, and returns the file's contents
 /// if it exists.
 pub(super) fn graph(read: &dyn Fn(&str) -> Option<String>) -> Graph {
-    let mut scanner = Scanner {
-        read,
-        modules: BTreeSet::new(),
-        reexports: BTreeMap::new(),
-        paths: Vec::new(),
-    };
+    let mut scanner =
+        Scanner { read, modules: BTreeSet::new(), reexports: BTreeMap::new(), paths: Vec::new() };
     scanner.scan_file(&[]);
 
     let mut imports = BTreeSet::new();

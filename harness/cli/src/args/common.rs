@@ -111,9 +111,9 @@ impl Common {
             return registry::find(name).ok_or_else(|| unknown("--workload", "workload", name, &known));
         }
         // Ignore an unknown system here, because it is reported when the system is validated.
-        let system = runner::system::find(self.system()).ok();
-        let first = system.and_then(|system| system.protocol().workloads().first().copied());
-        Ok(first.unwrap_or(workload::Name::Register).entry())
+        let system = runner::systems::find(self.system(), &runner::Overrides::default()).ok();
+        let default = system.map(|system| system.protocol().default_workload());
+        Ok(default.unwrap_or(workload::Name::Register).entry())
     }
 
     /// Returns the simulator's name for the chosen workload. Fails if the simulator doesn't support the

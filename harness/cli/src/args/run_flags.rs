@@ -222,7 +222,7 @@ impl RunFlags {
             let absolute = if file.is_file() { path::absolute(file).ok() } else { None };
             absolute.filter(|path| path.to_str().is_some()).unwrap_or_else(|| file.to_owned())
         };
-        if let Some(system) = self.common.system.as_mut().filter(|system| runner::system::is_file(system)) {
+        if let Some(system) = self.common.system.as_mut().filter(|system| runner::systems::is_file(system)) {
             *system = absolute(Path::new(system)).to_string_lossy().into_owned();
         }
         for file in self.upgrade_to.iter_mut().chain(&mut self.common.schedule) {

@@ -184,7 +184,7 @@ fn is_permutation(one: &[String], other: &[String]) -> bool {
 /// absolute path. If it no longer exists, this searches the current checkout, and then the case's directory.
 fn find_moved_system_file(flags: &mut RunFlags, case_file: &Path) {
     let system = Path::new(flags.common.system());
-    if !runner::system::is_file(flags.common.system()) {
+    if !runner::systems::is_file(flags.common.system()) {
         return;
     }
     if system.exists() {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use frontend::exit::Refusal;
 use runner::ComposeVariables;
-use runner::system::FROM_ENVIRONMENT;
+use runner::systems::FROM_ENVIRONMENT;
 
 use super::report::ReportFiles;
 use super::{Case, variables};
@@ -41,7 +41,7 @@ impl Identity {
     pub(crate) fn from_case(case: &Case) -> Identity {
         let case = case.with_absolute_paths().without_secrets();
         let system = case.chosen.common.system();
-        let is_file = runner::system::is_file(system);
+        let is_file = runner::systems::is_file(system);
         let settings = case.flags().settings.into_iter().map(|setting| {
             let is_secret = setting.value.starts_with(FROM_ENVIRONMENT);
             (setting.name, (!is_secret).then_some(setting.value))
@@ -67,7 +67,7 @@ impl Identity {
         let files = ReportFiles::read(directory)?.unwrap_or_default();
         let mut identity = Identity::from_case(&case);
         let copy = directory.join(files.system.as_deref().unwrap_or(SNAPSHOT));
-        if runner::system::is_file(case.chosen.common.system()) && copy.exists() {
+        if runner::systems::is_file(case.chosen.common.system()) && copy.exists() {
             identity.name = declared_name(&copy);
         }
         // If the system file is missing or is only the report's copy, its directory doesn't identify the

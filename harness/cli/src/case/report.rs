@@ -133,7 +133,7 @@ impl Case {
     /// and fills in its placeholders for secrets and paths.
     pub(super) fn unpack_system(&mut self) -> Result<(), Refusal> {
         let name = self.chosen.common.system();
-        if !runner::system::is_file(name) {
+        if !runner::systems::is_file(name) {
             return Ok(());
         }
         let Ok(system) = path::absolute(name) else { return Ok(()) };

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use frontend::exit::Refusal;
 use nemesis::{AnySchedule, NodeId, Nodes, Roles};
-use runner::system::Layout;
+use runner::systems::Layout;
 use runner::{Observed, Overrides, RealRun};
 
 use super::report::ReportFiles;
@@ -70,9 +70,8 @@ impl Case {
     /// Returns the layout of a system with the node counts and settings of this case.
     pub(super) fn layout_of(&self, system: &str) -> Result<Layout, Refusal> {
         let flags = self.flags();
-        let mut overrides = Overrides::default();
-        overrides.role_nodes = flags.common.role_nodes();
-        let system = runner::system::find_with(system, &overrides).map_err(Refusal::wrong)?;
+        let overrides = Overrides { role_nodes: flags.common.role_nodes(), ..Overrides::default() };
+        let system = runner::systems::find(system, &overrides).map_err(Refusal::wrong)?;
         let mut settings = BTreeMap::new();
         for setting in &flags.settings {
             // Keep the unresolved value if a secret's variable is not set, because secrets don't affect the

@@ -10,7 +10,7 @@ use std::env;
 
 use frontend::exit::Refusal;
 use runner::folder::RunSetup;
-use runner::system::{FROM_ENVIRONMENT, System};
+use runner::systems::{FROM_ENVIRONMENT, System};
 use runner::{Classifier, Password};
 
 use super::Case;
@@ -66,7 +66,7 @@ impl Case {
     pub(super) fn resolve_secrets(&mut self) -> Result<(), Refusal> {
         let Some(file) = self.file.clone() else { return Ok(()) };
         // Skip the options that the system file declares secret, because the runner resolves those itself.
-        let system = runner::system::find(self.chosen.common.system()).ok();
+        let system = runner::systems::find(self.chosen.common.system(), &runner::Overrides::default()).ok();
         let is_declared = |name: &str| system.as_ref().is_some_and(|system| system.is_secret_setting(name));
 
         for Setting { name, value } in &mut self.chosen.settings {

@@ -15,7 +15,7 @@ impl Case {
     pub(super) fn update_variables(&mut self) -> Result<(), Refusal> {
         let chosen = self.chosen.common.system();
         let system = self.unpacked.as_ref().map_or(chosen, |unpacked| &unpacked.system);
-        if !runner::system::is_file(system) {
+        if !runner::systems::is_file(system) {
             return Ok(());
         }
         // Ignore a system that fails to load, because planning the run reports it with a better message.

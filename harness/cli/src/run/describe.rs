@@ -5,9 +5,9 @@ use std::ops::Range;
 use checker::Verdict;
 use frontend::render::Lines;
 use history::text::count;
-use runner::recorder::Counts;
+use runner::report::Counts;
 use runner::report::Sent;
-use runner::system::LeaderSource;
+use runner::systems::LeaderSource;
 use runner::{Disk, Observed, Plan, Reads, RealRun};
 use transactions::Isolation;
 use workload::registry::Form;
@@ -75,7 +75,9 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
     let reads = if plan.reads == Reads::Local { ", local reads" } else { "" };
     let network = if plan.is_private() { " in a private network" } else { "" };
     let network = if settings.place.has_own_clock() { " in virtual time" } else { network };
-    let level = if runner::system::find(&plan.system).is_ok_and(|system| system.protocol().isolates()) {
+    let level = if runner::systems::find(&plan.system, &runner::Overrides::default())
+        .is_ok_and(|system| system.protocol().isolates())
+    {
         format!(" at {}", plan.isolation)
     } else {
         String::new()

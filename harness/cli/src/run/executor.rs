@@ -48,7 +48,7 @@ impl Job {
     /// job. All child processes then test the same build.
     pub(crate) fn prepare_system(&mut self) -> Result<(), Refusal> {
         let (plan, settings) = plan::resolve(&self.case)?;
-        let system = plan.check_with(&settings.overrides).map_err(Refusal::wrong)?;
+        let system = plan.check(&settings.overrides).map_err(Refusal::wrong)?;
         self.images = system.prepare(&plan).map_err(|error| refusal(&error))?;
         Ok(())
     }
@@ -145,11 +145,11 @@ impl Executor {
             let out = std::path::absolute(&self.job.out).unwrap_or_else(|_| self.job.out.clone());
             out_flag = vec!["--out".to_owned(), out.to_string_lossy().into_owned()];
         }
-        overrides.repeat_flags = Some([case.words(), out_flag.clone()].concat());
+        overrides.repeat_flags = [case.words(), out_flag.clone()].concat();
         // Omit the faults and the time limit, because the runner adds its own `--schedule` and `--time-limit`
         // to these flags.
         case.clear_faults();
-        overrides.flags_without_faults = Some([case.flags().words(), out_flag].concat());
+        overrides.flags_without_faults = [case.flags().words(), out_flag].concat();
         overrides
     }
 

@@ -31,7 +31,7 @@ pub(super) fn fit_to_time_limit(case: &mut Case) -> Result<(), Refusal> {
         return Ok(());
     }
 
-    let system = plan.check_with(overrides).map_err(Refusal::wrong)?;
+    let system = plan.check(overrides).map_err(Refusal::wrong)?;
     // A kind needs one round for each of its entries, as in `kill:api,kill:db`.
     let entries = overrides.fault_entries.iter().counts_by(|entry| &entry.name);
     let rounds = u32::try_from(entries.into_values().max().unwrap_or(1)).unwrap_or(u32::MAX);

@@ -182,7 +182,7 @@ fn definition(executor: &Executor, plan: &Plan, seeds: Range<u64>) -> Definition
 /// Returns a command line that identifies a series on any machine. It omits the seed and local paths. Files
 /// are compared by their [checksum](checksum_of_files) instead.
 pub(crate) fn portable_command(command: &str, plan: &Plan, mut flags: RunFlags) -> String {
-    let system = runner::system::find(&plan.system);
+    let system = runner::systems::find(&plan.system, &Overrides::default());
     flags.common.system = Some(system.map_or_else(|_| plan.system.clone(), |found| found.name().to_owned()));
     flags.bin.clear();
     flags.toxiproxy = None;
@@ -195,7 +195,7 @@ pub(crate) fn portable_command(command: &str, plan: &Plan, mut flags: RunFlags) 
 /// A checksum of the system file, the programs and the schedule.
 pub(crate) fn checksum_of_files(plan: &Plan, overrides: &Overrides) -> u32 {
     let paths =
-        [runner::system::is_file(&plan.system).then_some(Path::new(&plan.system)), plan.bin.as_deref()];
+        [runner::systems::is_file(&plan.system).then_some(Path::new(&plan.system)), plan.bin.as_deref()];
     let contents = paths
         .into_iter()
         .flatten()
@@ -212,7 +212,7 @@ pub(crate) fn inputs(plan: &Plan, Settings { overrides, layout, .. }: &Settings)
     if layout.has_running_nodes() {
         inputs.add_external_system();
     }
-    if runner::system::is_file(&plan.system) {
+    if runner::systems::is_file(&plan.system) {
         inputs.add_system_file(Path::new(&plan.system));
     }
     for program in plan.bin.iter().chain(overrides.role_programs.values()).chain(&overrides.upgrade_to) {
@@ -228,7 +228,7 @@ pub(crate) fn inputs(plan: &Plan, Settings { overrides, layout, .. }: &Settings)
         }
     }
 
-    let system = runner::system::find_with(&plan.system, overrides).map_err(Refusal::wrong)?;
+    let system = runner::systems::find(&plan.system, overrides).map_err(Refusal::wrong)?;
     if layout.has_containers() {
         system.prepare(plan).map_err(Refusal::broken)?.into_values().for_each(|image| inputs.add_id(image));
     } else {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use engine::{Outcome, Reducer};
 use itertools::Itertools as _;
 use nemesis::{Aim, AnyStep, Who};
-use runner::system::Layout;
+use runner::systems::Layout;
 
 use super::candidate::{Candidate, MAX_GAP};
 use super::ops;

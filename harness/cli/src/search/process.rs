@@ -89,7 +89,7 @@ impl Launcher {
         mut job: Job,
         must_stop: &dyn Fn() -> bool,
     ) -> Result<Response, Refusal> {
-        if runner::system::is_file(job.case.flags().common.system())
+        if runner::systems::is_file(job.case.flags().common.system())
             && let Err(error) = job.prepare_system()
         {
             return Ok(Ended::Failure(Failure::new(error.why(), error.is_wrong())).into());

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::effects::Onset;
 use super::play::{Played, Player};
 use crate::error::Error;
-use crate::execution::findings::{OwnFaultReport, split_effect, Untested};
+use crate::execution::findings::{OwnFaultReport, Untested, split_effect};
 use crate::execution::recorder::ClientState;
 
 /// The custom faults of a run.

@@ -13,9 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use history::{
-    Answered, Asked, Key, Kind, NemesisOp, Observation, Outcome, Plain, Process, Writer,
-};
+use history::{Answered, Asked, Key, Kind, NemesisOp, Observation, Outcome, Plain, Process, Writer};
 use nemesis::{NodeId, Nodes, Time};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -500,7 +498,9 @@ mod tests {
         recorder.complete(Process(0), ok(), None, Meaning::default()).unwrap();
         recorder.fault_ended();
         recorder.invoke(Process(0), NodeId(1), Some(Key::new("k0")), op("read")).unwrap();
-        recorder.complete(Process(0), Outcome::Info("no answer within 1s".to_owned()), None, Meaning::default()).unwrap();
+        recorder
+            .complete(Process(0), Outcome::Info("no answer within 1s".to_owned()), None, Meaning::default())
+            .unwrap();
         assert_eq!(lines(), 5);
 
         assert_eq!((recorder.take_nemesis().len(), recorder.take_nemesis().len()), (1, 0));
@@ -515,7 +515,9 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let recorder = Recorder::new(File::create(folder.path().join("history")).unwrap());
         let ask = |process, node| recorder.invoke(Process(process), NodeId(node), None, op("read")).unwrap();
-        let end = |process, outcome| recorder.complete(Process(process), outcome, None, Meaning::default()).unwrap();
+        let end = |process, outcome| {
+            recorder.complete(Process(process), outcome, None, Meaning::default()).unwrap()
+        };
         let lost = || Outcome::Info("lost".to_owned());
         for (process, node) in [(0, 1), (1, 2), (2, 1), (3, 1)] {
             ask(process, node);

@@ -186,7 +186,11 @@ async fn recorded_faults_show_the_same_bug_again() {
     let schedule = Schedule::parse(&schedule, &nemesis::cluster(1)).unwrap();
     let again = go(Plan { schedule: Some(schedule), ..plan(&out) }).await.unwrap();
     assert_invalid_with_luck(&again);
-    assert!(again.details.skipped.is_empty(), "{BAD_LUCK}the run missed the time of a step: {:?}", again.details.skipped);
+    assert!(
+        again.details.skipped.is_empty(),
+        "{BAD_LUCK}the run missed the time of a step: {:?}",
+        again.details.skipped
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -273,7 +277,11 @@ async fn fail_fast_ends_the_run_at_the_first_violation() {
     assert_eq!(report.verdict, Verdict::Invalid, "{:?}", report.reason);
     let why = report.details.notes.iter().find(|note| note.starts_with("ended early"));
     assert!(why.is_some_and(|note| note.contains("returned 4711")), "{:?}", report.details.notes);
-    assert_eq!(lines(folder_of(&report), "await-health").len(), 2, "the cluster recovers for the final reads");
+    assert_eq!(
+        lines(folder_of(&report), "await-health").len(),
+        2,
+        "the cluster recovers for the final reads"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,7 +21,7 @@ use std::path::Path;
 use engine::{Finding, Folder};
 use frontend::exit::Refusal;
 use frontend::recheck::SavedFinding;
-use runner::system::FROM_ENVIRONMENT;
+use runner::systems::FROM_ENVIRONMENT;
 use runner::{Password, Plan, RealRun};
 
 use self::files::SystemFiles;
@@ -58,7 +58,7 @@ pub(super) struct BugReport<'a> {
 
 impl BugReport<'_> {
     pub(super) fn write(&self, folder: &Folder) -> Result<(), Refusal> {
-        let is_file = runner::system::is_file(&self.plan.system);
+        let is_file = runner::systems::is_file(&self.plan.system);
         let compose_paths = self.settings.layout.compose_paths();
         let files = is_file
             .then(|| SystemFiles::collect(Path::new(&self.plan.system), &compose_paths))

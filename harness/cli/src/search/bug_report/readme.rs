@@ -246,7 +246,7 @@ impl Readme<'_> {
         };
         out.block(&format!("## Requests\n\n{which}. The complete history is in `{HISTORY}`."), &lines);
 
-        let system = runner::system::find(&plan.system).ok();
+        let system = runner::systems::find(&plan.system, &runner::Overrides::default()).ok();
         let on_wire = system.and_then(|system| system.protocol().requests(settings.workload.entry()));
         match (on_wire, &self.manifest.system) {
             (Some(requests), _) => {

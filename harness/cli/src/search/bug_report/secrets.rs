@@ -7,7 +7,7 @@ use std::env;
 use std::path::Path;
 
 use itertools::Itertools as _;
-use runner::system::FROM_ENVIRONMENT;
+use runner::systems::FROM_ENVIRONMENT;
 use runner::{Classifier, Password};
 
 use super::files::SystemFiles;

@@ -29,7 +29,7 @@ use frontend::series::Definition;
 use history::text::count;
 use itertools::Itertools as _;
 use nemesis::{FaultEntry, FaultList, Kind, Link};
-use runner::system::System;
+use runner::systems::System;
 use runner::{Plan, Variation};
 use workload::registry;
 
@@ -122,7 +122,7 @@ impl Mix {
         without_chain.chosen.long_fault = None;
         without_chain.chosen.steer_elections = false;
         let (plan, settings) = resolve(&without_chain)?;
-        let system = plan.check_with(&settings.overrides).map_err(Refusal::wrong)?;
+        let system = plan.check(&settings.overrides).map_err(Refusal::wrong)?;
         let named = fixed.chosen.common.nemesis.take();
 
         let mut mix = Mix {

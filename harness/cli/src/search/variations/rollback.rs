@@ -53,7 +53,7 @@ pub(super) fn disk_faults(
     let mut kinds = Kind::needing(Capability::Disks).collect_vec();
     kinds.retain(|kind| finding.faults.iter().any(|name| name == kind.name()));
     if !kinds.is_empty() {
-        let system = plan.check_with(&settings.overrides).map_err(Refusal::wrong)?;
+        let system = plan.check(&settings.overrides).map_err(Refusal::wrong)?;
         kinds.retain(|kind| system.faults_by_name().contains(kind) && !system.loses_data());
     }
     Ok(kinds.into_iter().map(|kind| kind.name().to_owned()).collect())

@@ -181,8 +181,9 @@ impl Client {
         let connecting = reuse_or_connect(self.connection.take(), &self.service.transport, self.address);
         let mut connection =
             timeout_at(deadline, connecting).await.unwrap_or_else(|_| Err(late())).map_err(not_sent)?;
-        let response =
-            timeout_at(deadline, connection.exchange(request, MAX_BODY)).await.unwrap_or_else(|_| Err(late()));
+        let response = timeout_at(deadline, connection.exchange(request, MAX_BODY))
+            .await
+            .unwrap_or_else(|_| Err(late()));
         let response = response.map_err(|error| Cause::Unknown.because(error))?;
         self.connection = Some(connection);
         if self.service.api.keeps_cookies {

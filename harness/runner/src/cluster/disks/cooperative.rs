@@ -69,8 +69,8 @@ impl Cluster {
             set(&disk, trouble, true)?;
         }
         if let Some(members) = self.system.protocol().membership() {
- members.use_disks(self);
-}
+            members.use_disks(self);
+        }
         Ok(())
     }
 

@@ -21,11 +21,11 @@ use checker::WitnessOp;
 use futures_util::future::{BoxFuture, FutureExt as _, ready};
 use history::{Answered, Asked, Key};
 use nemesis::NodeId;
+use workload::Isolation;
 use workload::redis::{Command, Dialect, Reply as RedisReply};
 use workload::registry::{Entry, Flag};
 use workload::sql::Terms;
 use workload::store::{Call, InvalidResponse, Reply, Request};
-use workload::Isolation;
 
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::membership::Membership;

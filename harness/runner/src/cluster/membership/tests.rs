@@ -9,9 +9,7 @@ use std::time::{Duration, SystemTime};
 use bytes::BytesMut;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
-use nemesis::{
-    Joining, Kind, Nemesis, NodeId, ProcessStart, AnySchedule, Target as _, Time,
-};
+use nemesis::{AnySchedule, Joining, Kind, Nemesis, NodeId, ProcessStart, Target as _, Time};
 use nemesis_net::Launch;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
@@ -218,25 +216,26 @@ fn nemesis_uses_the_membership_of_the_protocol() {
         fault = "membership"
         nodes = ["n2"]
     "#;
-        let protocol: &Noting = Box::leak(Box::default());
-        let running = start(protocol, 3);
-        let roles = nemesis::Roles::single(nemesis::cluster(3));
-        let limit = Time::default().after(Duration::from_hours(1));
-        let player = Player {
-            nemesis: Nemesis::playing(AnySchedule::parse(FAULTS, &roles).unwrap(), roles, 0, limit),
-            cluster: running.cluster,
-            recorder: Arc::new(Recorder::new(tempfile::tempfile().unwrap())),
-            folder: running.folder,
-            leader: watch::channel(Leadership::default()).1,
-            progress: Arc::new(Silent),
-            active_faults: watch::channel(Vec::new()).0,
-            recovery: Recovery::default(),
-        };
+    let protocol: &Noting = Box::leak(Box::default());
+    let running = start(protocol, 3);
+    let roles = nemesis::Roles::single(nemesis::cluster(3));
+    let limit = Time::default().after(Duration::from_hours(1));
+    let player = Player {
+        nemesis: Nemesis::playing(AnySchedule::parse(FAULTS, &roles).unwrap(), roles, 0, limit),
+        cluster: running.cluster,
+        recorder: Arc::new(Recorder::new(tempfile::tempfile().unwrap())),
+        folder: running.folder,
+        leader: watch::channel(Leadership::default()).1,
+        progress: Arc::new(Silent),
+        active_faults: watch::channel(Vec::new()).0,
+        recovery: Recovery::default(),
+    };
 
-        let (_, played) = player.play(Played::default(), running.runtime.handle(), &protocol.stop, &CancellationToken::new());
+    let (_, played) =
+        player.play(Played::default(), running.runtime.handle(), &protocol.stop, &CancellationToken::new());
 
-        assert_eq!(played.unwrap().faults.len(), 2);
-        assert_eq!(*protocol.calls.lock().unwrap(), ["use_disks", "remove n2", "join n2"]);
+    assert_eq!(played.unwrap().faults.len(), 2);
+    assert_eq!(*protocol.calls.lock().unwrap(), ["use_disks", "remove n2", "join n2"]);
 }
 
 #[test]
@@ -259,14 +258,14 @@ fn etcd_and_kurrent_replace_members_of_any_system() {
 #[test]
 fn cache_replaces_members_and_uses_disks() {
     let protocol = Cache.protocol();
-        let mut running = start(protocol, 2);
-        let (sender, commands) = mpsc::channel();
-        let n2 = running.cluster.addresses()[&N2];
-        running.runtime.spawn(serve_cache(running.listen_at_n1(), n2, sender));
+    let mut running = start(protocol, 2);
+    let (sender, commands) = mpsc::channel();
+    let n2 = running.cluster.addresses()[&N2];
+    running.runtime.spawn(serve_cache(running.listen_at_n1(), n2, sender));
 
-        protocol.membership().unwrap().use_disks(&running.cluster);
-        assert_eq!(commands.recv_timeout(Duration::from_mins(1)).unwrap(), "CACHE MOVES RESUME");
-        assert_eq!(running.replace_n2(), ["n7", "n8"]);
+    protocol.membership().unwrap().use_disks(&running.cluster);
+    assert_eq!(commands.recv_timeout(Duration::from_mins(1)).unwrap(), "CACHE MOVES RESUME");
+    assert_eq!(running.replace_n2(), ["n7", "n8"]);
 }
 
 /// Mocks a cache node, and forwards each command to `commands`. Reports member 7 at `n2` until it receives

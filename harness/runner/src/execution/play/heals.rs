@@ -154,7 +154,7 @@ impl Player {
             heal_effective: effective,
             ops: met.ops,
             took_effect,
-because,
+            because,
         });
         played.aftermath.add(fault, active.onset.time, active.evidence, evidence);
         self.publish(played)

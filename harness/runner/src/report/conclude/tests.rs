@@ -110,7 +110,11 @@ fn parse_patterns(key: &str) -> OutputPatterns {
 fn assert_verdict(verdict: &str, words: &str, change: impl FnOnce(&mut Scenario)) {
     let report = results_after(change);
     let reason = report.reason.unwrap_or_default();
-    assert!(report.verdict.word() == verdict && reason.contains(words), "{}: {reason}", report.verdict.word());
+    assert!(
+        report.verdict.word() == verdict && reason.contains(words),
+        "{}: {reason}",
+        report.verdict.word()
+    );
 }
 
 fn contradict(scenario: &mut Scenario) {
@@ -230,7 +234,10 @@ fn run_that_stopped_for_lack_of_memory_keeps_its_verdict_and_says_so() {
         })
     };
     let report = stopped_with(1);
-    assert_eq!((report.verdict.word(), &report.details.notes[..]), ("valid", &["stopped early".to_owned()][..]));
+    assert_eq!(
+        (report.verdict.word(), &report.details.notes[..]),
+        ("valid", &["stopped early".to_owned()][..])
+    );
     assert_eq!(stopped_with(2).verdict.word(), "unknown");
 }
 
@@ -304,7 +311,11 @@ fn run_with_a_kill_says_if_nothing_checks_durability() {
             run.can_check_durability = can_check;
             run.ending.played.faults[0].fault = fault;
         });
-        results.details.coverage_notes.iter().any(|note| note.starts_with("not tested: whether acknowledged writes"))
+        results
+            .details
+            .coverage_notes
+            .iter()
+            .any(|note| note.starts_with("not tested: whether acknowledged writes"))
     };
     let nodes = || nemesis::cluster(1);
     assert!(

@@ -540,8 +540,7 @@ impl System for Described {
         let identity_check = if agree.is_none() { self.identity_check(&roster) } else { None };
 
         self.launchers.replace(launchers);
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) =
-            Current::of(roster, &self.running);
+        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Current::of(roster, &self.running);
         Ok(Commands {
             stages,
             agree,
