@@ -5,7 +5,7 @@
 //! where this example prints.
 #![expect(clippy::print_stdout, reason = "an example shows its result")]
 
-use nemesis::{Action, BadSchedule, Nemesis, NodeId, Schedule, Seen, Time, cluster};
+use nemesis::{Turn, BadSchedule, Nemesis, NodeId, Roles, Schedule, Seen, Time, cluster};
 
 const SCHEDULE: &str = r#"
 [[step]]
@@ -26,19 +26,19 @@ fn main() -> Result<(), BadSchedule> {
     let nodes = cluster(3);
     let schedule = Schedule::parse(SCHEDULE, &nodes)?;
     let seed = 1;
-    let mut nemesis = Nemesis::new(schedule, nodes, seed, Time::seconds(9));
+    let mut nemesis = Nemesis::playing(schedule.into(), Roles::single(nodes), seed, Time::seconds(9));
     let mut now = Time::default();
     loop {
         // A real caller would report the current leader here, so that the nemesis can resolve
         // `isolate-leader`.
         let seen = Seen { leader: Some(NodeId(1)), ..Seen::default() };
-        match nemesis.next(now, &seen) {
-            Action::Inject(fault) => println!("{now} inject {fault}"),
-            Action::Heal(fault) => println!("{now} heal   {fault}"),
-            Action::Skip(aim, why) => println!("{now} skip   {aim}: {why}"),
+        match nemesis.next_turn(now, &seen, &mut |_| true) {
+            Turn::Inject(fault) => println!("{now} inject {fault}"),
+            Turn::Heal(fault) => println!("{now} heal   {fault}"),
+            Turn::Skip(aim, why) => println!("{now} skip   {aim}: {why}"),
             // A real caller would sleep here. The example just advances its clock.
-            Action::Wait(until) => now = until,
-            Action::Done => return Ok(()),
+            Turn::Wait(until) => now = until,
+            Turn::Done => return Ok(()),
         }
     }
 }

@@ -41,14 +41,6 @@ pub use grudge::{Grudge, Sever};
 pub use harm::{Harm, Pace, Skew};
 pub use quorum::{leave_quorum, leave_quorums};
 pub use target::{Target, Trouble};
-/// The module path from earlier releases.
-#[doc(hidden)]
-pub mod weather {
-    pub use super::conditions::LinkConditions as Weather;
-}
-#[doc(hidden)]
-pub use weather::Weather;
-
 /// A fault with resolved targets. Injecting it again affects the same nodes and links.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(tag = "fault", rename_all = "kebab-case")]

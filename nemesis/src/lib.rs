@@ -24,7 +24,6 @@ pub mod aim;
 pub mod duration;
 pub mod fault;
 pub mod ids;
-mod released;
 mod request;
 mod roles;
 pub mod schedule;
@@ -55,22 +54,10 @@ pub use schedule::chain_style::ChainStyle;
 pub use schedule::cue::{HealCue, Reaction, StartCue, Trigger};
 pub use schedule::file::BadSchedule;
 pub use schedule::moment::{Activity, Moment};
-pub use schedule::player::{Action, GivenUp, Nemesis, Seen};
+pub use schedule::player::{Nemesis, Seen};
 pub use schedule::random::{RandomFaults, Weights};
 pub use schedule::steering::Favorite;
 pub use schedule::turn::{AnyAim, AnyFault, Turn};
 pub use schedule::{AppliedFault, End, Happening, Rhythm, Schedule, Start, Step};
 pub use span::{Shift, Span, Wait};
 pub use traps::{RequestCounts, RequestHit, RequestTraps};
-
-/// Names and paths kept for compatibility with earlier releases.
-#[doc(hidden)]
-pub use {
-    aim::{route, shape},
-    fault::conditions::LinkConditions as Weather,
-    fault::evidence::{self, ProcessExit as Death, ProcessStart as Birth},
-    fault::kind,
-    released::{Bite, bite, targets::Targets},
-    schedule::random::RandomFaults as Storm,
-    schedule::{AppliedFault as Deed, file, player as play, random as storm},
-};

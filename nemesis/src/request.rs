@@ -1,6 +1,7 @@
 //! The faults that a user requests for a run: a list such as `switchover,kill:etcd.majority`, or a schedule.
 
 mod list;
+mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -90,7 +91,7 @@ impl Faults {
 
     /// Resolves each entry's target, and the faults that have no [`Kind`] variant. Returns the names of the
     /// remaining faults, for the caller to pass to `Kinds::resolve`, and the partly filled `Faults`.
-    pub(crate) fn resolve_targets(list: &FaultList, roles: &Roles) -> Result<(FaultList, Faults), BadTarget> {
+    fn resolve_targets(list: &FaultList, roles: &Roles) -> Result<(FaultList, Faults), BadTarget> {
         let mut built_in = Vec::new();
         let mut entries = Vec::new();
         let mut sweeps = Vec::new();

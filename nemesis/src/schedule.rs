@@ -290,10 +290,6 @@ fn last_heal(
     ends.into_iter().max()
 }
 
-/// The old name of [`AppliedFault`], kept for compatibility.
-#[doc(hidden)]
-pub use AppliedFault as Deed;
-
 #[cfg(test)]
 mod tests {
     use itertools::Itertools as _;

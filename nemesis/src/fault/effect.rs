@@ -407,7 +407,3 @@ pub(super) fn pause(&Observation { injected, healed, met, .. }: &Observation<'_>
 fn ops(count: u64) -> String {
     if count == 1 { "1 client op".to_owned() } else { format!("{count} client ops") }
 }
-
-/// Aliases from earlier releases.
-#[doc(hidden)]
-pub use crate::released::{Bite, bite};

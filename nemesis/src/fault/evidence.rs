@@ -281,7 +281,3 @@ pub struct Evidence {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub disks: BTreeMap<NodeId, DiskCounts>,
 }
-
-/// Aliases from earlier releases.
-#[doc(hidden)]
-pub use {ProcessExit as Death, ProcessStart as Birth};

@@ -113,12 +113,6 @@ impl Kind {
     pub fn description(self) -> &'static str {
         self.spec().description
     }
-
-    /// The name of [`Kind::description`] in earlier releases.
-    #[doc(hidden)]
-    pub fn story(self) -> &'static str {
-        self.description()
-    }
 }
 
 /// Why a list of faults is invalid.
@@ -174,16 +168,13 @@ pub(crate) fn unknown_fault<'a>(name: &str, others: impl IntoIterator<Item = &'a
     }
 }
 
-/// Finds the fault name that a typo most likely meant. A candidate must share the first two letters, and the
-/// longest common prefix plus suffix wins.
+/// Finds the fault name that a typo most likely meant.
 fn nearest_kind(name: &str) -> Option<&'static str> {
-    let common = |pairs: &mut dyn Iterator<Item = (char, char)>| {
-        pairs.take_while(|(known, typed)| typed.eq_ignore_ascii_case(known)).count()
-    };
-    let begin = |kind: &str| common(&mut kind.chars().zip(name.chars()));
-    let end = |kind: &str| common(&mut kind.chars().rev().zip(name.chars().rev()));
-    let alike = KindSpec::all().iter().map(|kind| kind.name).filter(|kind| begin(kind) >= 2);
-    alike.max_by_key(|kind| begin(kind) + end(kind))
+    const MIN_SIMILARITY: f64 = 0.8;
+    let name = name.to_lowercase();
+    let scored = KindSpec::all().iter().map(|kind| (strsim::jaro_winkler(&name, kind.name), kind.name));
+    let (similarity, nearest) = scored.max_by(|one, other| one.0.total_cmp(&other.0))?;
+    (similarity >= MIN_SIMILARITY).then_some(nearest)
 }
 
 impl FromStr for Kind {

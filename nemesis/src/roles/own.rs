@@ -91,7 +91,7 @@ impl Roles {
 mod tests {
     use super::*;
     use crate::{
-        Action, AnySchedule, Faults, Kind, Kinds, Nemesis, NodeId, Rhythm, Role, Schedule, Seen, Targets,
+        AnySchedule, Faults, Kind, Kinds, Nemesis, NodeId, Rhythm, Role, Seen,
         Time, Turn, cluster,
     };
 
@@ -136,37 +136,6 @@ mod tests {
         assert!(faults[3..].contains(&"isolate n1 n2 n3".to_owned()), "{faults:?}");
 
         assert_eq!(play(AnySchedule::parse(&record, &roles()).unwrap()).0, faults, "{record}");
-    }
-
-    #[test]
-    fn released_types_still_carry_own_faults() {
-        let play = |schedule, targets: &Targets| {
-            let mut nemesis = Nemesis::with_roles(schedule, roles(), targets, 1, LIMIT);
-            let (mut now, mut own) = (Time(0), Vec::new());
-            loop {
-                match nemesis.next(now, &SEEN) {
-                    Action::Inject(fault) => {
-                        own.extend(nemesis.own_fault().map(|name| format!("{name}: {fault}")));
-                    }
-                    Action::Wait(until) => now = until,
-                    Action::Done => return (own, nemesis.replay()),
-                    _ => {}
-                }
-            }
-        };
-        let (names, targets) = Targets::parse("isolate,kill,drain,isolate:all", &roles()).unwrap();
-        let kinds = targets.with_own_faults(&Kinds::parse(&names, &Kind::REAL).unwrap());
-        assert_eq!((targets.names(&kinds).as_str(), targets.rounds()), ("isolate,drain,kill", 3));
-        assert_eq!(targets.faults_with(&kinds, None).to_string(), "isolate,drain,kill");
-        assert!(targets.faults_with(&Kinds::default(), None).is_empty());
-
-        let (own, record) = play(Schedule::draw(1, &kinds, 3, Rhythm::default(), LIMIT), &targets);
-        assert_eq!(own, ["isolate: transfer n2", "drain: transfer n4", "isolate: transfer n1 n2 n3"]);
-
-        let (schedule, targets) = Schedule::parse_with_roles(&record, &roles()).unwrap();
-        let open = Faults::from(AnySchedule::parse(&record, &roles()).unwrap());
-        assert_eq!(targets.faults_with(&Kinds::default(), Some(&schedule)), open);
-        assert_eq!(play(schedule, &targets).0, own, "{record}");
     }
 
     #[test]

@@ -17,7 +17,6 @@ mod triggers;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use rand::SeedableRng;
@@ -26,15 +25,13 @@ use rand_chacha::ChaCha8Rng;
 use crate::aim::shape::Impossible;
 use crate::fault::Fault;
 use crate::ids::{NodeId, Nodes, Time};
-use crate::released::player::View;
-pub use crate::released::player::{Action, GivenUp};
 use crate::roles::Roles;
 use crate::schedule::any::{AnySchedule, AnyStep};
 use crate::schedule::chain_style::ChainStyle;
 use crate::schedule::cue::{AwaitedReaction, Trigger};
 use crate::schedule::moment::Moment;
 use crate::schedule::turn::{AnyAim, AnyClaim, AnyFault, Turn};
-use crate::schedule::{End, Start};
+use crate::schedule::{AppliedFault, End, Start};
 
 /// The polling interval while a step waits for an event whose time is unknown.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -55,7 +52,7 @@ pub struct Seen {
 
 /// Why a step has not begun.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Obstacle {
+enum Obstacle {
     /// The target can't be resolved, for example because no leader is known or there are too few nodes.
     Impossible(Impossible),
     /// This other fault is active on the same node or link.
@@ -89,7 +86,7 @@ pub struct Nemesis {
     seed: u64,
     /// No step repeats after this time.
     horizon: Time,
-    pub(crate) steps: Vec<Planned>,
+    steps: Vec<Planned>,
     /// Steps that start or repeat at a known time, ordered by time and then by index.
     timed: BTreeSet<(Time, usize)>,
     /// Steps that start after an event or a number of ops.
@@ -100,9 +97,9 @@ pub struct Nemesis {
     /// change, it counts from here.
     baseline: Option<u64>,
     /// All faults injected so far, in order.
-    pub(crate) applied: Vec<Applied>,
+    applied: Vec<Applied>,
     /// Indexes into `applied` of the unhealed faults, oldest first. Their `until` is the planned heal time.
-    pub(crate) active: Vec<usize>,
+    active: Vec<usize>,
     /// Maps each resource that an active fault has claimed to the fault's index in `applied`.
     claimed: BTreeMap<AnyClaim, usize>,
     /// The step that most recently began or was skipped.
@@ -117,14 +114,12 @@ pub struct Nemesis {
     has_recovered: bool,
     /// How long a step without a fixed end waits for the system to recover from earlier faults.
     recovery_wait: Duration,
-    /// A cached copy of `steps` and `applied` for the older API. It is cleared whenever either changes.
-    pub(crate) view: OnceLock<View>,
 }
 
 /// A step and its state.
 #[derive(Clone, Debug)]
-pub(crate) struct Planned {
-    pub(crate) step: AnyStep,
+struct Planned {
+    step: AnyStep,
     rng: ChaCha8Rng,
     /// True if the step's start condition has been met at least once.
     started: bool,
@@ -143,10 +138,10 @@ impl Planned {
 
 /// A fault that has begun.
 #[derive(Clone, Debug)]
-pub(crate) struct Applied {
-    pub(crate) at: Time,
-    pub(crate) until: Time,
-    pub(crate) fault: AnyFault,
+struct Applied {
+    at: Time,
+    until: Time,
+    fault: AnyFault,
     /// The index of the fault's step.
     step: usize,
     /// The leader change or failover that the heal is waiting for. Cleared once it has occurred.
@@ -234,7 +229,6 @@ impl Nemesis {
             latest_victim: None,
             has_recovered: false,
             recovery_wait: ChainStyle::default().recovery_wait(),
-            view: OnceLock::new(),
         };
         for (index, planned) in nemesis.steps.iter().enumerate() {
             match planned.step.start {
@@ -301,15 +295,9 @@ impl Nemesis {
     }
 
     /// Records that the [trigger event](Nemesis::awaited_moments) of the step with this index has occurred.
-    pub fn moment_has_come(&mut self, step: usize) {
-        if let Some(moment) = self.steps.get(step).and_then(|planned| planned.step.moment.clone()) {
-            self.moment_has_come_as(step, moment);
-        }
-    }
-
-    /// Like [`moment_has_come`](Nemesis::moment_has_come), but records `moment` for the replay instead of the
-    /// step's own moment. For example, a wait for any rare operation is recorded as the rename that matched.
-    pub fn moment_has_come_as(&mut self, step: usize, moment: Moment) {
+    /// The replay waits for `moment`. For example, a wait for any rare operation is recorded as the rename
+    /// that matched.
+    pub fn moment_has_come(&mut self, step: usize, moment: Moment) {
         let due = self.due.iter_mut().find(|due| due.index == step);
         if let Some(watch) = due.and_then(|due| due.watch.as_mut()) {
             watch.come = Some(moment);
@@ -337,7 +325,6 @@ impl Nemesis {
 
     /// Delays the rest of the schedule by this duration, including the heals of active faults.
     pub fn postpone(&mut self, by: Duration) {
-        self.view.take();
         self.horizon = self.horizon.after(by);
         self.timed = self.timed.iter().map(|(at, index)| (at.after(by), *index)).collect();
         for planned in &mut self.steps {
@@ -362,15 +349,6 @@ impl Nemesis {
     /// A fault that has a `Fault` variant is delayed while `may_begin` returns false for it, because some
     /// systems must recover from one fault before they can survive another.
     pub fn next_turn(&mut self, now: Time, seen: &Seen, may_begin: &mut dyn FnMut(&Fault) -> bool) -> Turn {
-        self.decide(now, seen, &mut |fault| fault.built_in().is_none_or(&mut *may_begin))
-    }
-
-    pub(crate) fn decide(
-        &mut self,
-        now: Time,
-        seen: &Seen,
-        may_begin: &mut dyn FnMut(&AnyFault) -> bool,
-    ) -> Turn {
         self.baseline.get_or_insert(seen.leader_changes);
         self.follow_cues(now, seen);
         if let Some(turn) = self.active.iter().position(|index| self.applied[*index].until <= now) {
@@ -400,6 +378,14 @@ impl Nemesis {
         broken
     }
 
+    /// Returns the faults injected so far, in order. Omits the kinds that have no [`Fault`] variant.
+    pub fn applied(&self) -> Vec<AppliedFault> {
+        let applied = self.applied.iter().filter_map(|done| {
+            Some(AppliedFault { at: done.at, until: done.until, fault: done.fault.built_in()?.clone() })
+        });
+        applied.collect()
+    }
+
     /// Returns the start condition and the fault of each step that has neither begun nor been skipped.
     pub fn waiting_aims(&self) -> impl Iterator<Item = (Start, AnyAim)> {
         self.waiting_steps().map(|step| (self.steps[step].step.start, self.aim_of_step(step)))
@@ -412,20 +398,14 @@ impl Nemesis {
 
     /// Describes the fault and target role of the step that most recently began or was skipped.
     pub fn describe_latest(&self) -> Option<String> {
-        self.latest().map(|(index, _)| self.roles.describe_step(&self.steps[index].step))
+        self.latest.as_ref().map(|due| self.roles.describe_step(&self.steps[due.index].step))
     }
 
-    pub(crate) fn waiting_steps(&self) -> impl Iterator<Item = usize> {
+    fn waiting_steps(&self) -> impl Iterator<Item = usize> {
         let timed = self.timed.iter().map(|(_, index)| *index);
         let unmet = timed.chain(self.watched.iter().copied()).filter(|index| !self.steps[*index].started);
         let due = self.due.iter().map(|due| due.index);
         due.chain(unmet).filter(|index| !self.is_request_step(*index))
-    }
-
-    /// Returns the index of the step that most recently began or was skipped, and its last reason for
-    /// waiting.
-    pub(crate) fn latest(&self) -> Option<(usize, &Obstacle)> {
-        self.latest.as_ref().map(|due| (due.index, &due.why))
     }
 
     fn skip(&mut self, turn: usize, seen: &Seen) -> Turn {
@@ -442,7 +422,6 @@ impl Nemesis {
     }
 
     fn heal(&mut self, turn: usize, now: Time) -> AnyFault {
-        self.view.take();
         self.latest_heal = (now, self.writes);
         self.has_recovered = false;
         let index = self.active.remove(turn);

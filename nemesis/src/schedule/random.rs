@@ -295,7 +295,3 @@ fn unavailable_by(aim: &Aim, nodes: usize) -> usize {
 fn looks_like_a_failure(weather: &LinkConditions) -> bool {
     weather.loss > 25 || weather.delay.0.saturating_add(weather.jitter.0) > Span::millis(150).0
 }
-
-/// The old name of [`RandomFaults`], kept for compatibility.
-#[doc(hidden)]
-pub use RandomFaults as Storm;

@@ -1,18 +1,18 @@
 //! Tests of steps that wait for an event inside a node, such as a sync.
 
-use nemesis::{Action, Fault, Moment, Nemesis, NodeId, Roles, Schedule, Seen, Targets, Time, cluster};
+use nemesis::{Turn, Fault, Moment, Nemesis, NodeId, Roles, Schedule, Seen, AnySchedule, Time, cluster};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
 const KILL_LEADER: &str = "[[step]]\nat = \"1s\"\nlasting = \"2s\"\nfault = \"kill\"\nnodes = \"leader\"\n";
 
-fn parse(on: &str) -> Result<(Schedule, Targets), String> {
-    let parsed = Schedule::parse_with_roles(&format!("{KILL_LEADER}{on}"), &Roles::single(cluster(3)));
+fn parse(on: &str) -> Result<AnySchedule, String> {
+    let parsed = AnySchedule::parse(&format!("{KILL_LEADER}{on}"), &Roles::single(cluster(3)));
     parsed.map_err(|error| error.to_string())
 }
 
-fn play((schedule, targets): (Schedule, Targets)) -> Nemesis {
-    Nemesis::with_roles(schedule, Roles::single(cluster(3)), &targets, 1, Time::seconds(60))
+fn play(schedule: AnySchedule) -> Nemesis {
+    Nemesis::playing(schedule, Roles::single(cluster(3)), 1, Time::seconds(60))
 }
 
 fn led_by(node: u16) -> Seen {
@@ -26,17 +26,18 @@ fn watched(nemesis: &Nemesis) -> Vec<String> {
 #[test]
 fn step_waits_for_its_moment_at_the_current_leader() {
     let mut nemesis = play(parse("on = { sync = '*.wal', nth = 3 }").unwrap());
-    nemesis.next(Time::seconds(0), &led_by(1));
+    nemesis.next_turn(Time::seconds(0), &led_by(1), &mut |_| true);
     assert!(watched(&nemesis).is_empty(), "the step is not due");
-    nemesis.next(Time::seconds(1), &led_by(1));
+    nemesis.next_turn(Time::seconds(1), &led_by(1), &mut |_| true);
     let first = watched(&nemesis);
-    assert!(matches!(nemesis.next(Time::seconds(20), &led_by(2)), Action::Wait(_)));
+    assert!(matches!(nemesis.next_turn(Time::seconds(20), &led_by(2), &mut |_| true), Turn::Wait(_)));
     assert!(first.len() == 1 && first != watched(&nemesis), "another node leads: {first:?}");
 
-    nemesis.moment_has_come(0);
+    let moment = nemesis.awaited_moments().next().unwrap().1.clone();
+    nemesis.moment_has_come(0, moment);
     assert_eq!(
-        nemesis.next(Time::seconds(21), &led_by(2)),
-        Action::Inject(Fault::Kill { nodes: [NodeId(2)].into() })
+        nemesis.next_turn(Time::seconds(21), &led_by(2), &mut |_| true),
+        Turn::Inject(Fault::Kill { nodes: [NodeId(2)].into() }.into())
     );
     assert!(watched(&nemesis).is_empty());
     let replay = nemesis.replay();
@@ -45,11 +46,11 @@ fn step_waits_for_its_moment_at_the_current_leader() {
 
 #[test]
 fn wait_for_a_random_moment_times_out() {
-    let (schedule, mut targets) = parse("").unwrap();
-    targets.set_moment(0, Moment::random(&mut ChaCha8Rng::seed_from_u64(1)));
-    let mut nemesis = play((schedule, targets));
-    assert!(matches!(nemesis.next(Time::seconds(1), &led_by(1)), Action::Wait(_)));
-    assert!(matches!(nemesis.next(Time::seconds(2), &led_by(1)), Action::Inject(_)));
+    let mut schedule = parse("").unwrap();
+    schedule.steps[0].moment = Some(Moment::random(&mut ChaCha8Rng::seed_from_u64(1)));
+    let mut nemesis = play(schedule);
+    assert!(matches!(nemesis.next_turn(Time::seconds(1), &led_by(1), &mut |_| true), Turn::Wait(_)));
+    assert!(matches!(nemesis.next_turn(Time::seconds(2), &led_by(1), &mut |_| true), Turn::Inject(_)));
     assert!(!nemesis.replay().contains("on ="));
 }
 
@@ -67,6 +68,6 @@ fn invalid_moment_is_rejected_with_its_line() {
         let error = parse(&format!("on = {on}")).unwrap_err();
         assert!(error.starts_with("line 6: ") && error.contains(problem), "{error}");
     }
-    let without_targets = Schedule::parse(&format!("{KILL_LEADER}on = {{ sync = 'a' }}"), &cluster(3));
-    assert!(without_targets.unwrap_err().problem.contains("needs real processes"));
+    let simulated = Schedule::parse(&format!("{KILL_LEADER}on = {{ sync = 'a' }}"), &cluster(3));
+    assert!(simulated.unwrap_err().problem.contains("needs real processes"));
 }

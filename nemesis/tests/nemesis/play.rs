@@ -1,8 +1,8 @@
 //! Tests when `Nemesis` injects, heals and skips faults, by playing schedules in virtual time.
 
 use nemesis::{
-    Action, Aim, AppliedFault, End, Fault, GivenUp, Happening, Harm, Impossible, Kind, Kinds, Nemesis,
-    NodeId, Nodes, Pace, RandomFaults, Rhythm, Schedule, Seen, Skew, Span, Start, Step, Time, Wait, Who,
+    Turn, Aim, AppliedFault, End, Fault, Happening, Harm, Kind, Kinds, Nemesis,
+    NodeId, Nodes, Pace, RandomFaults, Rhythm, Roles, Schedule, Seen, Skew, Span, Start, Step, Time, Wait, Who,
     cluster,
 };
 use proptest::prelude::*;
@@ -14,7 +14,13 @@ fn drawn() -> Schedule {
 }
 
 fn nemesis(schedule: impl Into<Schedule>) -> Nemesis {
-    Nemesis::new(schedule.into(), cluster(3), 7, LIMIT)
+    let schedule: Schedule = schedule.into();
+    Nemesis::playing(schedule.into(), Roles::single(cluster(3)), 7, LIMIT)
+}
+
+/// Returns a schedule that exactly repeats the faults injected so far.
+fn record(nemesis: &Nemesis) -> Schedule {
+    nemesis.applied().into_iter().collect()
 }
 
 fn led_by(node: u16) -> impl Fn(Time) -> Seen {
@@ -22,12 +28,12 @@ fn led_by(node: u16) -> impl Fn(Time) -> Seen {
 }
 
 /// Plays the schedule to its end in virtual time. Returns the injections, heals and skips with their times.
-fn play(nemesis: &mut Nemesis, seen: impl Fn(Time) -> Seen) -> Vec<(Time, Action)> {
+fn play(nemesis: &mut Nemesis, seen: impl Fn(Time) -> Seen) -> Vec<(Time, Turn)> {
     let (mut now, mut done) = (Time::default(), Vec::new());
     loop {
-        match nemesis.next(now, &seen(now)) {
-            Action::Done => return done,
-            Action::Wait(until) => {
+        match nemesis.next_turn(now, &seen(now), &mut |_| true) {
+            Turn::Done => return done,
+            Turn::Wait(until) => {
                 assert!(until > now, "waiting goes forward");
                 if now >= LIMIT {
                     return done; // a step waits for an event that never comes
@@ -40,9 +46,9 @@ fn play(nemesis: &mut Nemesis, seen: impl Fn(Time) -> Seen) -> Vec<(Time, Action
 }
 
 /// The injected faults, with their times in milliseconds.
-fn injected(done: &[(Time, Action)]) -> Vec<(u64, String)> {
+fn injected(done: &[(Time, Turn)]) -> Vec<(u64, String)> {
     let faults = done.iter().filter_map(|(at, action)| match action {
-        Action::Inject(fault) => Some((at.0 / 1_000_000, fault.to_string())),
+        Turn::Inject(fault) => Some((at.0 / 1_000_000, fault.to_string())),
         _ => None,
     });
     faults.collect()
@@ -62,7 +68,7 @@ fn record_repeats_the_run() {
     let first = play(&mut nemesis, led_by(2));
     assert_eq!((injected(&first).len(), first.len()), (4, 8));
     assert_eq!(injected(&first)[0], (2_000, "partition n2 | n1 n3 (hold)".to_owned()));
-    let mut again = Nemesis::new(nemesis.record(), cluster(3), 99, LIMIT);
+    let mut again = Nemesis::playing(record(&nemesis).into(), Roles::single(cluster(3)), 99, LIMIT);
     let again = play(&mut again, |_| Seen::default());
     assert_eq!(first, again, "a record does not depend on the seed or the leader");
 }
@@ -78,7 +84,7 @@ fn replay_aims_at_the_current_leader() {
     let text = first.replay();
     assert!(text.contains("[[step]] # kill n2\n") && text.contains("nodes = \"leader\"\n"), "{text}");
     let again = Schedule::parse(&text, &cluster(3)).unwrap();
-    let again = injected(&play(&mut Nemesis::new(again, cluster(3), 99, LIMIT), led_by(3)));
+    let again = injected(&play(&mut Nemesis::playing(again.into(), Roles::single(cluster(3)), 99, LIMIT), led_by(3)));
     assert_eq!(again, [(2_000, "kill n3".to_owned()), paused], "random choices are replayed exactly");
 }
 
@@ -92,7 +98,7 @@ fn replay_reselects_nodes_for_faults_that_overlap_a_leader_fault() {
     let done = injected(&play(&mut first, led_by(2)));
     assert_eq!(done[1].1, "clock n1 n3 (drift +50%)");
     let again = Schedule::parse(&first.replay(), &cluster(3)).unwrap();
-    let again = injected(&play(&mut Nemesis::new(again, cluster(3), 99, LIMIT), led_by(3)));
+    let again = injected(&play(&mut Nemesis::playing(again.into(), Roles::single(cluster(3)), 99, LIMIT), led_by(3)));
     assert_eq!((&*again[0].1, &*again[1].1), ("clock n3 (drift -50%)", "clock n1 n2 (drift +50%)"));
 
     // A drift that starts before the leader's drift also keeps its `minority` selector in the replay, but
@@ -121,21 +127,20 @@ fn fault_waits_for_a_leader_and_keeps_its_end() {
 #[test]
 fn fault_without_a_leader_is_skipped_with_the_reason() {
     let done = play(&mut nemesis(drawn()), |_| Seen::default());
-    let why = GivenUp::Impossible(Impossible::NoLeader);
-    assert_eq!(done[0], (Time::seconds(7), Action::Skip(Aim::telling(Kind::Partition), why.clone())));
-    assert_eq!(why.to_string(), "no leader is known");
+    let skip = Turn::Skip(Aim::telling(Kind::Partition).into(), "no leader is known".to_owned());
+    assert_eq!(done[0], (Time::seconds(7), skip));
 }
 
 #[test]
-fn stop_returns_the_faults_to_heal() {
+fn finish_returns_the_faults_to_heal() {
     let mut nemesis = nemesis(drawn());
     let seen = led_by(1)(Time::default());
-    let Action::Inject(fault) = nemesis.next(Time::seconds(3), &seen) else { panic!("a fault was due") };
-    let waiting: Vec<String> = nemesis.waiting().map(|step| step.start.to_string()).collect();
+    let Turn::Inject(fault) = nemesis.next_turn(Time::seconds(3), &seen, &mut |_| true) else { panic!("a fault was due") };
+    let waiting: Vec<String> = nemesis.waiting_aims().map(|(start, _)| start.to_string()).collect();
     assert_eq!(waiting, ["at 12s", "at 22s", "at 32s"]);
-    assert_eq!(nemesis.stop(Time::seconds(4)), vec![fault]);
-    assert_eq!(nemesis.waiting().count(), 0);
-    assert_eq!(nemesis.next(Time::seconds(30), &seen), Action::Done);
+    assert_eq!(nemesis.finish(Time::seconds(4)), vec![fault]);
+    assert_eq!(nemesis.waiting_aims().count(), 0);
+    assert_eq!(nemesis.next_turn(Time::seconds(30), &seen, &mut |_| true), Turn::Done);
     let applied = nemesis.applied();
     assert_eq!((applied[0].at, applied[0].until), (Time::seconds(3), Time::seconds(4)));
 }
@@ -163,7 +168,7 @@ fn step_starts_when_the_leader_changes() {
     let never = vec![lasting(changed, 100, kill(2))];
     let mut never = nemesis(never);
     assert_eq!(play(&mut never, |_| Seen { leader_changes: 3, ..Seen::default() }), []);
-    let waiting: Vec<String> = never.waiting().map(|step| step.start.to_string()).collect();
+    let waiting: Vec<String> = never.waiting_aims().map(|(start, _)| start.to_string()).collect();
     assert_eq!(waiting, ["when leader-changed"], "the waiting step is reported");
 }
 
@@ -172,7 +177,7 @@ fn step_repeats_until_the_end() {
     let every = Some(Wait::Exactly(Span::seconds(2)));
     let step = Step { every, ..lasting(Start::At(Time::seconds(1)), 500, kill(1)) };
     let schedule = Schedule { until: Some(Time::seconds(8)), ..Schedule::from(vec![step.clone()]) };
-    let times = |done: &[(Time, Action)]| injected(done).iter().map(|(at, _)| *at).collect::<Vec<_>>();
+    let times = |done: &[(Time, Turn)]| injected(done).iter().map(|(at, _)| *at).collect::<Vec<_>>();
     assert_eq!(times(&play(&mut nemesis(schedule), led_by(1))), [1_000, 3_000, 5_000, 7_000]);
     let done = play(&mut nemesis(vec![step.clone()]), led_by(1));
     assert_eq!(times(&done).len(), 30, "without `until`, it repeats until the end of the run");
@@ -200,9 +205,9 @@ fn fault_waits_for_another_one_on_the_same_node() {
 
     let hasty = Step::at(Time::seconds(2), Time::seconds(3), pause.clone());
     let done = play(&mut nemesis(vec![long, hasty]), led_by(2));
-    let Action::Skip(aim, why) = &done[1].1 else { panic!("{done:?}") };
-    assert_eq!((done[1].0, aim), (Time::seconds(3), &pause), "a step is skipped when its time is over");
-    assert_eq!(why.to_string(), "`kill n1` was active on the same node or link");
+    let Turn::Skip(aim, why) = &done[1].1 else { panic!("{done:?}") };
+    assert_eq!((done[1].0, aim.built_in()), (Time::seconds(3), Some(&pause)), "a step is skipped when its time is over");
+    assert_eq!(why, "`kill n1` was active on the same node or link");
 }
 
 #[test]
@@ -214,7 +219,7 @@ fn role_is_resolved_to_a_free_node() {
     let hit: Nodes = done
         .iter()
         .filter_map(|(_, action)| match action {
-            Action::Inject(fault) => fault.nodes().into_iter().next(),
+            Turn::Inject(fault) => fault.nodes().into_iter().next(),
             _ => None,
         })
         .collect();
@@ -240,16 +245,16 @@ fn repetition_skips_the_previous_one_if_still_waiting() {
     };
     let schedule = Schedule { until: Some(Time::seconds(20)), ..Schedule::from(vec![long, again]) };
     let done = play(&mut nemesis(schedule), led_by(1));
-    let skipped = done.iter().filter(|(_, action)| matches!(action, Action::Skip(..))).count();
+    let skipped = done.iter().filter(|(_, action)| matches!(action, Turn::Skip(..))).count();
     assert_eq!((injected(&done)[1].0, skipped), (11_000, 3), "{done:?}");
 }
 
 #[test]
 fn missed_step_is_skipped_with_the_reason() {
     let mut nemesis = nemesis(vec![Step::at(Time::seconds(1), Time::seconds(2), kill(1))]);
-    let Action::Skip(_, why) = nemesis.next(Time::seconds(5), &Seen::default()) else { panic!("it is over") };
-    assert_eq!(why, GivenUp::Late);
-    assert_eq!(nemesis.next(Time::seconds(5), &Seen::default()), Action::Done);
+    let Turn::Skip(_, why) = nemesis.next_turn(Time::seconds(5), &Seen::default(), &mut |_| true) else { panic!("it is over") };
+    assert_eq!(why, "its end time had already passed");
+    assert_eq!(nemesis.next_turn(Time::seconds(5), &Seen::default(), &mut |_| true), Turn::Done);
 }
 
 #[test]
@@ -258,19 +263,20 @@ fn fault_waits_until_the_system_has_recovered() {
         let steps = vec![lasting(Start::At(Time::seconds(1)), ms, kill(1))];
         let (mut nemesis, mut now) = (nemesis(steps), Time::seconds(1));
         loop {
-            match nemesis.next_if(now, &Seen::default(), &mut |_| now >= recovered) {
-                Action::Wait(until) => now = until,
+            match nemesis.next_turn(now, &Seen::default(), &mut |_| now >= recovered) {
+                Turn::Wait(until) => now = until,
                 action => return (now, action),
             }
         }
     };
     let begins = |recovered| begins_if_lasting(100, recovered);
     let (at, action) = begins(Time::seconds(9));
-    assert!(at < Time::seconds(10) && matches!(action, Action::Inject(_)), "{at}: {action:?}");
+    assert!(at < Time::seconds(10) && matches!(action, Turn::Inject(_)), "{at}: {action:?}");
     let (at, action) = begins(Time::seconds(15));
-    assert_eq!((at, action), (Time::seconds(11), Action::Skip(kill(1), GivenUp::NotRecovered)));
+    let why = "the system had not recovered from earlier faults".to_owned();
+    assert_eq!((at, action), (Time::seconds(11), Turn::Skip(kill(1).into(), why)));
     let (_, action) = begins_if_lasting(20_000, Time::seconds(15));
-    assert!(matches!(action, Action::Inject(_)), "a longer fault waits for longer: {action:?}");
+    assert!(matches!(action, Turn::Inject(_)), "a longer fault waits for longer: {action:?}");
 }
 
 /// Generates a step with a random start condition, repetition, duration and fault.
@@ -312,20 +318,21 @@ proptest! {
         };
         let random = Some(RandomFaults::of(Kinds::of([Kind::Kill, Kind::Clock])));
         let schedule = Schedule { steps, random, until: Some(Time::seconds(30)) };
-        let mut nemesis = Nemesis::new(schedule, cluster(3), seed, LIMIT);
+        let mut nemesis = Nemesis::playing(schedule.into(), Roles::single(cluster(3)), seed, LIMIT);
         let first = play(&mut nemesis, seen);
-        let applied = nemesis.applied().to_vec();
+        let applied = nemesis.applied();
         for (turn, done) in applied.iter().enumerate() {
             prop_assert!(done.at < done.until && done.until <= Time::seconds(30), "{done:?}");
             let clash = applied[turn + 1..].iter().find(|other| done.clashes_with(other));
             prop_assert_eq!(clash, None, "meets {:?}", done);
         }
-        let done = |action: &Action| matches!(action, Action::Inject(_) | Action::Heal(_));
+        let done = |action: &Turn| matches!(action, Turn::Inject(_) | Turn::Heal(_));
         let first: Vec<_> = first.into_iter().filter(|(_, action)| done(action)).collect();
-        let record = nemesis.record();
+        let record = record(&nemesis);
         let expected: Option<Vec<AppliedFault>> = Some(applied);
         prop_assert_eq!(record.exact_faults(), expected);
-        let again = play(&mut Nemesis::new(record, cluster(3), !seed, LIMIT), |_| Seen::default());
+        let mut again = Nemesis::playing(record.into(), Roles::single(cluster(3)), !seed, LIMIT);
+        let again = play(&mut again, |_| Seen::default());
         prop_assert_eq!(first, again);
     }
 }

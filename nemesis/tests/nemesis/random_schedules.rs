@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use nemesis::{
-    Action, Aim, AppliedFault, End, Fault, Kind, Kinds, Link, Nemesis, NodeId, Nodes, Pace, RandomFaults,
-    Schedule, Seen, Span, Start, Time, Wait, Who, cluster,
+    Turn, Aim, AppliedFault, End, Fault, Kind, Kinds, Link, Nemesis, NodeId, Nodes, Pace, RandomFaults,
+    Roles, Schedule, Seen, Span, Start, Time, Wait, Who, cluster,
 };
 use proptest::prelude::*;
 
@@ -13,15 +13,15 @@ const MINUTE: Time = Time(60_000_000_000);
 /// Plays a schedule of one minute. The leader changes every four seconds.
 fn play(seed: u64, kinds: &Kinds, nodes: u16) -> Vec<AppliedFault> {
     let schedule = Schedule::overlapping(seed, kinds, nodes.into(), MINUTE);
-    let mut nemesis = Nemesis::new(schedule, cluster(nodes), seed, MINUTE);
+    let mut nemesis = Nemesis::playing(schedule.into(), Roles::single(cluster(nodes)), seed, MINUTE);
     let mut now = Time::default();
     loop {
         let turn = now.0 / 4_000_000_000 % u64::from(nodes);
         let leader = cluster(nodes).into_iter().zip(0..).find(|(_, place)| *place == turn);
         let seen = Seen { leader: leader.map(|(node, _)| node), ..Seen::default() };
-        match nemesis.next(now, &seen) {
-            Action::Wait(until) => now = until,
-            Action::Done => return nemesis.applied().to_vec(),
+        match nemesis.next_turn(now, &seen, &mut |_| true) {
+            Turn::Wait(until) => now = until,
+            Turn::Done => return nemesis.applied(),
             _ => {}
         }
     }

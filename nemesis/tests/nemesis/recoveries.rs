@@ -65,7 +65,7 @@ fn rare_operation_is_saved_as_the_operation_that_was_caught() {
     turn(&mut nemesis, 2);
     let mut caught = nemesis.awaited_moments().next().unwrap().1.clone();
     caught.activity = Activity::Rename;
-    nemesis.moment_has_come_as(1, caught);
+    nemesis.moment_has_come(1, caught);
     turn(&mut nemesis, 3);
     assert!(nemesis.replay().contains("on = { rename = "), "{}", nemesis.replay());
 }
@@ -180,7 +180,7 @@ fn lagging_node_is_crashed_until_it_has_no_further_rare_operation() {
         let mut crashes = 0;
         for second in 0..90 {
             if operations > 0 && nemesis.awaited_moments().count() == 1 {
-                nemesis.moment_has_come(0);
+                nemesis.moment_has_come(0, step.moment.clone().unwrap());
                 operations -= 1;
             }
             crashes += u32::from(matches!(turn(&mut nemesis, second), Turn::Inject(_)));

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use nemesis::{
-    Action, AnySchedule, Faults, Kind, Kinds, Nemesis, NodeId, Rhythm, Role, Roles, Schedule, Seen, Time,
+    AnySchedule, Turn, Faults, Kind, Kinds, Nemesis, NodeId, Rhythm, Role, Roles, Schedule, Seen, Time,
 };
 
 /// Returns three roles: `db` (n1 to n3), `store` (n4 to n6, with no known leader), and `proxy` (n7, which
@@ -24,12 +24,12 @@ fn injected(schedule: AnySchedule) -> Vec<String> {
     let mut now = Time::default();
     let mut faults = Vec::new();
     loop {
-        match nemesis.next(now, &SEEN) {
-            Action::Inject(fault) => faults.push(fault.to_string()),
-            Action::Wait(until) => now = until,
-            Action::Heal(_) => {}
-            Action::Skip(aim, why) => panic!("{aim}: {why}"),
-            Action::Done => return faults,
+        match nemesis.next_turn(now, &SEEN, &mut |_| true) {
+            Turn::Inject(fault) => faults.push(fault.to_string()),
+            Turn::Wait(until) => now = until,
+            Turn::Heal(_) => {}
+            Turn::Skip(aim, why) => panic!("{aim}: {why}"),
+            Turn::Done => return faults,
         }
     }
 }
@@ -78,7 +78,7 @@ fn fault_without_a_target_notes_the_other_roles() {
 fn replay_has_the_times_of_the_run_and_the_same_meaning() {
     let kills = Schedule::draw(1, &Kinds::of([Kind::Kill]), 3, Rhythm::default(), Time::seconds(20));
     let mut nemesis = Nemesis::playing(kills.into(), roles(), 1, Time::seconds(20));
-    assert!(matches!(nemesis.next(Time::seconds(2), &SEEN), Action::Inject(_)));
+    assert!(matches!(nemesis.next_turn(Time::seconds(2), &SEEN, &mut |_| true), Turn::Inject(_)));
 
     let text = nemesis.replay_from(Time(1_800_000_001));
 
@@ -129,15 +129,15 @@ fn invalid_target_is_rejected_with_its_line() {
 #[test]
 fn postponing_moves_the_heal_and_later_faults() {
     let kills = Schedule::draw(1, &Kinds::of([Kind::Kill]), 3, Rhythm::default(), Time::seconds(20));
-    let mut nemesis = Nemesis::new(kills, nemesis::cluster(3), 1, Time::seconds(20));
-    assert!(matches!(nemesis.next(Time::seconds(2), &SEEN), Action::Inject(_)));
+    let mut nemesis = Nemesis::playing(kills.into(), Roles::single(nemesis::cluster(3)), 1, Time::seconds(20));
+    assert!(matches!(nemesis.next_turn(Time::seconds(2), &SEEN, &mut |_| true), Turn::Inject(_)));
 
     nemesis.postpone(Duration::from_secs(30));
 
-    assert_eq!(nemesis.next(Time::seconds(32), &SEEN), Action::Wait(Time::seconds(37)));
-    assert!(matches!(nemesis.next(Time::seconds(37), &SEEN), Action::Heal(_)));
-    assert_eq!(nemesis.next(Time::seconds(37), &SEEN), Action::Wait(Time::seconds(42)));
-    assert!(matches!(nemesis.next(Time::seconds(42), &SEEN), Action::Inject(_)));
+    assert_eq!(nemesis.next_turn(Time::seconds(32), &SEEN, &mut |_| true), Turn::Wait(Time::seconds(37)));
+    assert!(matches!(nemesis.next_turn(Time::seconds(37), &SEEN, &mut |_| true), Turn::Heal(_)));
+    assert_eq!(nemesis.next_turn(Time::seconds(37), &SEEN, &mut |_| true), Turn::Wait(Time::seconds(42)));
+    assert!(matches!(nemesis.next_turn(Time::seconds(42), &SEEN, &mut |_| true), Turn::Inject(_)));
 }
 
 #[test]

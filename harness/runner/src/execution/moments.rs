@@ -108,7 +108,7 @@ impl Moments {
                 watch.has_come = true;
                 self.missed.remove(step);
                 self.come.insert(*step);
-                nemesis.moment_has_come_as(*step, watch.moment.clone());
+                nemesis.moment_has_come(*step, watch.moment.clone());
                 lines.push(line);
             }
         }

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use nemesis::evidence::{
+use nemesis::fault::evidence::{
     ClockReading, DiskCounts, LinkCounts, Loss, Offsets, PacketCounts, ProcessExit, ProcessStart,
     ProcessState, Refusal, Rot,
 };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use nemesis::{Action, Evidence, Fault, Met, Seen, Time, effect_of};
+use nemesis::{AnyFault, Turn, Evidence, Fault, Met, Seen, Time, effect_of};
 use serde_json::{Value, json};
 
 use super::{Run, replacements};
@@ -26,12 +26,12 @@ impl<M: Machine> Run<'_, M> {
                 ops: self.clients.invoked,
                 leader_changes: self.cluster.coverage.leader_changes,
             };
-            match self.nemesis.next(Time(self.cluster.now - self.start), &seen) {
-                Action::Inject(fault) => self.inject(fault),
-                Action::Heal(fault) => self.heal_fault(&fault),
-                Action::Skip(aim, why) => self.cluster.trace_line(|| format!("fault skipped: {aim}, {why}")),
-                Action::Wait(until) => return self.check_at((until.0 + self.start).min(limit)),
-                Action::Done => return,
+            match self.nemesis.next_turn(Time(self.cluster.now - self.start), &seen, &mut |_| true) {
+                Turn::Inject(fault) => self.inject(built_in(&fault).clone()),
+                Turn::Heal(fault) => self.heal_fault(built_in(&fault)),
+                Turn::Skip(aim, why) => self.cluster.trace_line(|| format!("fault skipped: {aim}, {why}")),
+                Turn::Wait(until) => return self.check_at((until.0 + self.start).min(limit)),
+                Turn::Done => return,
             }
         }
     }
@@ -77,6 +77,11 @@ impl<M: Machine> Run<'_, M> {
             lasted: Duration::from_nanos(self.cluster.now - active.began),
         }
     }
+}
+
+/// Unwraps a fault that the nemesis chose from the run's `Schedule`.
+pub(super) fn built_in(fault: &AnyFault) -> &Fault {
+    fault.built_in().expect("a `Schedule` has only built-in faults")
 }
 
 /// Serializes a fault for the history. Faults are logged before and after they are applied, and the second

@@ -24,7 +24,7 @@ use std::fmt::Write as _;
 use std::hash::Hash;
 use std::time::Duration;
 
-use nemesis::{AppliedFault, Nemesis, Schedule, Time};
+use nemesis::{AppliedFault, Nemesis, Roles, Schedule, Time};
 use raft::Bugs;
 use raft::script::Move;
 use replica::{CallId, Replica};
@@ -250,8 +250,8 @@ impl<'a, M: Machine> Run<'a, M> {
         let clients = Clients::new(ops, config.client_nodes(), config.concurrency, config.settings.sessions);
         let nemesis_seed = rand::Rng::next_u64(&mut RandomStream::Nemesis.rng(config.seed));
         let limit = Time::default().after(config.time_limit);
-        let nemesis =
-            Nemesis::new(config.schedule.clone(), nemesis::cluster(config.nodes), nemesis_seed, limit);
+        let roles = Roles::single(nemesis::cluster(config.nodes));
+        let nemesis = Nemesis::playing(config.schedule.clone().into(), roles, nemesis_seed, limit);
         let Settings { operator_interval, operator_requests, .. } = config.settings;
         let operator_interval = operator_interval.map(|every| (every.0, operator_requests));
         let replaces = config.schedule.kinds().as_slice().contains(&nemesis::Kind::Membership);
@@ -378,8 +378,8 @@ impl<'a, M: Machine> Run<'a, M> {
 
     /// Ends all faults, and waits for open ops. Returns whether the cluster recovered.
     fn heal(&mut self) -> bool {
-        for fault in self.nemesis.stop(Time(self.cluster.now - self.start)) {
-            self.heal_fault(&fault);
+        for fault in self.nemesis.finish(Time(self.cluster.now - self.start)) {
+            self.heal_fault(faults::built_in(&fault));
         }
         if let Some(operator) = &mut self.operator {
             operator.finish();
@@ -762,7 +762,7 @@ impl<'a, M: Machine> Run<'a, M> {
             unproven: self.unproven,
             coverage: self.cluster.coverage.clone(),
             digest,
-            faults: self.nemesis.applied().to_vec(),
+            faults: self.nemesis.applied(),
             disk_calls: self.cluster.nodes.iter().map(|node| node.disk.calls()).collect(),
             trace: self.cluster.trace.map(|lines| as_text(&lines, self.start)),
         };

@@ -5,7 +5,7 @@
 //! continue. The removal takes time, and may not happen before the fault is healed. The successor may become
 //! a voter much later still. Only then is the fault's effect known.
 
-use nemesis::evidence::{Joining, Removal};
+use nemesis::fault::evidence::{Joining, Removal};
 use nemesis::{Evidence, Fault, NodeId, ProcessStart, Span, effect_of};
 
 use super::Run;

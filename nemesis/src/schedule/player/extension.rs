@@ -28,7 +28,6 @@ impl Nemesis {
         let index = self.steps.len();
         self.steps.push(Planned::new(step, index, self.seed));
         self.timed.insert((at, index));
-        self.view.take();
     }
 
     /// Starts the step with this index again at `at`. If the step had a fixed end time, its fault now lasts
@@ -39,7 +38,6 @@ impl Nemesis {
             *end = lasting(length);
         }
         self.timed.insert((at, index));
-        self.view.take();
     }
 
     /// Abandons all steps that haven't begun. The active faults are still healed as planned.
@@ -56,7 +54,7 @@ impl Nemesis {
 
     /// Returns the index of the step that most recently began or was skipped.
     pub fn latest_step(&self) -> Option<usize> {
-        self.latest().map(|(index, _)| index)
+        self.latest.as_ref().map(|due| due.index)
     }
 }
 

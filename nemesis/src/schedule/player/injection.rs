@@ -27,7 +27,7 @@ impl Nemesis {
         turn: usize,
         now: Time,
         seen: &Seen,
-        may_begin: &mut dyn FnMut(&AnyFault) -> bool,
+        may_begin: &mut dyn FnMut(&Fault) -> bool,
     ) -> Option<Turn> {
         let due = &self.due[turn];
         let until = match due.end {
@@ -42,7 +42,7 @@ impl Nemesis {
             return None;
         }
         let why = match self.resolve(&self.steps[due.index].step, seen) {
-            Ok(fault) if !may_begin(&fault) => Obstacle::NotRecovered,
+            Ok(fault) if fault.built_in().is_some_and(|fault| !may_begin(fault)) => Obstacle::NotRecovered,
             Ok(fault) if self.waits_for_moment(turn, now, &fault) => return None,
             Ok(fault) => {
                 self.begin(turn, now, until, fault.clone(), seen);
@@ -127,7 +127,6 @@ impl Nemesis {
         self.active.push(index);
         self.claimed.extend(applied.fault.claims().into_iter().map(|claim| (claim, index)));
         self.applied.push(applied);
-        self.view.take();
     }
 
     /// True if a step that is otherwise ready must keep waiting for its [`Moment`], an event inside a node.

@@ -21,7 +21,6 @@ impl Nemesis {
                 applied.reaction.take_if(|awaited| awaited.has_occurred(seen.leader_changes, self.writes));
             if let Some(reaction) = reaction {
                 applied.until = applied.until.min(now.after(reaction.cue.linger.duration()));
-                self.view.take();
             }
         }
         for index in std::mem::take(&mut self.watched) {

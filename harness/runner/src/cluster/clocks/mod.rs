@@ -14,7 +14,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use machine::clock::{Both, ClockFiles, ClockUse, Strobe, WrongClocks};
-use nemesis::evidence::{ClockReading, Offsets};
+use nemesis::fault::evidence::{ClockReading, Offsets};
 use nemesis::{NodeId, Skew};
 use nix::time::{ClockId, clock_gettime};
 

@@ -1,0 +1,76 @@
+//! Identifies the requested faults in the stored record of a series of runs.
+//!
+//! The record holds a checksum of the fingerprint, which decides whether a command resumes that series. The
+//! format must therefore never change.
+
+use itertools::Itertools as _;
+
+use super::Faults;
+use crate::aim::{Aim, Who};
+use crate::fault::Harm;
+use crate::roles::Scope;
+use crate::schedule::any::AnyStep;
+use crate::schedule::turn::Aimed;
+use crate::schedule::{Schedule, Step};
+
+impl Faults {
+    /// Returns a string that identifies the requested targets or schedule. For example, it differs between
+    /// `kill:db` and `kill:app`.
+    pub fn fingerprint(&self) -> String {
+        let Some(schedule) = &self.schedule else { return self.text.clone().unwrap_or_default() };
+        let steps = schedule.steps.iter().map(plain_step).collect();
+        let plain = Schedule { steps, random: schedule.random.clone(), until: schedule.until }.to_toml();
+
+        // Append everything that the plain steps leave out.
+        let numbered = || (1_usize..).zip(&schedule.steps);
+        let targets =
+            numbered().filter_map(|(number, step)| Some(format!("step {number}: {}", target(step)?)));
+        let moments =
+            numbered().filter_map(|(number, step)| Some(format!("step {number}: {}", step.moment.as_ref()?)));
+        let details = targets.chain(moments).join(", ");
+        let has_cues = schedule.steps.iter().any(|step| step.start_cue.is_some() || step.heal_cue.is_some());
+        let cues = if has_cues || self.needs_requests() { schedule.to_toml() } else { String::new() };
+        format!("{plain}{details}{cues}")
+    }
+}
+
+/// Keeps only a step's timing and fault. A fault without a `Kind` variant is written as `transfer`.
+fn plain_step(step: &AnyStep) -> Step {
+    let aim = match step.aim.0.clone() {
+        Aimed::BuiltIn(aim) => aim,
+        Aimed::Named { who: Who::These(nodes), .. } => Aim::Exactly(Harm::Transfer.on(nodes)),
+        Aimed::Named { who, .. } => Aim::Harm { who, harm: Harm::Transfer },
+    };
+    Step { start: step.start, every: step.every, end: step.end, aim }
+}
+
+/// Describes the role that a step targets, as in `db`, `db.leader` or `drain:app`.
+fn target(step: &AnyStep) -> Option<String> {
+    let Scope { role, isolated } = step.scope.as_ref()?;
+    Some(match (step.aim.kind(), isolated) {
+        (None, _) => format!("{}:{role}", step.aim.name()),
+        (Some(_), Some(who)) => format!("{role}.{who}"),
+        (Some(_), None) => role.clone(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{AnySchedule, Faults, Kind, Role, Roles, Schedule, cluster};
+
+    #[test]
+    fn fingerprint_keeps_its_format() {
+        let step = |fault: &str| {
+            format!("[[step]]\nat = '1s'\nuntil = '2s'\nfault = '{fault}'\nnodes = 'leader'\n")
+        };
+        let mut roles = Roles::new(vec![Role::new("db", cluster(3), &[Kind::Kill], true)], 0);
+        roles.add_own_fault("drain", None).unwrap();
+
+        let listed = Faults::parse("kill:db.all", &roles, &Kind::ALL).unwrap();
+        assert_eq!(listed.fingerprint(), "kill:db.all");
+
+        let scheduled = Faults::from(AnySchedule::parse(&step("drain"), &roles).unwrap());
+        let plain = Schedule::parse(&step("transfer"), &cluster(3)).unwrap().to_toml();
+        assert_eq!(scheduled.fingerprint(), format!("{plain}step 1: drain:db"));
+    }
+}
