@@ -21,13 +21,11 @@
 //! is in `sys`.
 //!
 //! Extended attributes, multiple file owners and the alignment rules of `O_DIRECT` aren't modeled.
-#![cfg_attr(not(feature = "fuse"), allow(dead_code, reason = "only a mount uses most of the crate"))]
 
 mod bit_flip;
 mod calls;
 mod cause;
 mod disk;
-#[cfg(feature = "fuse")]
 mod fuse;
 mod image_io;
 mod io_uring;
@@ -49,26 +47,6 @@ pub use disk::{Counts, Disk, Guard, Settings};
 pub use mirror::Mirror;
 pub use mount::{HELPER, check_machine, helper};
 pub use trap::{Call, Trap};
-
-#[cfg(not(feature = "fuse"))]
-mod fuse {
-    use std::io;
-    use std::os::fd::OwnedFd;
-    use std::sync::Arc;
-
-    use crate::mappings::Processes;
-    use crate::state::{MountId, Shared};
-
-    pub(crate) fn serve(
-        _: Arc<Shared>,
-        _: MountId,
-        _: (u32, u32),
-        _: Arc<Processes>,
-        _: OwnedFd,
-    ) -> io::Result<()> {
-        Err(io::Error::other("this program was built without the feature `fuse` of `faulty-disk`"))
-    }
-}
 
 /// Returns a function for `map_err` that prefixes an error with the action that failed.
 fn cannot<E: Into<io::Error>>(what: &str) -> impl FnOnce(E) -> io::Error {
