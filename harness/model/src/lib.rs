@@ -37,12 +37,3 @@ pub use raft_model::milestone::Milestone;
 pub use raft_model::profile::{Bounds, Budget, CI, Clocks, DEEP, Profile};
 pub use raft_model::{Failure, MessageId, Move, RaftModel, State};
 pub use search::{Figures, Limit, Limits, NEVER_STOP, Outcome, search};
-
-/// Aliases for the names that earlier releases exported.
-#[doc(hidden)]
-pub use {
-    detect::detect as hunt,
-    raft_model::explore::Explorer as Explored,
-    raft_model::{Failure as End, MessageId as Letter},
-    search::NEVER_STOP as GO_ON,
-};

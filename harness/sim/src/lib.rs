@@ -56,14 +56,4 @@ pub use shrink::recorded_ops::ReplayOp;
 pub use shrink::replay_file::{RecordedRun, ReplayError, ReplayFile, Shrunk, bugs_of};
 pub use shrink::script::NoScript;
 pub use sweep::{NoVerdict, SweepResult, sweep};
-pub use system::{System, bugs_named, names_of, supports};
-
-/// Aliases for backward compatibility with earlier releases.
-#[doc(hidden)]
-pub use {
-    CoverageTable as Table, LinkDelay as Pace, Missing as Lack, NoVerdict as Doubt, NotShrunk as NotSmall,
-    OperatorRequest as Wish, OutcomeKind as Sort, PowerCut as Cut, RecordedRun as Story,
-    ReplayError as BadLife, ReplayFile as LifeFile, ReplayOp as WrittenAsk, RunConfig as Frame,
-    RunOptions as Audience, RunOutcome as Ending, RunResult as Life, SITUATIONS as MARKS,
-    SweepResult as Swept, bug_search as hunt, run as life,
-};
+pub use system::System;

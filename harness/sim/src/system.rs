@@ -413,26 +413,6 @@ impl Simulation<'_> {
     }
 }
 
-/// Always returns true. Kept for backward compatibility.
-#[doc(hidden)]
-pub fn supports(_: Name) -> bool {
-    true
-}
-
-/// Looks up a system's bugs by name. The set is empty in builds without the `bugs` feature.
-///
-/// # Errors
-/// The system has no bug of that name.
-pub fn bugs_named(system: &str, names: &[String]) -> Result<Bugs, UnknownBug> {
-    System::named(system).unwrap_or(System::Raft).bugs(names)
-}
-
-/// Returns the names of the Raft and event store bugs in this set.
-#[doc(hidden)]
-pub fn names_of(bugs: Bugs) -> Vec<&'static str> {
-    System::EventStore.names_of(bugs)
-}
-
 impl Machine for kv::Store {
     const HAS_PUBLISHED_SEEDS: bool = true;
     type Background = key_value::server::Server;

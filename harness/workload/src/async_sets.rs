@@ -16,7 +16,7 @@ use crate::keys::Keys;
 use crate::per_key::{PerKey, Subject, per_key};
 use crate::redis::{Command, Commands, Dialect, Reply};
 use crate::registry::Definition;
-use crate::store::{self, Asked, Asking, InvalidResponse, object};
+use crate::store::{InvalidResponse, object};
 
 /// The history key for the lost-writes query, which covers all sets.
 const ALL: &str = "$losses";
@@ -131,25 +131,4 @@ fn losses(status: &Reply) -> Option<Losses> {
     let number = |wanted| lines().find(|(name, _)| *name == wanted)?.1.parse().ok();
     let window = number("async_window").unwrap_or(0);
     Some(Losses { writes: number("lost_writes")?, unknown: number("unknown_losses")?, window })
-}
-
-const WHY: &str = "this workload is only for cache-server";
-
-/// These methods are never called, because this workload is only registered for the Redis protocol.
-impl Asking for AsyncSets {
-    type Open = ();
-
-    fn begin(&self, _: &Op, _: Option<&Key>) -> (store::Request, ()) {
-        unreachable!("{WHY}")
-    }
-
-    fn replied(
-        &self,
-        _: &Op,
-        _: Option<&Key>,
-        (): (),
-        _: store::Reply,
-    ) -> Result<Asked<Self>, InvalidResponse> {
-        unreachable!("{WHY}")
-    }
 }

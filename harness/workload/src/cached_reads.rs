@@ -11,9 +11,9 @@ use crate::Registers;
 use crate::generator::{Generator, Workload};
 use crate::keys::{Keys, Share, Spread};
 use crate::per_key::{Subject, per_key};
-use crate::redis::{Command, Commands, Dialect, Reply as RedisReply};
+use crate::redis::{Command, Commands, Dialect, Reply};
 use crate::registry::Definition;
-use crate::store::{Asked, Asking, InvalidResponse, Reply, Request};
+use crate::store::InvalidResponse;
 
 /// A read-heavy workload with unique writes and client-side caching. It requires the Redis protocol.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -82,33 +82,11 @@ impl Commands for CachedReads {
         Registers::register().command(op, key, dialect)
     }
 
-    fn replied(&self, op: &Op, reply: RedisReply) -> Result<Ret, InvalidResponse> {
+    fn replied(&self, op: &Op, reply: Reply) -> Result<Ret, InvalidResponse> {
         Commands::replied(&Registers::register(), op, reply)
     }
 
     fn keeps_values(&self) -> bool {
         true
-    }
-}
-
-/// These methods are never called, because this workload is only registered for the Redis protocol.
-impl Asking for CachedReads {
-    type Open = <Registers as Asking>::Open;
-
-    fn begin(&self, op: &Op, key: Option<&Key>) -> (Request, Self::Open) {
-        Registers::register().begin(op, key)
-    }
-
-    fn replied(
-        &self,
-        op: &Op,
-        key: Option<&Key>,
-        between: Self::Open,
-        reply: Reply,
-    ) -> Result<Asked<Self>, InvalidResponse> {
-        Ok(match Asking::replied(&Registers::register(), op, key, between, reply)? {
-            Asked::Over(outcome) => Asked::Over(outcome),
-            Asked::Again(request, between) => Asked::Again(request, between),
-        })
     }
 }

@@ -211,28 +211,6 @@ pub trait Workload: Send + Sync + 'static {
         None
     }
 
-    /// Enables fencing tokens, if the workload has them. Kept for compatibility: workloads now declare their
-    /// own [flags](crate::registry::Flag).
-    #[doc(hidden)]
-    #[must_use]
-    fn with_fencing(self) -> Self
-    where
-        Self: Sized,
-    {
-        self
-    }
-
-    /// Stops watchers from requesting progress notifications, if the workload has watchers. Kept for
-    /// compatibility.
-    #[doc(hidden)]
-    #[must_use]
-    fn without_progress_requests(self) -> Self
-    where
-        Self: Sized,
-    {
-        self
-    }
-
     /// Sets the isolation level to check. `stay_open` is the maximum number of other commits that a long
     /// transaction stays open for, and 0 disables long transactions.
     #[must_use]

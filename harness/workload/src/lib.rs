@@ -6,9 +6,8 @@
 //!
 //! Generators are composed from smaller generators. Most are built on [`per_key`], which takes operations
 //! from a [`Subject`] and spreads them over a rotating set of [`Keys`]. [`FinalReads`] reads the data back at
-//! the end of a run. Combinators wrap other generators: [`stagger`] sets the rate, [`until`] sets the end
-//! time, and [`mix`], [`phases`] and [`reserve`] combine several generators. See each combinator for what it
-//! guarantees.
+//! the end of a run. Combinators wrap other generators: [`stagger`] sets the rate, and [`until`] sets the end
+//! time.
 //!
 //! [`store`] and [`redis`] map each operation to server calls. The calls are plain values, which the runner
 //! and the simulator translate into their own messages.
@@ -22,7 +21,6 @@ pub mod application;
 mod async_sets;
 mod banks;
 mod cached_reads;
-mod combine;
 mod counters;
 mod events;
 mod eventual;
@@ -41,7 +39,6 @@ mod queue;
 pub mod redis;
 mod registers;
 pub mod registry;
-mod released;
 mod sets;
 mod slots;
 pub mod sql;
@@ -54,7 +51,6 @@ mod watch;
 pub use async_sets::AsyncSets;
 pub use banks::Banks;
 pub use cached_reads::CachedReads;
-pub use combine::{Mix, Phases, Reserve, mix, phases, reserve};
 pub use counters::Counters;
 pub use events::Events;
 pub use final_reads::FinalReads;
@@ -63,21 +59,18 @@ pub use keys::{Keys, Share, Spread};
 pub use lease::Leases;
 pub use list_append::ListAppend;
 pub use lock::Locks;
-pub use name::{Askable, Name, UnknownWorkload, Visitor};
+pub use name::{Name, UnknownWorkload};
 pub use pace::{Stagger, Until, stagger, until};
 pub use per_key::{PerKey, Subject, per_key};
 pub use queue::{GROUP_REDELIVERY, queue};
 pub use registers::{Registers, Values};
+pub use registry::Askable;
 pub use sets::Sets;
 pub use slots::{ClientSlots, FIRST_REST, LONGEST_REST, PATIENCE, Slots, Turn};
 pub use transactions::Isolation;
 pub use transfers::Transfers;
 pub use unique_ids::UniqueIds;
 pub use watch::Watches;
-
-/// The old name of `ClientSlots`, kept for compatibility.
-#[doc(hidden)]
-pub use slots::ClientSlots as Seats;
 
 /// Returns the number of seeds to test: `at_night` in nightly CI, and a tenth of that otherwise.
 #[cfg(test)]

@@ -35,9 +35,6 @@ use raft::{Index, NodeId};
 use crate::check::Checked;
 use crate::ops::{Ops, Value};
 use crate::panics;
-/// The name of `detect` in earlier releases.
-#[doc(hidden)]
-pub use detect::detect as hunt;
 pub use detect::{Row, detect};
 pub use milestone::Milestone;
 use milestone::Reached;

@@ -11,7 +11,7 @@ use workload::application::RETRY_OF;
 use workload::redis::{Command, Commands, Dialect, Reply as RedisReply};
 use workload::registry::{Exchange, Translations};
 use workload::sql::Terms;
-use workload::store::{Call, InvalidResponse, OVERTAKEN, Reply, Request};
+use workload::store::{InvalidResponse, OVERTAKEN, Reply, Request};
 
 use super::ops::AnyOp;
 use crate::cluster::interface::protocol::{ClientError, PendingOp};
@@ -177,10 +177,10 @@ impl<W: Workload> PendingOp for Open<W> {
         request
     }
 
-    fn advance(&mut self, reply: Reply) -> Result<Option<Call>, InvalidResponse> {
+    fn advance(&mut self, reply: Reply) -> Result<Option<Request>, InvalidResponse> {
         let exchange = self.exchange.as_mut().expect("a reply follows a request");
-        match exchange.advance(&self.workload, &self.op, self.key.as_ref(), reply)? {
-            ControlFlow::Continue(call) => Ok(Some(call)),
+        match exchange.replied(&self.workload, &self.op, self.key.as_ref(), reply)? {
+            ControlFlow::Continue(request) => Ok(Some(request)),
             ControlFlow::Break(outcome) => {
                 // A workload marks a conflict with this constant.
                 if matches!(&outcome, Outcome::Fail(why) if why == OVERTAKEN) {

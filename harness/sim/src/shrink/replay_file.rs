@@ -11,7 +11,8 @@ use history::Unreadable;
 use nemesis::{Schedule, Span, Time, cluster};
 use raft::{Bug, Bugs};
 use serde::{Deserialize, Serialize};
-use workload::{Name, Visitor, Workload};
+use workload::registry::{Definition, Visitor};
+use workload::{Name, Workload};
 
 use crate::checks::failure::Failure;
 use crate::run::any_plan::{AnyName, AnyPlan};
@@ -193,7 +194,7 @@ impl ReplayFile {
     /// Checks that every op is valid, and that a replay would issue it.
     fn check_ops(&self) -> Result<(), ReplayError> {
         let read = match self.name()?.1 {
-            AnyName::Listed(name) => name.visit(Reader),
+            AnyName::Listed(name) => name.entry().visit(Reader),
             AnyName::Queue | AnyName::PopQueue { .. } => reader(&workload::queue()),
         };
         let of = self.ops.len();
@@ -264,8 +265,8 @@ struct Reader;
 impl Visitor for Reader {
     type Out = fn(&ReplayOp) -> Result<(), Unreadable>;
 
-    fn visit<W: Workload>(self, workload: W) -> Self::Out {
-        reader(&workload)
+    fn visit<W: Workload>(self, _: Definition<W>) -> Self::Out {
+        |op| op.read::<W::Op>().map(drop)
     }
 }
 
@@ -345,7 +346,6 @@ impl Plan {
     /// Returns the replay file for this seed's full, unreduced run.
     // This is public so that `sim-tests` can test it. A unit test in this crate would make Cargo compile and
     // optimize the whole simulator a second time.
-    #[doc(hidden)]
     pub fn replay_file(&self, seed: u64) -> ReplayFile {
         let config = self.config(seed);
         let observed = self.observe(&config, RunOptions::none());

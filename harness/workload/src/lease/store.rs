@@ -3,8 +3,6 @@
 //! Locks are taken and released as in the `lock` workload. To extend its hold, a holder first reads its
 //! current lease ID. It then either renews that lease, or grants a new lease and attaches the key to it.
 
-use std::ops::ControlFlow::{Break, Continue};
-
 use checker::lock::{Op, Ret};
 use history::{Key, Outcome};
 
@@ -13,7 +11,7 @@ use crate::Locks;
 use crate::store::reply::only;
 use crate::store::request::{object, text, unchanged, whole};
 use crate::store::{
-    Advance, Answer, Asked, Asking, Call, InvalidResponse, Keys, Lease, OVERTAKEN, Put, Reply, Request,
+    Answer, Asked, Asking, InvalidResponse, Keys, Lease, OVERTAKEN, Put, Reply, Request,
     Revision, Step, Txn,
 };
 
@@ -52,36 +50,27 @@ impl Asking for Leases {
         stage: Stage,
         reply: Reply,
     ) -> Result<Asked<Self>, InvalidResponse> {
-        self.advance(op, key, stage, reply).map(Asked::of_advance)
-    }
-
-    fn advance(
-        &self,
-        op: &Op,
-        key: Option<&Key>,
-        stage: Stage,
-        reply: Reply,
-    ) -> Result<Advance<Self>, InvalidResponse> {
         let (Op::Acquire(number) | Op::Write(number) | Op::Release(number)) = *op;
         let name = object(key);
         let new_lease = Lease(number.cast_signed());
         let has_lease = reply.answer != Answer::NoLease;
-        let failed = |why: &str| Break(Outcome::Fail(why.to_owned()));
+        let failed = |why: &str| Asked::Over(Outcome::Fail(why.to_owned()));
         Ok(match stage {
-            Stage::Lock(stage) => {
-                LOCKS.advance(op, key, stage, reply)?.map_continue(|(call, stage)| (call, Stage::Lock(stage)))
-            }
+            Stage::Lock(stage) => match LOCKS.replied(op, key, stage, reply)? {
+                Asked::Over(outcome) => Asked::Over(outcome),
+                Asked::Again(request, stage) => Asked::Again(request, Stage::Lock(stage)),
+            },
             Stage::Reading => extend(Claim::of(number), name, reply)?,
-            Stage::Renewing => Break(Outcome::Ok(Ret::of(has_lease))),
+            Stage::Renewing => Asked::Over(Outcome::Ok(Ret::of(has_lease))),
             Stage::Granting(since) => {
                 let conditions = vec![unchanged(whole(name), since)];
                 let steps = vec![Step::PutWith(Put { key: whole(name), value: text(number) }, new_lease)];
-                Continue((Call::Request(Request::Txn(Txn { conditions, steps })), Stage::Moving))
+                Asked::Again(Request::Txn(Txn { conditions, steps }), Stage::Moving)
             }
             Stage::Moving if !has_lease => failed("the lease ended before it was used"),
             Stage::Moving => {
                 if reply.txn()?.succeeded {
-                    Break(Outcome::Ok(Ret::Done))
+                    Asked::Over(Outcome::Ok(Ret::Done))
                 } else {
                     failed(OVERTAKEN)
                 }
@@ -91,17 +80,17 @@ impl Asking for Leases {
 }
 
 /// Starts the renewal or move, if the read shows that the client still holds the lock.
-fn extend(claim: Claim, name: &str, reply: Reply) -> Result<Advance<Leases>, InvalidResponse> {
-    let lost = Break(Outcome::Ok(Ret::Refused));
+fn extend(claim: Claim, name: &str, reply: Reply) -> Result<Asked<Leases>, InvalidResponse> {
+    let lost = Asked::Over(Outcome::Ok(Ret::Refused));
     let Some(found) = only(reply.range()?, name)? else { return Ok(lost) };
     let lease: u64 = found.number()?;
     if Claim::of(lease).hold != claim.hold {
         return Ok(lost);
     }
     Ok(if claim.purpose == Purpose::Renew {
-        Continue((Call::Renew(Lease(lease.cast_signed())), Stage::Renewing))
+        Asked::Again(Request::Renew(Lease(lease.cast_signed())), Stage::Renewing)
     } else {
         let grant = Request::Grant(Lease(claim.number().cast_signed()), TTL_SECONDS);
-        Continue((Call::Request(grant), Stage::Granting(found.modified)))
+        Asked::Again(grant, Stage::Granting(found.modified))
     })
 }

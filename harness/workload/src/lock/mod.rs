@@ -124,10 +124,6 @@ impl Workload for Locks {
     fn with_pauses(self) -> Locks {
         Locks { clients_pause: true, ..self }
     }
-
-    fn with_fencing(self) -> Locks {
-        Locks { fencing: true, ..self }
-    }
 }
 
 /// The time for which a client normally holds a lock, in nanoseconds.

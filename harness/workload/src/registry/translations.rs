@@ -8,7 +8,7 @@ use history::{Key, Outcome};
 use crate::generator::Workload;
 use crate::redis::Commands;
 use crate::sql::Table;
-use crate::store::{Asking, Call, InvalidResponse, Reply, Request};
+use crate::store::{Asked, Asking, InvalidResponse, Reply, Request};
 
 type Begin<W> = fn(&W, &<W as Workload>::Op, Option<&Key>) -> (Request, Box<dyn Exchange<W>>);
 type RedisCommands<W> = dyn Commands<Op = <W as Workload>::Op, Ret = <W as Workload>::Ret>;
@@ -66,10 +66,13 @@ impl<W: Workload> Translations<W> {
     }
 }
 
-#[doc(hidden)]
-impl<W: crate::Askable> Translations<W> {
-    /// Creates the translations for an unregistered workload. Programs written against earlier releases need
-    /// this.
+/// A workload that implements the traits for both the etcd and the Redis protocol.
+pub trait Askable: Asking + Commands {}
+
+impl<W: Asking + Commands> Askable for W {}
+
+impl<W: Askable> Translations<W> {
+    /// Creates the translations for both protocols without the registry, as tests of clients do.
     pub fn of_askable() -> Translations<W> {
         let mut translations = Translations::NONE;
         translations.add_store();
@@ -97,17 +100,6 @@ pub trait Exchange<W: Workload>: Send {
         key: Option<&Key>,
         reply: Reply,
     ) -> Result<ControlFlow<Outcome<W::Ret>, Request>, InvalidResponse>;
-
-    /// Like `replied`, but can continue with any `Call`, including a lease renewal.
-    fn advance(
-        &mut self,
-        workload: &W,
-        op: &W::Op,
-        key: Option<&Key>,
-        reply: Reply,
-    ) -> Result<ControlFlow<Outcome<W::Ret>, Call>, InvalidResponse> {
-        Ok(self.replied(workload, op, key, reply)?.map_continue(Call::from))
-    }
 }
 
 /// The workload's state for an op while a call is in flight.
@@ -121,20 +113,13 @@ impl<W: Asking> Exchange<W> for InFlight<W> {
         key: Option<&Key>,
         reply: Reply,
     ) -> Result<ControlFlow<Outcome<W::Ret>, Request>, InvalidResponse> {
-        Ok(self.advance(workload, op, key, reply)?.map_continue(Request::from))
-    }
-
-    fn advance(
-        &mut self,
-        workload: &W,
-        op: &W::Op,
-        key: Option<&Key>,
-        reply: Reply,
-    ) -> Result<ControlFlow<Outcome<W::Ret>, Call>, InvalidResponse> {
         let open = self.0.take().expect("a reply follows a request");
-        Ok(workload.advance(op, key, open, reply)?.map_continue(|(call, open)| {
-            self.0 = Some(open);
-            call
-        }))
+        Ok(match workload.replied(op, key, open, reply)? {
+            Asked::Over(outcome) => ControlFlow::Break(outcome),
+            Asked::Again(request, open) => {
+                self.0 = Some(open);
+                ControlFlow::Continue(request)
+            }
+        })
     }
 }

@@ -45,18 +45,17 @@ mod sets;
 mod unique_ids;
 
 use std::fmt::Debug;
-use std::ops::ControlFlow;
 
 use history::{Key, Outcome};
 pub use reply::{Answer, Events, KeyValue, Reply, TxnAnswer};
 pub(crate) use request::object;
-pub use request::{Call, Condition, Expected, Keys, Lease, Put, Request, Revision, Step, Txn, Watch};
+pub use request::{Condition, Expected, Keys, Lease, Put, Request, Revision, Step, Txn, Watch};
 
 use crate::generator::Workload;
 
 /// A workload whose ops can be executed against a store. A driver
 /// 1. makes the call that [`begin`](Asking::begin) returns;
-/// 2. passes the reply to [`advance`](Asking::advance), and makes the next call if there is one;
+/// 2. passes the reply to [`replied`](Asking::replied), and makes the next call if there is one;
 /// 3. if no reply arrives, records a failure if the call definitely had no effect, and otherwise gets the
 ///    outcome from [`unanswered`].
 pub trait Asking: Workload + Clone {
@@ -74,21 +73,7 @@ pub trait Asking: Workload + Clone {
         open: Self::Open,
         reply: Reply,
     ) -> Result<Asked<Self>, InvalidResponse>;
-
-    /// Like `replied`, but can continue with any `Call`, such as a lease renewal.
-    fn advance(
-        &self,
-        op: &Self::Op,
-        key: Option<&Key>,
-        open: Self::Open,
-        reply: Reply,
-    ) -> Result<Advance<Self>, InvalidResponse> {
-        self.replied(op, key, open, reply).map(Asked::into_advance)
-    }
 }
-
-/// Either the outcome of an op, or its next call and the state to keep during that call.
-pub type Advance<W> = ControlFlow<Outcome<<W as Workload>::Ret>, (Call, <W as Asking>::Open)>;
 
 /// The next step of an op after a reply.
 #[derive(Clone, Debug)]
@@ -103,10 +88,6 @@ pub enum Asked<W: Asking> {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidResponse(pub String);
-
-/// The name that earlier releases used for `InvalidResponse`.
-#[doc(hidden)]
-pub use InvalidResponse as Nonsense;
 
 /// The failure message of an op whose transaction hit a conflict.
 pub const OVERTAKEN: &str = "transaction conflict: a key changed after this op had read it";

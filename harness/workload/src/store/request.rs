@@ -8,26 +8,6 @@ use std::fmt::Display;
 use bytes::Bytes;
 use history::Key;
 
-/// Any call to a store. New kinds of call go here, because adding a variant to [`Request`] would break its
-/// API.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Call {
-    /// A call that `Request` can express.
-    Request(Request),
-    /// Renew a lease, which restarts its TTL.
-    Renew(Lease),
-}
-
-impl Call {
-    /// Returns true if the call may modify the store.
-    pub fn changes(&self) -> bool {
-        match self {
-            Call::Request(request) => request.changes(),
-            Call::Renew(_) => true,
-        }
-    }
-}
-
 /// A request to a store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Request {
@@ -39,6 +19,8 @@ pub enum Request {
     Txn(Txn),
     /// Create a lease with the given TTL in seconds.
     Grant(Lease, u64),
+    /// Renew a lease, which restarts its TTL.
+    Renew(Lease),
     /// Revoke a lease.
     Revoke(Lease),
     /// Compact the store, discarding old versions from before this revision.
@@ -132,7 +114,7 @@ impl Request {
     pub fn changes(&self) -> bool {
         match self {
             Request::Range(_) | Request::Watch(_) => false,
-            Request::Put(_) | Request::Grant(..) | Request::Revoke(_) | Request::Compact(_) => true,
+            Request::Put(_) | Request::Grant(..) | Request::Renew(_) | Request::Revoke(_) | Request::Compact(_) => true,
             Request::Txn(txn) => txn.steps.iter().any(|step| !matches!(step, Step::Range(_))),
         }
     }

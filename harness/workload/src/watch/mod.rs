@@ -21,7 +21,6 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::generator::{Generator, Next, Now, Workload};
 use crate::registry::{Definition, Flag};
-use crate::store::{Asked, Asking, InvalidResponse, Reply, Request};
 use store::{GROUPS, Shape};
 
 /// The number of watchers: one per group of keys, plus a second on the first group so that two event streams
@@ -48,11 +47,11 @@ const NO_COMPACTION_AT_DELETIONS: Flag = Flag::new(
     "Do not compact at a revision with a deletion in the watch workload; older versions of etcd lose that event",
 );
 
-pub(crate) fn definition() -> Definition<WithFlags> {
+pub(crate) fn definition() -> Definition<Watches> {
     let description = "puts, deletes, and watches that resume on other nodes; checks that each watch receives every \
          change once and in order, and no progress notification arrives early";
-    Definition::new("watch", description, |choice| WithFlags {
-        watches: Watches { requests_progress: !choice.has(NO_PROGRESS_REQUESTS) },
+    Definition::new("watch", description, |choice| Watches {
+        requests_progress: !choice.has(NO_PROGRESS_REQUESTS),
         compacts_at_deletions: !choice.has(NO_COMPACTION_AT_DELETIONS),
     })
     .with_flags(&[NO_PROGRESS_REQUESTS, NO_COMPACTION_AT_DELETIONS])
@@ -64,11 +63,13 @@ pub(crate) fn definition() -> Definition<WithFlags> {
 pub struct Watches {
     /// Whether some watchers request a progress notification with each op.
     pub requests_progress: bool,
+    /// Whether the store may be compacted at a revision that deleted a key.
+    pub compacts_at_deletions: bool,
 }
 
 impl Default for Watches {
     fn default() -> Watches {
-        Watches { requests_progress: true }
+        Watches { requests_progress: true, compacts_at_deletions: true }
     }
 }
 
@@ -77,56 +78,11 @@ impl Workload for Watches {
     type Ret = Ret;
 
     fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Op, Ret = Ret>> {
-        Box::new(Clients::new(seed, true))
-    }
-
-    fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {
-        vec![Box::new(Watch)]
-    }
-
-    fn without_progress_requests(self) -> Watches {
-        Watches { requests_progress: false }
-    }
-}
-
-/// [`Watches`] plus newer flags. Adding fields to that public type would break its API.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct WithFlags {
-    watches: Watches,
-    compacts_at_deletions: bool,
-}
-
-impl Workload for WithFlags {
-    type Op = Op;
-    type Ret = Ret;
-
-    fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Op, Ret = Ret>> {
         Box::new(Clients::new(seed, self.compacts_at_deletions))
     }
 
     fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {
-        self.watches.checkers()
-    }
-}
-
-impl Asking for WithFlags {
-    type Open = ();
-
-    fn begin(&self, op: &Op, key: Option<&Key>) -> (Request, ()) {
-        self.watches.begin(op, key)
-    }
-
-    fn replied(
-        &self,
-        op: &Op,
-        key: Option<&Key>,
-        (): (),
-        reply: Reply,
-    ) -> Result<Asked<Self>, InvalidResponse> {
-        Ok(match self.watches.replied(op, key, (), reply)? {
-            Asked::Over(outcome) => Asked::Over(outcome),
-            Asked::Again(request, ()) => Asked::Again(request, ()),
-        })
+        vec![Box::new(Watch)]
     }
 }
 

@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use history::{Key, Kind, NodeId, Observation, Process};
+use history::{Key, Kind, Observation};
 use proptest::prelude::*;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use workload::{
-    FinalReads, Generator, Keys, Next, Now, Share, Spread, Subject, mix, per_key, phases, reserve, stagger,
+    FinalReads, Generator, Keys, Next, Now, Share, Spread, Subject, per_key, stagger,
     until,
 };
 
@@ -24,13 +24,12 @@ type Lines = Vec<Observation<Op, ()>>;
 
 const FINAL: u32 = 1_000_000;
 
-/// Generates a fixed number of ops for random processes, followed by two final reads. Waits at random if
-/// `waits` is set, and records the history lines that it observes.
+/// Generates a fixed number of ops for random processes, followed by two final reads. Waits at random, and
+/// records the history lines that it observes.
 #[derive(Clone)]
 struct TestGenerator {
     part: usize,
     left: u32,
-    waits: bool,
     rng: ChaCha8Rng,
     finish: Option<FinalReads<Op>>,
     seen: Arc<Mutex<Lines>>,
@@ -39,7 +38,7 @@ struct TestGenerator {
 impl TestGenerator {
     fn new(part: usize, ops: u32) -> TestGenerator {
         let rng = ChaCha8Rng::seed_from_u64(part as u64);
-        TestGenerator { part, left: ops, waits: true, rng, finish: None, seen: Arc::default() }
+        TestGenerator { part, left: ops, rng, finish: None, seen: Arc::default() }
     }
 }
 
@@ -57,7 +56,7 @@ impl Generator for TestGenerator {
         if now.free.is_empty() {
             return Next::Wait { until: None };
         }
-        if self.waits && self.rng.random_bool(0.1) {
+        if self.rng.random_bool(0.1) {
             return Next::Wait { until: Some(now.time + 100_000) };
         }
         self.left -= 1;
@@ -143,66 +142,6 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(100) })]
 
     #[test]
-    fn mix_returns_all_ops_and_each_part_observes_its_own(
-        setup in setups(),
-        parts in proptest::collection::vec((1_u32..5, 0_u32..40), 1..5),
-    ) {
-        let ops: Vec<u32> = parts.iter().map(|&(_, ops)| ops).collect();
-        let generators = generators(&ops);
-        let weighted = parts.iter().zip(&generators).map(|(&(weight, _), generator)| (weight, generator.clone()));
-        check_parts(&setup.run(&mut mix(setup.seed, weighted)), &generators)?;
-    }
-
-    #[test]
-    fn phases_do_not_overlap(
-        setup in setups(),
-        ops in proptest::collection::vec(0_u32..40, 1..5),
-    ) {
-        let generators = generators(&ops);
-        let run = setup.run(&mut phases(generators.iter().cloned()));
-        check_parts(&run, &generators)?;
-        let main = run.lines.iter().filter(|line| line.index < run.concluded_at);
-        let mut invoked_by = BTreeMap::new();
-        let mut open = BTreeSet::new();
-        let mut last = 0;
-        for line in main {
-            if let Kind::Invoke((part, _)) = line.kind {
-                prop_assert!(part >= last, "parts come in order");
-                prop_assert!(open.iter().all(|process| invoked_by[process] == part), "ops of two parts overlap");
-                invoked_by.insert(line.process, part);
-                open.insert(line.process);
-                last = part;
-            } else {
-                open.remove(&line.process);
-            }
-        }
-    }
-
-    #[test]
-    fn reserve_keeps_slots_with_their_part(
-        setup in setups(),
-        parts in proptest::collection::vec((0_usize..4, 0_u32..40), 1..4),
-        rest in 0_u32..40,
-    ) {
-        let all: Vec<(usize, u32)> = parts.iter().copied().chain([(usize::MAX, rest)]).collect();
-        let ops: Vec<u32> = all.iter().map(|&(_, ops)| ops).collect();
-        let generators = generators(&ops);
-        let concurrency = usize::try_from(setup.concurrency).unwrap();
-        let reserved = parts.iter().zip(&generators).map(|(&(places, _), generator)| (places, generator.clone()));
-        let run = setup.run(&mut reserve(concurrency, reserved, generators.last().unwrap().clone()));
-        let mut start = 0_usize;
-        for (part, (lines, (places, ops))) in by_part(&run, generators.len()).iter().zip(&all).enumerate() {
-            let end = concurrency.min(start.saturating_add(*places));
-            let place = |line: &Observation<Op, ()>| usize::try_from(line.process.0).unwrap() % concurrency;
-            prop_assert!(lines.iter().all(|line| (start..end).contains(&place(line))), "part {part}");
-            prop_assert_eq!(lines, &*generators[part].seen.lock().unwrap());
-            let main = invoked(lines).into_iter().filter(|&op| op < FINAL).count();
-            prop_assert_eq!(main, if start == end { 0 } else { *ops as usize }, "part {}", part);
-            start = end;
-        }
-    }
-
-    #[test]
     fn keys_are_replaced_after_their_share(
         seed in any::<u64>(),
         zipf in any::<bool>(),
@@ -278,62 +217,6 @@ proptest! {
 }
 
 const CALM: Setup = Setup { concurrency: 4, fail: 0, info: 0, seed: 1 };
-
-#[test]
-fn mix_follows_the_weights() {
-    let endless = |part| TestGenerator { waits: false, ..TestGenerator::new(part, u32::MAX) };
-    let parts = [(1, endless(0)), (3, endless(1)), (0, endless(2))];
-    let run = CALM.run(&mut until(2 * SECOND, mix(1, parts)));
-    let [one, three, none] = &by_part(&run, 3)[..] else { panic!("three parts") };
-    let main =
-        |lines: &Lines| invoked(lines).into_iter().filter(|&op| op != FINAL && op != FINAL + 1).count();
-    assert_eq!(main(none), 0);
-    assert_eq!(invoked(none), [FINAL, FINAL + 1], "weight 0 still has its final reads");
-    let ratio = 100 * main(three) / main(one);
-    assert!((270..330).contains(&ratio), "{} to {}", main(three), main(one));
-}
-
-#[test]
-fn parts_learn_the_nodes_for_their_final_reads() {
-    struct UnreadNodes(usize);
-    impl Generator for UnreadNodes {
-        type Op = Op;
-        type Ret = ();
-        fn next(&mut self, _: Now<'_>) -> Next<Op> {
-            Next::Done
-        }
-        fn conclude(&mut self) {}
-        fn conclude_at(&mut self, nodes: &[NodeId]) {
-            self.0 = nodes.len();
-        }
-        fn given_up(&self) -> usize {
-            self.0
-        }
-    }
-    let mut nested = mix(1, [(1, phases([reserve(2, [(1, UnreadNodes(0))], UnreadNodes(0))]))]);
-    nested.conclude_at(&[NodeId(1), NodeId(2), NodeId(3)]);
-    assert_eq!(nested.given_up(), 6);
-}
-
-#[test]
-fn mix_does_not_wait_for_one_part() {
-    struct AlwaysWaits;
-    impl Generator for AlwaysWaits {
-        type Op = Op;
-        type Ret = ();
-        fn next(&mut self, _: Now<'_>) -> Next<Op> {
-            Next::Wait { until: Some(77) }
-        }
-        fn conclude(&mut self) {}
-    }
-    let parts: Vec<(u32, Box<dyn Generator<Op = Op, Ret = ()>>)> =
-        vec![(100, Box::new(AlwaysWaits)), (1, Box::new(TestGenerator::new(1, 1)))];
-    let mut mixed = mix(1, parts);
-    let free = [Process(0)];
-    let invoked = std::iter::repeat_with(|| mixed.next(Now { time: 0, free: &free }));
-    assert!(invoked.take(50).any(|next| matches!(next, Next::Invoke { .. })));
-    assert_eq!(mixed.next(Now { time: 1, free: &[] }), Next::Wait { until: Some(77) });
-}
 
 #[test]
 fn keys_with_zipf_get_a_share_of_one_over_their_rank() {

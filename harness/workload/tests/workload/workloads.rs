@@ -362,7 +362,7 @@ fn lock_that_expires_is_safe_only_with_fencing() {
         assert_eq!(lock_verdict(&plain, rate, false), "valid", "{rate} ops a second");
     }
     assert_eq!(lock_verdict(&plain.with_pauses(), 0.0, false), "invalid");
-    let fenced = plain.with_pauses().with_fencing();
+    let fenced = Locks { fencing: true, ..plain.with_pauses() };
     assert_eq!(lock_verdict(&fenced, 0.0, true), "valid");
     assert_eq!(lock_verdict(&fenced, 0.0, false), "invalid");
 }
@@ -383,6 +383,7 @@ fn late_acquire_response_grants_no_lock() {
     assert_eq!(taken(acquire, 100), given());
     assert!(matches!(taken(acquire, 200), Outcome::Info(_)));
     assert_eq!(taken(lock::Op::Write(1), 200), given(), "a write that was accepted late was accepted");
-    let without_number = Locks::default().with_fencing().taken(&acquire, given(), Duration::ZERO);
+    let fenced = Locks { fencing: true, ..Locks::default() };
+    let without_number = fenced.taken(&acquire, given(), Duration::ZERO);
     assert!(without_number.unwrap_err().contains("--fencing"));
 }

@@ -39,7 +39,7 @@ use wire::etcdserverpb::{
 };
 use workload::PATIENCE;
 use workload::registry::{Entry, Via};
-use workload::store::{Answer, Call, InvalidResponse, Reply, Request, Revision, Watch};
+use workload::store::{Answer, InvalidResponse, Reply, Request, Revision, Watch};
 
 use crate::clients::grpc::{COMPACT, LEASE_GRANT, LEASE_KEEP_ALIVE, LEASE_REVOKE, PUT, RANGE, TXN};
 use crate::cluster::addresses::Endpoints;
@@ -182,10 +182,10 @@ impl Client {
                 return Ok(());
             }
         };
-        let mut next = Some(Call::from(pending.request()));
-        while let Some(call) = next.take() {
-            let changes = call.changes();
-            match timeout_at(deadline, self.call_in_namespace(call, serializable, token.clone())).await {
+        let mut next = Some(pending.request());
+        while let Some(request) = next.take() {
+            let changes = request.changes();
+            match timeout_at(deadline, self.call_in_namespace(request, serializable, token.clone())).await {
                 Ok(Ok(reply)) => next = pending.advance(reply?)?,
                 Ok(Err(status)) => match answer_in(&status) {
                     Some(answer) => next = pending.advance(Reply { revision: Revision(0), answer })?,
@@ -206,15 +206,15 @@ impl Client {
 
     async fn call_in_namespace(
         &mut self,
-        call: Call,
+        request: Request,
         serializable: bool,
         token: Option<AsciiMetadataValue>,
     ) -> Result<Result<Reply, InvalidResponse>, Status> {
         let Some(namespace) = self.namespace.clone() else {
-            return self.call(call, serializable, token).await;
+            return self.call(request, serializable, token).await;
         };
-        let call = namespace.confine(call).expect("workloads that need the whole store are rejected");
-        let mut result = self.call(call, serializable, token).await;
+        let request = namespace.confine(request).expect("workloads that need the whole store are rejected");
+        let mut result = self.call(request, serializable, token).await;
         match &mut result {
             Ok(Ok(reply)) => namespace.strip(&mut reply.answer),
             Ok(Err(_)) => {}
@@ -226,19 +226,10 @@ impl Client {
     /// Makes one call. The outer error is a gRPC failure, and the inner error is an invalid response.
     async fn call(
         &mut self,
-        call: Call,
+        request: Request,
         serializable: bool,
         token: Option<AsciiMetadataValue>,
     ) -> Result<Result<Reply, InvalidResponse>, Status> {
-        let request = match call {
-            Call::Request(request) => request,
-            Call::Renew(lease) => {
-                let request = LeaseKeepAliveRequest { id: lease.0 };
-                let response = LEASE_KEEP_ALIVE.call_with(&self.node, token, request).await?;
-                let answer = if response.ttl > 0 { Answer::Done } else { Answer::NoLease };
-                return Ok(Ok(Reply { answer, ..done(response.header) }));
-            }
-        };
         match request {
             Request::Range(keys) => {
                 let request = RangeRequest { serializable, ..messages::range_request(keys) };
@@ -256,6 +247,12 @@ impl Client {
             Request::Grant(lease, seconds) => {
                 let request = LeaseGrantRequest { id: lease.0, ttl: seconds.cast_signed() };
                 Ok(Ok(done(LEASE_GRANT.call_with(&self.node, token, request).await?.header)))
+            }
+            Request::Renew(lease) => {
+                let request = LeaseKeepAliveRequest { id: lease.0 };
+                let response = LEASE_KEEP_ALIVE.call_with(&self.node, token, request).await?;
+                let answer = if response.ttl > 0 { Answer::Done } else { Answer::NoLease };
+                Ok(Ok(Reply { answer, ..done(response.header) }))
             }
             Request::Revoke(lease) => Ok(Ok(done(
                 LEASE_REVOKE.call_with(&self.node, token, LeaseRevokeRequest { id: lease.0 }).await?.header,

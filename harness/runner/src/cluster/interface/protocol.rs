@@ -25,7 +25,7 @@ use workload::Isolation;
 use workload::redis::{Command, Dialect, Reply as RedisReply};
 use workload::registry::{Entry, Flag};
 use workload::sql::Terms;
-use workload::store::{Call, InvalidResponse, Reply, Request};
+use workload::store::{InvalidResponse, Reply, Request};
 
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::membership::Membership;
@@ -248,7 +248,7 @@ pub trait PendingOp: Send {
 
     /// Handles the store's reply to the last request. Returns the next call, or `None` if the operation is
     /// complete.
-    fn advance(&mut self, reply: Reply) -> Result<Option<Call>, InvalidResponse>;
+    fn advance(&mut self, reply: Reply) -> Result<Option<Request>, InvalidResponse>;
 
     /// Returns the command to send to [Redis](workload::redis), or to a server with the same protocol.
     fn command(&self, dialect: Dialect) -> Command;

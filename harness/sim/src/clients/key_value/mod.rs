@@ -33,9 +33,6 @@ pub(crate) type Call = replica::Call<Query>;
 
 /// Translates a request into a replica call. Requests that may modify the store go through the log.
 pub(crate) fn call(request: Request) -> Call {
-    if let Some(lease) = request.renewed() {
-        return write(&Command::Lease(LeaseCommand::Renew(LeaseId(lease.0))));
-    }
     match request {
         Request::Range(keys) => Call::Read(Query::Range(Range::of(run(keys)))),
         Request::Put(change) => write(&Command::Put(put(change))),
@@ -46,6 +43,7 @@ pub(crate) fn call(request: Request) -> Call {
         Request::Grant(lease, seconds) => {
             write(&Command::Lease(LeaseCommand::Grant(LeaseId(lease.0), seconds)))
         }
+        Request::Renew(lease) => write(&Command::Lease(LeaseCommand::Renew(LeaseId(lease.0)))),
         Request::Revoke(lease) => write(&Command::Lease(LeaseCommand::Revoke(LeaseId(lease.0)))),
         Request::Compact(revision) => write(&Command::Compact(kv::Revision(revision.0))),
         // For a watch, make a local read that only checks that the node is running. The `server` module

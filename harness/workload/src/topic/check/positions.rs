@@ -98,11 +98,10 @@ impl Analysis<'_, '_> {
             // `poll`, which correctly returned the message at another node.
             ops.extend([send, seen_by]);
             let at_least = if skipped.len() == MAX_SKIPPED { "at least " } else { "" };
-            let plural = if missing.len() == 1 { "" } else { "s" };
             let sentence = format!(
-                "{sentence}, skipping {at_least}{} acknowledged message{plural} that no later poll at that node \
+                "{sentence}, skipping {at_least}{} that no later poll at that node \
                  returned; {} wrote {message}, and {} returned it",
-                missing.len(),
+                history::text::count(missing.len(), "acknowledged message"),
                 self.named(send),
                 self.named(poll)
             );

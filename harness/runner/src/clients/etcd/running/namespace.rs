@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
-use workload::store::{Answer, Call, Keys, Lease, Put, Request, Step};
+use workload::store::{Answer, Keys, Lease, Put, Request, Step};
 
 use crate::clients::etcd::root;
 
@@ -57,25 +57,17 @@ impl Namespace {
 
     /// Rewrites a call to use the run's keys and leases. Returns `None` for unsupported calls, such as
     /// compactions and watches.
-    pub(in crate::clients::etcd) fn confine(&self, call: Call) -> Option<Call> {
+    pub(in crate::clients::etcd) fn confine(&self, mut request: Request) -> Option<Request> {
         let key = |key: &mut Bytes| *key = [&self.prefix[..], key].concat().into();
         let keys = |keys: &mut Keys| match keys {
             Keys::One(one) => key(one),
             Keys::Between(from, to) => [from, to].into_iter().for_each(key),
         };
         let lease = |lease: &mut Lease| lease.0 = lease.0.wrapping_add(self.lease_offset);
-        let mut request = match call {
-            Call::Request(request) => request,
-            Call::Renew(mut id) => {
-                lease(&mut id);
-                return Some(Call::Renew(id));
-            }
-            _ => return None,
-        };
         match &mut request {
             Request::Range(range) => keys(range),
             Request::Put(put) => key(&mut put.key),
-            Request::Grant(id, _) | Request::Revoke(id) => lease(id),
+            Request::Grant(id, _) | Request::Renew(id) | Request::Revoke(id) => lease(id),
             Request::Compact(_) | Request::Watch(_) => return None,
             Request::Txn(txn) => {
                 txn.conditions.iter_mut().for_each(|condition| key(&mut condition.key));
@@ -91,7 +83,7 @@ impl Namespace {
                 }
             }
         }
-        Some(Call::Request(request))
+        Some(request)
     }
 
     /// Removes the prefix from the keys in a response. A key without the prefix is left for the workload to
@@ -194,8 +186,8 @@ mod tests {
     fn renewal_is_for_the_lease_that_was_granted() {
         let namespace = Namespace { lease_offset: 1 << 24, ..Namespace::new(Login::default(), "run_") };
         let own = Lease((1 << 24) + 7);
-        let grant = |lease| Call::Request(Request::Grant(lease, 5));
+        let grant = |lease| Request::Grant(lease, 5);
         assert_eq!(namespace.confine(grant(Lease(7))), Some(grant(own)));
-        assert_eq!(namespace.confine(Call::Renew(Lease(7))), Some(Call::Renew(own)));
+        assert_eq!(namespace.confine(Request::Renew(Lease(7))), Some(Request::Renew(own)));
     }
 }

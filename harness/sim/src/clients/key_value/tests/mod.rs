@@ -8,13 +8,34 @@ use history::Outcome;
 use kv::{Answer, Refusal, Reply, Revision};
 use replica::{Failed, Unknown};
 use workload::store::Asked;
-use workload::{Name, Visitor};
+use workload::{Banks, Counters, ListAppend, Name, Registers, Sets, UniqueIds};
 
 use super::{Asking, Call, answered};
 use crate::system::Machine as _;
 use store::{Sent, StoreBug, play, play_and_watch};
 
 const OPS: usize = 1500;
+
+/// A callback that is generic over the workload type.
+trait Visitor {
+    type Out;
+
+    fn visit<W: Asking>(self, workload: W) -> Self::Out;
+}
+
+/// Runs the visitor for one of the workloads in [`Name::ALL`], with its default settings.
+fn visit<V: Visitor>(name: Name, visitor: V) -> V::Out {
+    match name {
+        Name::Register => visitor.visit(Registers::register()),
+        Name::CasRegister => visitor.visit(Registers::cas_register()),
+        Name::Set => visitor.visit(Sets::default()),
+        Name::Counter => visitor.visit(Counters::default()),
+        Name::UniqueIds => visitor.visit(UniqueIds),
+        Name::Bank => visitor.visit(Banks::default()),
+        Name::ListAppend => visitor.visit(ListAppend::default()),
+        _ => panic!("{name} is not a general key-value workload"),
+    }
+}
 
 /// Runs a workload and checks it with the workload's own checker.
 struct Check {
@@ -33,7 +54,7 @@ impl Visitor for Check {
 }
 
 fn verdict(name: Name, seed: u64, bug: StoreBug) -> &'static str {
-    name.visit(Check { seed, bug })
+    visit(name, Check { seed, bug })
 }
 
 #[test]
@@ -128,7 +149,7 @@ fn invalid_response_is_reported<W: Asking>(sent: &Sent<'_, W>) {
 #[test]
 fn every_call_classifies_rejection_timeout_and_invalid_response() {
     for name in Name::ALL {
-        name.visit(CallRules);
+        visit(name, CallRules);
     }
 }
 
@@ -150,28 +171,7 @@ fn most_ops_succeed_under_contention() {
     for name in Name::ALL {
         let blind = !matches!(name, Name::Bank | Name::ListAppend);
         let least = if blind { 90 } else { 60 };
-        let succeeded = name.visit(SuccessRate);
+        let succeeded = visit(name, SuccessRate);
         assert!(succeeded >= least, "{name}: {succeeded} of 100");
     }
-}
-
-/// A visitor that returns a workload's type name, and whether the workload uses compare-and-set.
-struct TypeOfWorkload;
-
-impl Visitor for TypeOfWorkload {
-    type Out = (&'static str, bool);
-
-    fn visit<W: Asking>(self, workload: W) -> (&'static str, bool) {
-        let history = play(&workload, 1, StoreBug::None, 100);
-        let swaps = history.attempts.iter().any(|attempt| format!("{:?}", attempt.op).starts_with("Cas"));
-        (std::any::type_name::<W>().rsplit("::").next().unwrap_or_default(), swaps)
-    }
-}
-
-#[test]
-fn name_selects_its_workload() {
-    let found = Name::ALL.map(|name| name.visit(TypeOfWorkload));
-    let others = ["Sets", "Counters", "UniqueIds", "Banks", "ListAppend"].map(|name| (name, false));
-    let registers = [("Registers", false), ("Registers", true)];
-    assert_eq!(found[..], [&registers[..], &others].concat());
 }
