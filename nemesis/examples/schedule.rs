@@ -5,7 +5,7 @@
 //! where this example prints.
 #![expect(clippy::print_stdout, reason = "an example shows its result")]
 
-use nemesis::{Turn, BadSchedule, Nemesis, NodeId, Roles, Schedule, Seen, Time, cluster};
+use nemesis::{BadSchedule, Nemesis, NodeId, Roles, Schedule, Seen, Time, Turn, cluster};
 
 const SCHEDULE: &str = r#"
 [[step]]

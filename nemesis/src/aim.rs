@@ -109,9 +109,6 @@ pub enum Aim {
     Exactly(Fault),
 }
 
-/// The error for an aim whose targets can't be determined, for example because there is no leader.
-pub type Unresolved = Impossible;
-
 impl Aim {
     /// The selectors for a membership fault, which replaces only one member at a time.
     pub(crate) const REPLACEABLE: [Who; 2] = [Who::Leader, Who::One];
@@ -201,7 +198,7 @@ impl Aim {
         nodes: &Nodes,
         leader: Option<NodeId>,
         rng: &mut impl Rng,
-    ) -> Result<Fault, Unresolved> {
+    ) -> Result<Fault, Impossible> {
         Ok(match self {
             Aim::Partition { shape, sever } => {
                 Fault::Partition { grudge: shape.grudge(nodes, leader, rng)?, sever: *sever }

@@ -32,7 +32,7 @@ mod traps;
 
 pub use aim::route::Route;
 pub use aim::shape::{Impossible, Shape};
-pub use aim::{Aim, Unresolved, Who};
+pub use aim::{Aim, Who};
 pub use duration::{DurationError, parse_duration};
 pub use fault::at_request::RequestFault;
 pub use fault::conditions::LinkConditions;

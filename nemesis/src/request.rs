@@ -210,7 +210,7 @@ impl Faults {
     }
 
     /// Returns the names of the requested faults that have no [`Kind`] variant: user-defined faults, and
-    /// newer built-in faults such as `maintenance`.
+    /// built-in faults such as `maintenance`.
     pub fn own(&self) -> Vec<&str> {
         let drawn = self.entries.iter().filter(|entry| entry.is_own).map(|entry| entry.name.as_str());
         let listed = self.steps().filter(|step| step.aim.kind().is_none()).map(|step| step.aim.name());

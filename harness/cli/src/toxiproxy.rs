@@ -44,7 +44,7 @@ pub(crate) fn toxiproxy(args: &ToxiproxyArgs) -> Result<Exit, Refusal> {
     runtime.spawn(on_signal(move || stopping.cancel()));
     runtime.block_on(async {
         let seed = args.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
-        let bound = Server::bind_seeded((args.host.as_str(), args.port), seed).await;
+        let bound = Server::bind((args.host.as_str(), args.port), seed).await;
         let server = bound.map_err(|error| cannot_listen(args, &error))?;
         if let Some(file) = &args.config {
             populate(&server, file).await?;

@@ -231,20 +231,10 @@ pub fn search(
     result
 }
 
-/// Checks for false alarms by running [`plans`] without any bug, on all threads, for at least `budget` of
-/// virtual time. `visibility` only selects the plans: a control always uses the white-box checks, which
-/// include the black-box checks.
+/// Checks for false alarms by running `plans` without any bug, on all threads, for at least `budget` of
+/// virtual time. It starts at the seed `first`. A control always uses the white-box checks, which include the
+/// black-box checks.
 pub fn control(
-    visibility: Visibility,
-    budget: Duration,
-    progress: &mut dyn FnMut(&SweepResult),
-    stop: &AtomicBool,
-) -> SweepResult {
-    control_by(&plans(visibility), 0, budget, progress, stop)
-}
-
-/// Checks for false alarms like [`control`], but runs `plans`, starting at the seed `first`.
-pub fn control_by(
     plans: &[Plan],
     first: u64,
     budget: Duration,
@@ -257,12 +247,7 @@ pub fn control_by(
 
 /// Returns the failure that a [`control`] sweep found, if any. No bug was planted, so a failure means a real
 /// bug in the system or in the harness.
-pub fn false_alarm(control: &SweepResult, visibility: Visibility) -> Option<Found> {
-    false_alarm_in(control, &plans(visibility))
-}
-
-/// Like [`false_alarm`], for a control that ran `plans`.
-pub fn false_alarm_in(control: &SweepResult, plans: &[Plan]) -> Option<Found> {
+pub fn false_alarm(control: &SweepResult, plans: &[Plan]) -> Option<Found> {
     let (seed, result) = control.failed.as_ref()?;
     Some(found(*seed, plan_of(plans, *seed), &result.outcome))
 }

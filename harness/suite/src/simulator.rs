@@ -131,9 +131,9 @@ impl Suite {
             });
         };
         let swept =
-            bug_search::control_by(&self.plans, self.first_control_seed, length, progress, stop_on_signal());
+            bug_search::control(&self.plans, self.first_control_seed, length, progress, stop_on_signal());
         let search = Search {
-            found: bug_search::false_alarm_in(&swept, &self.plans).map(|found| self.detection(&found, args)),
+            found: bug_search::false_alarm(&swept, &self.plans).map(|found| self.detection(&found, args)),
             runs: Some(swept.table.runs),
             stopped: swept.stopped,
             virtual_seconds: Some(swept.virtual_time().as_secs_f64()),

@@ -126,7 +126,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Restricts the processes to `cores`. `None` allows all cores.
+    /// Restricts the processes to `cores`. They inherit the CPU affinity of the spawning thread. `None`
+    /// allows all cores.
     pub fn on(cores: Option<Cores>) -> Settings {
         Settings { cores, ..Settings::default() }
     }
@@ -156,12 +157,7 @@ pub struct Supervisor {
 impl Supervisor {
     /// Starts the spawning thread, which runs until all supervisors and processes are dropped.
     pub fn start() -> Result<Supervisor, LaunchError> {
-        Supervisor::start_on(None)
-    }
-
-    /// Like `start`, but restricts the processes to `cores`. They inherit the thread's CPU affinity.
-    pub fn start_on(cores: Option<Cores>) -> Result<Supervisor, LaunchError> {
-        Supervisor::start_with(Settings::on(cores))
+        Supervisor::start_with(Settings::default())
     }
 
     /// Like `start`, but with custom settings.

@@ -1,7 +1,7 @@
 //! The table of the kinds of fault.
 //!
-//! The first rows are in the order of [`Kind`](crate::Kind). Adding a variant to that enum would break the
-//! API, so a new kind is just a row at the end. It targets nodes, and reaches the engine as an
+//! The first rows are in the order of [`Kind`](crate::Kind). A kind without a variant in that enum is
+//! a row at the end. It targets nodes, and reaches the engine as an
 //! [`AnyFault`](crate::AnyFault).
 //!
 //! The search weights favor faults that change the leader, because those find the most bugs. Member

@@ -60,9 +60,8 @@ mod tests {
 
     #[test]
     fn fingerprint_keeps_its_format() {
-        let step = |fault: &str| {
-            format!("[[step]]\nat = '1s'\nuntil = '2s'\nfault = '{fault}'\nnodes = 'leader'\n")
-        };
+        let step =
+            |fault: &str| format!("[[step]]\nat = '1s'\nuntil = '2s'\nfault = '{fault}'\nnodes = 'leader'\n");
         let mut roles = Roles::new(vec![Role::new("db", cluster(3), &[Kind::Kill], true)], 0);
         roles.add_own_fault("drain", None).unwrap();
 

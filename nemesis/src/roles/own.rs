@@ -90,10 +90,7 @@ impl Roles {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        AnySchedule, Faults, Kind, Kinds, Nemesis, NodeId, Rhythm, Role, Seen,
-        Time, Turn, cluster,
-    };
+    use crate::{AnySchedule, Faults, Kind, Kinds, Nemesis, NodeId, Rhythm, Role, Seen, Time, Turn, cluster};
 
     const LIMIT: Time = Time(60_000_000_000);
     const SEEN: Seen = Seen { leader: Some(NodeId(2)), ops: 0, leader_changes: 0 };

@@ -142,8 +142,7 @@ fn chain_tries_each_kind_before_repeating_one() {
 
 #[test]
 fn faults_are_stretched_for_a_slow_system() {
-    let mut slow = ChainStyle::default();
-    slow.failover = Some(Duration::from_secs(15));
+    let slow = ChainStyle { failover: Some(Duration::from_secs(15)), ..ChainStyle::default() };
     let longest =
         |style| chains(&[Kind::Partition], style, 8, None).iter().flat_map(durations).max().unwrap();
     assert!(longest(ChainStyle::default()) <= Duration::from_secs(2));
@@ -153,8 +152,7 @@ fn faults_are_stretched_for_a_slow_system() {
 
 #[test]
 fn long_fault_hits_the_leader_and_does_not_end_early() {
-    let mut style = ChainStyle::default();
-    style.long_fault = Some(Duration::from_secs(40));
+    let style = ChainStyle { long_fault: Some(Duration::from_secs(40)), ..ChainStyle::default() };
     for chain in chains(&[Kind::Packets, Kind::Partition], style, 4, Some(Duration::from_secs(4))) {
         let index = durations(&chain).iter().position(|duration| duration.as_secs() == 40).unwrap();
         assert_eq!(chain.steps[index].aim.to_string(), "partition isolate-leader (hold)");
@@ -213,8 +211,7 @@ fn elect_needs_a_partition_of_the_leader() {
 
 #[test]
 fn chain_steers_only_on_request_and_with_a_visible_leader() {
-    let mut steering = ChainStyle::default();
-    steering.steers_elections = true;
+    let steering = ChainStyle { steers_elections: true, ..ChainStyle::default() };
     let steered = |style, failover| {
         let chains = chains(&[Kind::Partition, Kind::Kill], style, 8, failover);
         chains.iter().flat_map(|chain| &chain.steps).filter(|step| step.favorite.is_some()).count()
@@ -226,11 +223,13 @@ fn chain_steers_only_on_request_and_with_a_visible_leader() {
 
 #[test]
 fn paused_leader_resumes_before_its_isolation_ends() {
-    let mut steering = ChainStyle::default();
-    steering.steers_elections = true;
     // Setting a recovery time suppresses the other extra steps, so any added step is the partition under
     // test.
-    steering.recovery = Some(Duration::from_secs(9));
+    let steering = ChainStyle {
+        steers_elections: true,
+        recovery: Some(Duration::from_secs(9)),
+        ..ChainStyle::default()
+    };
     let roles = Roles::single(cluster(5));
     let mut isolated_returns = 0;
     for mut chain in chains(&[Kind::Pause, Kind::Partition], steering, 2, Some(Duration::from_secs(4))) {
@@ -262,8 +261,7 @@ fn paused_leader_resumes_before_its_isolation_ends() {
 
 #[test]
 fn steering_respects_the_target_of_partitions() {
-    let mut steering = ChainStyle::default();
-    steering.steers_elections = true;
+    let steering = ChainStyle { steers_elections: true, ..ChainStyle::default() };
     let isolates_leader = |list: &str| {
         let faults = Faults::parse(list, &roles(), &Kind::ALL).unwrap().with_style(steering);
         let chains = (0..20).map(|seed| faults.draw_chain(8, seed, &roles(), Some(Duration::from_secs(4))));
@@ -373,7 +371,6 @@ fn chain_waits_for_all_nodes_only_if_they_should_return_soon() {
         assert!(!from_flip.skip(1).any(waits));
     }
 
-    let mut slow = ChainStyle::default();
-    slow.recovery = Some(Duration::from_secs(9));
+    let slow = ChainStyle { recovery: Some(Duration::from_secs(9)), ..ChainStyle::default() };
     assert!(!steered_steps("partition", slow).concat().iter().any(waits));
 }

@@ -1,14 +1,15 @@
 //! Tests that schedule files round-trip through TOML, and that parse errors give the line and the problem.
 
 use nemesis::{
-    AppliedFault, Harm, Kind, Kinds, Nemesis, NodeId, RandomFaults, Rhythm, Roles, Schedule, Seen, Start, Step,
-    Time, Turn, Wait, Weights, cluster,
+    AppliedFault, Harm, Kind, Kinds, Nemesis, NodeId, RandomFaults, Rhythm, Roles, Schedule, Seen, Start,
+    Step, Time, Turn, Wait, Weights, cluster,
 };
 use proptest::prelude::*;
 
 /// Plays the schedule to its end in virtual time, and returns the injected faults as a new schedule.
 fn play(schedule: Schedule, nodes: u16, seed: u64) -> Schedule {
-    let mut nemesis = Nemesis::playing(schedule.into(), Roles::single(cluster(nodes)), seed, Time::seconds(200));
+    let mut nemesis =
+        Nemesis::playing(schedule.into(), Roles::single(cluster(nodes)), seed, Time::seconds(200));
     let seen = Seen { leader: Some(NodeId(1)), ..Seen::default() };
     let mut now = Time::default();
     loop {

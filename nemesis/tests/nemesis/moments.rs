@@ -1,6 +1,6 @@
 //! Tests of steps that wait for an event inside a node, such as a sync.
 
-use nemesis::{Turn, Fault, Moment, Nemesis, NodeId, Roles, Schedule, Seen, AnySchedule, Time, cluster};
+use nemesis::{AnySchedule, Fault, Moment, Nemesis, NodeId, Roles, Schedule, Seen, Time, Turn, cluster};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 

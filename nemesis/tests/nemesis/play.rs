@@ -1,9 +1,8 @@
 //! Tests when `Nemesis` injects, heals and skips faults, by playing schedules in virtual time.
 
 use nemesis::{
-    Turn, Aim, AppliedFault, End, Fault, Happening, Harm, Kind, Kinds, Nemesis,
-    NodeId, Nodes, Pace, RandomFaults, Rhythm, Roles, Schedule, Seen, Skew, Span, Start, Step, Time, Wait, Who,
-    cluster,
+    Aim, AppliedFault, End, Fault, Happening, Harm, Kind, Kinds, Nemesis, NodeId, Nodes, Pace, RandomFaults,
+    Rhythm, Roles, Schedule, Seen, Skew, Span, Start, Step, Time, Turn, Wait, Who, cluster,
 };
 use proptest::prelude::*;
 
@@ -84,7 +83,8 @@ fn replay_aims_at_the_current_leader() {
     let text = first.replay();
     assert!(text.contains("[[step]] # kill n2\n") && text.contains("nodes = \"leader\"\n"), "{text}");
     let again = Schedule::parse(&text, &cluster(3)).unwrap();
-    let again = injected(&play(&mut Nemesis::playing(again.into(), Roles::single(cluster(3)), 99, LIMIT), led_by(3)));
+    let again =
+        injected(&play(&mut Nemesis::playing(again.into(), Roles::single(cluster(3)), 99, LIMIT), led_by(3)));
     assert_eq!(again, [(2_000, "kill n3".to_owned()), paused], "random choices are replayed exactly");
 }
 
@@ -98,7 +98,8 @@ fn replay_reselects_nodes_for_faults_that_overlap_a_leader_fault() {
     let done = injected(&play(&mut first, led_by(2)));
     assert_eq!(done[1].1, "clock n1 n3 (drift +50%)");
     let again = Schedule::parse(&first.replay(), &cluster(3)).unwrap();
-    let again = injected(&play(&mut Nemesis::playing(again.into(), Roles::single(cluster(3)), 99, LIMIT), led_by(3)));
+    let again =
+        injected(&play(&mut Nemesis::playing(again.into(), Roles::single(cluster(3)), 99, LIMIT), led_by(3)));
     assert_eq!((&*again[0].1, &*again[1].1), ("clock n3 (drift -50%)", "clock n1 n2 (drift +50%)"));
 
     // A drift that starts before the leader's drift also keeps its `minority` selector in the replay, but
@@ -135,7 +136,9 @@ fn fault_without_a_leader_is_skipped_with_the_reason() {
 fn finish_returns_the_faults_to_heal() {
     let mut nemesis = nemesis(drawn());
     let seen = led_by(1)(Time::default());
-    let Turn::Inject(fault) = nemesis.next_turn(Time::seconds(3), &seen, &mut |_| true) else { panic!("a fault was due") };
+    let Turn::Inject(fault) = nemesis.next_turn(Time::seconds(3), &seen, &mut |_| true) else {
+        panic!("a fault was due")
+    };
     let waiting: Vec<String> = nemesis.waiting_aims().map(|(start, _)| start.to_string()).collect();
     assert_eq!(waiting, ["at 12s", "at 22s", "at 32s"]);
     assert_eq!(nemesis.finish(Time::seconds(4)), vec![fault]);
@@ -206,7 +209,11 @@ fn fault_waits_for_another_one_on_the_same_node() {
     let hasty = Step::at(Time::seconds(2), Time::seconds(3), pause.clone());
     let done = play(&mut nemesis(vec![long, hasty]), led_by(2));
     let Turn::Skip(aim, why) = &done[1].1 else { panic!("{done:?}") };
-    assert_eq!((done[1].0, aim.built_in()), (Time::seconds(3), Some(&pause)), "a step is skipped when its time is over");
+    assert_eq!(
+        (done[1].0, aim.built_in()),
+        (Time::seconds(3), Some(&pause)),
+        "a step is skipped when its time is over"
+    );
     assert_eq!(why, "`kill n1` was active on the same node or link");
 }
 
@@ -252,7 +259,9 @@ fn repetition_skips_the_previous_one_if_still_waiting() {
 #[test]
 fn missed_step_is_skipped_with_the_reason() {
     let mut nemesis = nemesis(vec![Step::at(Time::seconds(1), Time::seconds(2), kill(1))]);
-    let Turn::Skip(_, why) = nemesis.next_turn(Time::seconds(5), &Seen::default(), &mut |_| true) else { panic!("it is over") };
+    let Turn::Skip(_, why) = nemesis.next_turn(Time::seconds(5), &Seen::default(), &mut |_| true) else {
+        panic!("it is over")
+    };
     assert_eq!(why, "its end time had already passed");
     assert_eq!(nemesis.next_turn(Time::seconds(5), &Seen::default(), &mut |_| true), Turn::Done);
 }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use nemesis::{
-    Turn, Aim, AppliedFault, End, Fault, Kind, Kinds, Link, Nemesis, NodeId, Nodes, Pace, RandomFaults,
-    Roles, Schedule, Seen, Span, Start, Time, Wait, Who, cluster,
+    Aim, AppliedFault, End, Fault, Kind, Kinds, Link, Nemesis, NodeId, Nodes, Pace, RandomFaults, Roles,
+    Schedule, Seen, Span, Start, Time, Turn, Wait, Who, cluster,
 };
 use proptest::prelude::*;
 

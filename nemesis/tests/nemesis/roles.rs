@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use nemesis::{
-    AnySchedule, Turn, Faults, Kind, Kinds, Nemesis, NodeId, Rhythm, Role, Roles, Schedule, Seen, Time,
+    AnySchedule, Faults, Kind, Kinds, Nemesis, NodeId, Rhythm, Role, Roles, Schedule, Seen, Time, Turn,
 };
 
 /// Returns three roles: `db` (n1 to n3), `store` (n4 to n6, with no known leader), and `proxy` (n7, which
@@ -129,7 +129,8 @@ fn invalid_target_is_rejected_with_its_line() {
 #[test]
 fn postponing_moves_the_heal_and_later_faults() {
     let kills = Schedule::draw(1, &Kinds::of([Kind::Kill]), 3, Rhythm::default(), Time::seconds(20));
-    let mut nemesis = Nemesis::playing(kills.into(), Roles::single(nemesis::cluster(3)), 1, Time::seconds(20));
+    let mut nemesis =
+        Nemesis::playing(kills.into(), Roles::single(nemesis::cluster(3)), 1, Time::seconds(20));
     assert!(matches!(nemesis.next_turn(Time::seconds(2), &SEEN, &mut |_| true), Turn::Inject(_)));
 
     nemesis.postpone(Duration::from_secs(30));

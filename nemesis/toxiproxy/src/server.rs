@@ -29,12 +29,8 @@ pub struct Server {
 
 impl Server {
     /// Starts a Toxiproxy API server with no proxies. Port 0 selects a free port.
-    pub async fn bind(address: impl ToSocketAddrs) -> io::Result<Server> {
-        Server::bind_seeded(address, 0).await
-    }
-
-    /// Like `bind`, with a seed that determines which connections the toxics affect, and by how much.
-    pub async fn bind_seeded(address: impl ToSocketAddrs, seed: u64) -> io::Result<Server> {
+    /// The seed determines which connections the toxics affect, and by how much.
+    pub async fn bind(address: impl ToSocketAddrs, seed: u64) -> io::Result<Server> {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
         let proxies = Arc::new(Proxies::new(seed));

@@ -24,8 +24,8 @@ impl Failure {
         }
     }
 
-    /// Creates the failure for a rule that the end-of-run log audit found violated. It uses `Panicked`,
-    /// because adding a variant to the exhaustive [`RunOutcome`] would be a breaking change.
+    /// Creates the failure for a rule that the end-of-run log audit found violated. It is reported as
+    /// `Panicked`, like a failed assertion.
     pub(crate) fn from_audit(rule: &'static str, details: &str) -> Failure {
         Failure { outcome: RunOutcome::Panicked(format!("{details} ({rule})")), reason: Reason::Audit(rule) }
     }

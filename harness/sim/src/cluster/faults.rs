@@ -10,11 +10,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use nemesis::fault::Trouble;
 use nemesis::fault::evidence::{
     ClockReading, DiskCounts, LinkCounts, Loss, Offsets, PacketCounts, ProcessExit, ProcessStart,
     ProcessState, Refusal, Rot,
 };
-use nemesis::fault::Trouble;
 use nemesis::{Link, LinkConditions, NodeId, Nodes, Pace, Sever, Skew, Target};
 use rand::RngExt;
 use wal::attachment;

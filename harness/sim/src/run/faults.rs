@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use nemesis::{AnyFault, Turn, Evidence, Fault, Met, Seen, Time, effect_of};
+use nemesis::{AnyFault, Evidence, Fault, Met, Seen, Time, Turn, effect_of};
 use serde_json::{Value, json};
 
 use super::{Run, replacements};

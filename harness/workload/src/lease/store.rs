@@ -11,8 +11,7 @@ use crate::Locks;
 use crate::store::reply::only;
 use crate::store::request::{object, text, unchanged, whole};
 use crate::store::{
-    Answer, Asked, Asking, InvalidResponse, Keys, Lease, OVERTAKEN, Put, Reply, Request,
-    Revision, Step, Txn,
+    Answer, Asked, Asking, InvalidResponse, Keys, Lease, OVERTAKEN, Put, Reply, Request, Revision, Step, Txn,
 };
 
 /// The current step of a lease op, which can take several requests.

@@ -114,7 +114,11 @@ impl Request {
     pub fn changes(&self) -> bool {
         match self {
             Request::Range(_) | Request::Watch(_) => false,
-            Request::Put(_) | Request::Grant(..) | Request::Renew(_) | Request::Revoke(_) | Request::Compact(_) => true,
+            Request::Put(_)
+            | Request::Grant(..)
+            | Request::Renew(_)
+            | Request::Revoke(_)
+            | Request::Compact(_) => true,
             Request::Txn(txn) => txn.steps.iter().any(|step| !matches!(step, Step::Range(_))),
         }
     }

@@ -8,10 +8,7 @@ use history::{Key, Kind, Observation};
 use proptest::prelude::*;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use workload::{
-    FinalReads, Generator, Keys, Next, Now, Share, Spread, Subject, per_key, stagger,
-    until,
-};
+use workload::{FinalReads, Generator, Keys, Next, Now, Share, Spread, Subject, per_key, stagger, until};
 
 use crate::support::{Run, drive, mostly};
 

@@ -91,7 +91,7 @@ async fn proxies_and_toxics_are_controlled(client: &Client) {
 
 #[tokio::test]
 async fn server_is_controlled_by_our_client() {
-    let ours = Server::bind("127.0.0.1:0").await.unwrap();
+    let ours = Server::bind("127.0.0.1:0", 0).await.unwrap();
     let url = std::env::var("TOXIPROXY_URL").unwrap_or_else(|_| ours.url());
     proxies_and_toxics_are_controlled(&Client::new(&url).unwrap()).await;
 }

@@ -9,7 +9,7 @@ use toxiproxy::Server;
 use crate::http_client::Request;
 
 async fn start() -> Server {
-    Server::bind("127.0.0.1:0").await.unwrap()
+    Server::bind("127.0.0.1:0", 0).await.unwrap()
 }
 
 /// Sends a request such as `GET /proxies`. Returns the status code and the body.
@@ -162,7 +162,7 @@ async fn stopped_server_has_freed_all_ports() {
     // Listen on an IP address that no other test uses, so that the freed ports can't be taken before they are
     // checked.
     let listen = "127.0.0.3:0";
-    let server = Server::bind(listen).await.unwrap();
+    let server = Server::bind(listen, 0).await.unwrap();
     let list = ["a", "b"].map(|name| json!({ "name": name, "listen": listen, "upstream": "x" }));
     let proxies = server.populate(json!(list).to_string().as_bytes()).await.unwrap();
     let mut ports: Vec<String> = proxies.into_iter().map(|proxy| proxy.listen).collect();

@@ -20,8 +20,9 @@ fn seed_of_a_search_repeats_its_failure() {
 #[test]
 fn control_has_no_false_alarm() {
     let budget = Duration::from_mins(if crate::simulator::is_night() { 12 } else { 3 });
-    let control = control(Visibility::WhiteBox, budget, &mut |_| {}, &AtomicBool::new(false));
-    let alarm = false_alarm(&control, Visibility::WhiteBox);
+    let plans = sim::bug_search::plans(Visibility::WhiteBox);
+    let control = control(&plans, 0, budget, &mut |_| {}, &AtomicBool::new(false));
+    let alarm = false_alarm(&control, &plans);
     assert!(alarm.is_none(), "{alarm:?}");
     assert!(control.lasted >= budget.as_nanos() && !control.stopped);
 }
