@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 
-use engine::{RecordedFault, RunRecord, Targets};
-use frontend::recheck::{SavedEngine, SavedFinding};
+use engine::{SavedEngine, RecordedFault, RunRecord, Targets};
+use frontend::recheck::SavedFinding;
 use itertools::Itertools as _;
 use nemesis::{Kind, Link, NodeId};
 use runner::RealRun;

@@ -7,9 +7,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use engine::{Coverage, Folder, RunRecord, Verdict};
+use engine::{SavedEngine, Coverage, Folder, RunRecord, Verdict};
 use frontend::exit::Refusal;
-use frontend::recheck::{SavedEngine, SavedFinding};
+use frontend::recheck::SavedFinding;
 use itertools::Itertools as _;
 use runner::Observed;
 

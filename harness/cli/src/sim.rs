@@ -20,7 +20,7 @@ use std::time::Instant;
 use engine::Verdict;
 use frontend::exit::{Exit, Refusal};
 use frontend::formats::TestCase;
-use frontend::series::Series;
+use frontend::series::{Inputs, Series};
 use frontend::{Output, render, threads};
 use serde_json::json;
 use sim::SweepResult;
@@ -45,7 +45,7 @@ pub(crate) fn sim(args: &SimArgs) -> Result<Exit, Refusal> {
 
     let arguments = Arguments::from(args)?;
     let part = args.part.part(&arguments.seeds)?;
-    let mut series = Series::open(&arguments.out, series::definition(&arguments), part)?;
+    let mut series = Series::open(&arguments.out, series::definition(&arguments), part, &|| Ok(Inputs::default()))?;
     series.set_command(arguments.command());
     output.print(&(arguments.announce() + &series.announcement()))?;
     if series.is_part() {

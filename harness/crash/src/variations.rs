@@ -3,9 +3,9 @@
 
 use std::path::Path;
 
-use engine::{Coverage, Folder, Outcome};
+use engine::{SavedEngine, Coverage, Folder, Outcome};
 use frontend::exit::Refusal;
-use frontend::recheck::{SavedCommand, SavedEngine, SavedFinding, Variations};
+use frontend::recheck::{SavedCommand, SavedFinding, Variations};
 use frontend::{Board, Output};
 use rayon::{ThreadPool, ThreadPoolBuilder};
 use serde::{Deserialize, Serialize};

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-pub use engine::words::{count, program, quote};
+pub use engine::words::{program, quote};
 use nemesis::{DurationError, parse_duration};
 use strsim::sorensen_dice;
 

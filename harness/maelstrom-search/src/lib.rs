@@ -13,5 +13,5 @@ mod place;
 mod shrink;
 
 pub use case::{Case, Run, Subject};
-pub use shrink::{Shrunk, shrink, shrink_finding};
+pub use shrink::{Shrunk, shrink};
 pub use virtual_time::{Program, check_machine};

@@ -45,23 +45,12 @@ pub struct Shrunk {
     pub is_finished: bool,
 }
 
-/// Reduces an invalid run, and calls `progress` with each smaller case.
+/// Reduces an invalid run while preserving `finding`, and calls `progress` with each smaller case.
 ///
 /// Returns `None` if there is nothing to remove, or if replaying the recorded ops doesn't reproduce the
 /// failure. Also returns `None` if the failure is a lack of progress, which removing ops would cause
 /// trivially.
 pub fn shrink(
-    subject: Subject<'_>,
-    case: &Case,
-    failed: &Run,
-    progress: &mut dyn FnMut(&Case),
-) -> io::Result<Option<Shrunk>> {
-    let Some(finding) = failed.finding() else { return Ok(None) };
-    shrink_finding(subject, case, failed, finding, progress)
-}
-
-/// Reduces an invalid run like [`shrink`], but preserves the given finding.
-pub fn shrink_finding(
     subject: Subject<'_>,
     case: &Case,
     failed: &Run,

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::{program, quote, seconds, writable_folder};
+use frontend::flags::{in_seconds, program, quote, seconds, writable_folder};
 use frontend::formats::TestCase;
 use frontend::{Output, bugs, threads};
 use raft::Bug;
@@ -64,7 +64,7 @@ pub struct SuiteArgs {
     /// Maximum search time per bug, in seconds: virtual time in the simulator, so that the result is the same
     /// on any machine, and real time with processes [default: 60000, or 120 with processes; the other
     /// suites: 18000]
-    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true)]
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
     budget: Option<f64>,
 
     /// Length of the control test, which has no bug enabled: a multiple of the longest successful search;

@@ -13,22 +13,12 @@ use frontend::flags::{program, quote};
 const SHOWN: usize = 3;
 
 /// Returns the command that runs `plan` with these seeds. `schedule` is the fault schedule file, if any.
-pub fn command(plan: &Plan, schedule: Option<&Path>, seeds: Range<u64>) -> String {
-    command_of(&plan.clone().into(), schedule, seeds)
-}
-
-/// Like [`command`], but takes an `AnyPlan`, which also supports the queue workloads and system options.
-pub fn command_of(plan: &AnyPlan, schedule: Option<&Path>, seeds: Range<u64>) -> String {
-    format!("{} sim {} --seeds {seeds:?}", program(), flags_of(plan, schedule))
+pub fn command(plan: &AnyPlan, schedule: Option<&Path>, seeds: Range<u64>) -> String {
+    format!("{} sim {} --seeds {seeds:?}", program(), flags(plan, schedule))
 }
 
 /// Returns the `sim` flags for a plan, without the seeds.
-pub fn flags(plan: &Plan, schedule: Option<&Path>) -> String {
-    flags_of(&plan.clone().into(), schedule)
-}
-
-/// Like [`flags`], but takes an `AnyPlan`, which also supports the queue workloads and system options.
-pub fn flags_of(plan: &AnyPlan, schedule: Option<&Path>) -> String {
+pub fn flags(plan: &AnyPlan, schedule: Option<&Path>) -> String {
     let workload = plan.workload();
     let options = plan.options();
     let plan = plan.base();

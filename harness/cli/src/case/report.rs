@@ -15,7 +15,8 @@ use std::{env, fmt, fs, io};
 
 use frontend::Scratch;
 use frontend::exit::Refusal;
-use frontend::recheck::{SavedEngine, SavedFinding};
+use engine::SavedEngine;
+use frontend::recheck::SavedFinding;
 use serde::{Deserialize, Serialize};
 
 use super::Case;

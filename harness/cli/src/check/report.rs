@@ -192,7 +192,7 @@ pub(super) fn details(checked: &Checked) -> String {
         if is_drawn_later(&checked.found, witness) {
             out.add_evidence_without_diagram("first contradiction: ", witness);
         } else {
-            out.add_evidence_after("first contradiction: ", verdict);
+            out.add_evidence("first contradiction: ", verdict);
         }
     }
     // Print the remaining anomalies in full, because the summary gives each only one line.

@@ -11,11 +11,11 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use engine::{Folder, Verdict, stamp};
+use engine::{SavedEngine, Folder, Verdict, stamp};
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, seconds, writable_folder};
 use frontend::formats::TestCase;
-use frontend::recheck::{Recheck, SavedEngine, Variations};
+use frontend::recheck::{Recheck, Variations};
 use frontend::signals::is_interrupted;
 use frontend::{Board, TerminalSummary, render, threads};
 use history::text::count;

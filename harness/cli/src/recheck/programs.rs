@@ -5,10 +5,10 @@ use std::env;
 use std::path::{self, Path, PathBuf};
 
 use crash::CrashCase;
-use engine::{RecordError, RunRecord};
+use engine::{SavedEngine, RecordError, RunRecord};
 use frontend::Board;
 use frontend::exit::Refusal;
-use frontend::recheck::{SavedCommand, SavedEngine, Variations};
+use frontend::recheck::{SavedCommand, Variations};
 use maelstrom::NodeCase;
 use serde::Deserialize as _;
 use serde::de::DeserializeOwned;

@@ -140,7 +140,7 @@ pub(super) fn details(record: &RealRun) -> String {
     for check in &observed.checks {
         if !matches!(check.verdict, Verdict::Valid { .. }) {
             out.add("");
-            out.add_evidence_after(&format!("{}: ", check.name), &check.verdict);
+            out.add_evidence(&format!("{}: ", check.name), &check.verdict);
             out.add("");
         }
         for remark in &check.remarks {

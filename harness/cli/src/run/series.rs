@@ -34,7 +34,7 @@ pub(super) fn run(
 ) -> Result<Exit, Refusal> {
     let Executor { settings, cancel, .. } = executor;
     let definition = definition(executor, plan, seeds.clone());
-    let mut series = Series::open_with(&plan.out, definition, part, &|| inputs(plan, settings))?;
+    let mut series = Series::open(&plan.out, definition, part, &|| inputs(plan, settings))?;
     series.set_command(command(executor, &seeds));
     output.print(&(describe::announce_many(plan, settings, &seeds) + &series.announcement()))?;
 

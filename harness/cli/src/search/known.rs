@@ -6,10 +6,10 @@
 
 use std::path::{Path, PathBuf};
 
-use engine::{Finding, Folder, Kind, Naming, Outcome, RunRecord, Verdict};
+use engine::{SavedEngine, Finding, Folder, Kind, Naming, Outcome, RunRecord, Verdict};
 use frontend::exit::Refusal;
 use frontend::flags::{program, quote};
-use frontend::recheck::{SavedEngine, SavedFinding};
+use frontend::recheck::SavedFinding;
 use itertools::Itertools as _;
 
 use super::further_faults::{without_damage, without_known_faults};

@@ -105,7 +105,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     // Create the search directory. With `--part`, `Series` creates it instead.
     let directory = part.is_none().then(|| Folder::begin_search(&destination.out)).transpose()?;
     let out = directory.as_ref().map_or(destination.out.as_path(), Folder::path);
-    let mut series = Series::open_with(out, definition, part, &|| mix.inputs())?;
+    let mut series = Series::open(out, definition, part, &|| mix.inputs())?;
     let seeds_flag = given.map_or_else(|| format!("--seed {first}"), |seeds| format!("--seeds {seeds:?}"));
     series.set_command(command(&case, args, &seeds_flag));
     output.print(&(announcement(&mix, budget, &seeds) + &series.announcement()))?;

@@ -15,11 +15,11 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use engine::{Finding, Folder, Kind, Outcome, Reducer, Verdict};
+use engine::{SavedEngine, Finding, Folder, Kind, Outcome, Reducer, Verdict};
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, seconds};
 use frontend::formats::TestCase;
-use frontend::recheck::{SavedEngine, SavedFinding};
+use frontend::recheck::SavedFinding;
 use frontend::signals::is_interrupted;
 use frontend::{render, threads};
 use itertools::Itertools as _;

@@ -8,7 +8,7 @@ use frontend::exit::Refusal;
 use frontend::series::{Definition, Engine};
 use frontend::signals::stop_on_signal;
 use sim::{CheckedRun, RunOutcome, RunResult, System};
-use terminal::simulated::{command_of, flags_of, only};
+use terminal::simulated::{self, only};
 
 use super::arguments::{Arguments, possible_faults};
 use super::failure::investigate;
@@ -21,7 +21,7 @@ pub(super) fn definition(arguments: &Arguments) -> Definition {
     let name = schedule.as_deref().and_then(|path| Some(path.file_name()?.as_ref()));
     let files =
         plan.base().schedule.as_ref().map_or(0, |schedule| crc32c::crc32c(schedule.to_toml().as_bytes()));
-    let mut command = format!("sim {}", flags_of(plan, name));
+    let mut command = format!("sim {}", simulated::flags(plan, name));
     let mut rule = Rule::default();
     if *strict {
         command.push_str(" --strict");
@@ -51,14 +51,14 @@ impl Engine for Arguments {
         outcome.checksum = crc32c::crc32c(&run.digest.to_le_bytes());
         outcome.set_findings(findings(checked));
         if outcome.finding.is_some() {
-            outcome.repeat = command_of(&self.plan, self.schedule.as_deref(), only(seed));
+            outcome.repeat = simulated::command(&self.plan, self.schedule.as_deref(), only(seed));
         }
         outcome.requested_faults = self.kinds.as_slice().iter().map(ToString::to_string).collect();
         outcome.coverage = coverage(self.plan.base().simulated(), self.plan.base().nodes, run);
         Some(outcome)
     }
 
-    fn reduce_finding(&self, signature: &str, example: &mut Example, out: &Path) -> Result<(), Refusal> {
+    fn reduce(&self, signature: &str, example: &mut Example, out: &Path) -> Result<(), Refusal> {
         let run = self.run(example.seed, out)?;
         // The failure is missing if the rerun was interrupted, so there is nothing to reduce.
         let Some(selected) = run.failures.iter().find(|failure| failure.signature() == signature) else {

@@ -8,10 +8,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use engine::{Folder, Outcome};
+use engine::{SavedEngine, Folder, Outcome};
 use frontend::exit::Refusal;
 use frontend::flags::{of, program, quote};
-use frontend::recheck::{FIRST_LONG_RUN, SavedEngine, SavedFinding, Variations};
+use frontend::recheck::{FIRST_LONG_RUN, SavedFinding, Variations};
 use frontend::series::Engine as _;
 use frontend::signals::stop_on_signal;
 use nemesis::{Kind, Kinds, Schedule};

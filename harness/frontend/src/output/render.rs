@@ -34,20 +34,8 @@ impl Lines {
         self.0.push('\n');
     }
 
-    /// Adds the coverage summary. It is omitted for an invalid verdict, where the failure matters more.
-    pub fn add_coverage(&mut self, coverage: &engine::Coverage, verdict: engine::Verdict) {
-        if verdict != engine::Verdict::Invalid {
-            coverage.lines().iter().for_each(|line| self.add_whole(line));
-        }
-    }
-
-    /// Adds the [`evidence`] for a verdict.
-    pub fn add_evidence(&mut self, verdict: &Verdict) {
-        self.add_evidence_after("", verdict);
-    }
-
     /// Adds the [`evidence`] for a verdict, and prefixes its first line with `start`.
-    pub fn add_evidence_after(&mut self, start: &str, verdict: &Verdict) {
+    pub fn add_evidence(&mut self, start: &str, verdict: &Verdict) {
         match verdict {
             Verdict::Valid { .. } => {}
             Verdict::Unknown { why } => {
@@ -58,7 +46,7 @@ impl Lines {
         }
     }
 
-    /// Adds the same evidence as [`Lines::add_evidence_after`], for a witness that is drawn elsewhere.
+    /// Adds the same evidence as [`Lines::add_evidence`], for a witness that is drawn elsewhere.
     pub fn add_evidence_without_diagram(&mut self, start: &str, witness: &Witness) {
         self.add(format_args!("{start}{}", witness.sentence));
         add_facts(self, witness);
@@ -107,7 +95,7 @@ pub fn json(value: &impl serde::Serialize) -> Result<(), Refusal> {
 /// The evidence for a verdict as text; empty for a valid one.
 pub fn evidence(verdict: &Verdict) -> String {
     let mut lines = Lines::default();
-    lines.add_evidence(verdict);
+    lines.add_evidence("", verdict);
     lines.0
 }
 

@@ -43,7 +43,7 @@ pub use self::control::{Control, ControlResult};
 pub use self::rate::FailureRate;
 pub use self::report::Recheck;
 use self::report::{Ending, SkippedLongRun};
-pub use self::saved::{SavedCommand, SavedEngine, SavedFinding};
+pub use self::saved::{SavedCommand, SavedFinding};
 use crate::Board;
 use crate::exit::Refusal;
 use crate::signals::is_interrupted;

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-pub use engine::SavedEngine;
-use engine::{Coverage, Finding, Folder, Naming, Outcome, RequestTable, Verdict};
+use engine::{Coverage, Finding, Folder, Naming, Outcome, RequestTable, SavedEngine, Verdict};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

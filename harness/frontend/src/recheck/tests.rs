@@ -1,6 +1,6 @@
 //! Tests rechecks and failure rate measurements, using fake runs with scripted outcomes.
 
-use engine::{Coverage, Fact, Finding, Folder};
+use engine::{Coverage, Fact, Finding, Folder, SavedEngine};
 use serde_json::Value;
 
 use super::*;

@@ -68,17 +68,11 @@ pub trait Engine: Sync {
     /// which ends the series and leaves the seed unfinished.
     fn outcome(&self, seed: u64, run: &Self::Run) -> Option<Outcome>;
 
-    /// Reduces `example`, the failed run that was chosen to illustrate a finding. Saves the reduced run in
-    /// `out`, and updates `example` to match. This is only called for runs that haven't been saved to a
-    /// directory yet.
-    fn reduce(&self, _example: &mut Example, _out: &Path) -> Result<(), Refusal> {
+    /// Reduces `example`, the failed run that was chosen to illustrate the finding with this signature. Saves
+    /// the reduced run in `out`, and updates `example` to match. This is only called for runs that haven't
+    /// been saved to a directory yet.
+    fn reduce(&self, _signature: &str, _example: &mut Example, _out: &Path) -> Result<(), Refusal> {
         Ok(())
-    }
-
-    /// Reduces a failed run like [`Engine::reduce`], while preserving the finding with this signature.
-    /// Override this method if a run can have several findings.
-    fn reduce_finding(&self, _signature: &str, example: &mut Example, out: &Path) -> Result<(), Refusal> {
-        self.reduce(example, out)
     }
 }
 
@@ -96,14 +90,9 @@ pub struct Series {
 }
 
 impl Series {
-    /// Starts a series that tests code in the harness itself. See [`Series::open_with`].
-    pub fn open(out: &Path, definition: Definition, part: Option<Part>) -> Result<Series, Refusal> {
-        Series::open_with(out, definition, part, &|| Ok(Inputs::default()))
-    }
-
     /// Starts a series. An interrupted part resumes from the totals that it saved in `out`, unless its inputs
     /// have changed. `inputs` is only called for a part.
-    pub fn open_with(
+    pub fn open(
         out: &Path,
         definition: Definition,
         part: Option<Part>,
@@ -318,7 +307,7 @@ impl Series {
                 continue;
             }
             if !is_interrupted() {
-                engine.reduce_finding(&signature, &mut example, &self.out)?;
+                engine.reduce(&signature, &mut example, &self.out)?;
             }
             if is_interrupted() {
                 break;

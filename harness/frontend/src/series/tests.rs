@@ -47,7 +47,7 @@ impl Engine for Recorded {
 
 fn open(out: &Path, engine: &Recorded, rule: Rule, part: Option<Part>) -> Series {
     let definition = Definition::new("test".to_owned(), 0, 0..engine.0.len() as u64, rule);
-    Series::open(out, definition, part).unwrap()
+    Series::open(out, definition, part, &|| Ok(Inputs::default())).unwrap()
 }
 
 /// Runs a series as the real commands do: without `--part`, it stops at the first failure.
@@ -149,7 +149,7 @@ fn only_an_interrupted_part_of_unchanged_code_resumes() {
             Ok(inputs)
         };
         let definition = Definition::new("test".to_owned(), 0, 0..3, Rule::default());
-        Series::open_with(out, definition, Some(Part::WHOLE), &inputs).unwrap()
+        Series::open(out, definition, Some(Part::WHOLE), &inputs).unwrap()
     };
     for (runs, images, unfinished) in [
         ("vvs", ["old", "old"], 2..3),

@@ -77,7 +77,7 @@ fn open(trials: &Trials<'_>) -> Result<Series, Refusal> {
         test.program.arguments.iter().for_each(|argument| inputs.add_argument(argument));
         Ok(inputs)
     };
-    let mut series = Series::open_with(&test.out, definition, seeds.part, &inputs)?;
+    let mut series = Series::open(&test.out, definition, seeds.part, &inputs)?;
     series.set_command(test.origin.with_seeds(Some(format!("{:?}", seeds.range))).command());
     test.output.print(&(trials.announcement() + &series.announcement()))?;
     Ok(series)

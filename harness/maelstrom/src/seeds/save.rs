@@ -235,7 +235,7 @@ fn shrink(trials: &Trials<'_>, trial: &Trial, finding: &Finding) -> Result<Optio
         });
     };
     let shrunk = trials.with_subject(|subject| {
-        maelstrom_search::shrink_finding(subject, &trial.case, &trial.run, finding, &mut progress)
+        maelstrom_search::shrink(subject, &trial.case, &trial.run, finding, &mut progress)
     });
     board.end();
     shrunk

@@ -221,7 +221,7 @@ impl Engine for Trials<'_> {
         Some(outcome)
     }
 
-    fn reduce_finding(&self, signature: &str, example: &mut Example, out: &Path) -> Result<(), Refusal> {
+    fn reduce(&self, signature: &str, example: &mut Example, out: &Path) -> Result<(), Refusal> {
         // Rerun the seed, and reduce it only if the finding recurs. A real-time run may fail differently the
         // second time.
         if let Some(trial) = self.run(example.seed, out)?

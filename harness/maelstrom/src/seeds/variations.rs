@@ -9,9 +9,9 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use engine::{Coverage, Folder, Outcome, Verdict};
+use engine::{SavedEngine, Coverage, Folder, Outcome, Verdict};
 use frontend::exit::Refusal;
-use frontend::recheck::{SavedCommand, SavedEngine, SavedFinding, Variations};
+use frontend::recheck::{SavedCommand, SavedFinding, Variations};
 use frontend::series::Engine as _;
 use frontend::{Board, Output};
 use serde::{Deserialize, Serialize};

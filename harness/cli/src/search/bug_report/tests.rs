@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use engine::{Coverage, Kind};
-use frontend::recheck::SavedEngine;
+use engine::SavedEngine;
 use tempfile::TempDir;
 
 use super::*;
