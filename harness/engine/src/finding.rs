@@ -5,6 +5,7 @@
 //! name, their *signature*, so a bug that appears in a hundred runs is reported once.
 
 mod names;
+mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
@@ -14,7 +15,7 @@ use checker::{Story, Synopsis};
 use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
-pub use self::names::Naming;
+pub use self::stored::Naming;
 use crate::coverage::Coverage;
 use crate::verdict::Verdict;
 

@@ -5,6 +5,8 @@
 //! its list of operations. Odd-numbered variations inject its faults under the normal workload. The other
 //! even-numbered variations use the original flags with a different seed.
 
+mod stored;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -19,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use sim::{AnyPlan, Plan, ReplayFile, RunOptions, System};
 use terminal::simulated::faults_flag;
 
-use super::arguments::{Arguments, RATE};
+use super::arguments::Arguments;
 use super::failure::{REPLAY_FILE, SMALL_SCHEDULE_FILE, investigate};
 use crate::args::Changes;
 use crate::long_faults::{LongFaults, postpone};
@@ -153,24 +155,6 @@ impl Sweep {
             bugs: base.bug_names().into_iter().map(str::to_owned).collect(),
             seed,
         }
-    }
-
-    /// Reconstructs the flags from a replay file, which is all that earlier releases saved.
-    fn from_replay(file: &ReplayFile) -> Sweep {
-        let sweep = Sweep {
-            system: file.simulated().map_or("", System::name).to_owned(),
-            options: Vec::new(),
-            workload: file.workload.clone(),
-            nodes: file.nodes,
-            concurrency: file.concurrency,
-            rate: RATE,
-            time_limit: Duration::ZERO,
-            faults: String::new(),
-            schedule: None,
-            bugs: file.bugs.clone(),
-            seed: file.seed,
-        };
-        sweep.focused_on(file)
     }
 
     fn focused_on(&self, reduced: &ReplayFile) -> Sweep {

@@ -26,6 +26,7 @@ mod python;
 mod ruby;
 mod rust;
 mod rust_symbols;
+mod stored;
 #[cfg(test)]
 mod tests;
 mod trace;

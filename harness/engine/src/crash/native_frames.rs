@@ -1,6 +1,7 @@
 //! Stack frames of native code, as glibc, gdb, glog and the sanitizers print them.
 
 mod handler;
+mod stored;
 
 use self::handler::TRAMPOLINES;
 use super::lines::{Line, is_number};
@@ -72,7 +73,7 @@ pub(super) fn parse_stack(lines: &[Line], start: usize, may_have_handler: bool, 
             let skipped = if may_have_handler { count_handler_frames(stack) } else { 0 };
             stack[skipped..].iter().filter_map(RawFrame::to_frame).collect()
         };
-    trace.former_frames = Some(frames_below(&stack, handler::former_count));
+    trace.former_frames = Some(frames_below(&stack, stored::handler_count));
     stack.iter_mut().for_each(RawFrame::split_bare_offset);
     trace.frames = frames_below(&stack, handler::count);
     end

@@ -3,7 +3,7 @@
 
 use super::lines::{Line, is_number};
 use super::native_frames::short_function;
-use super::rust_symbols::{self, RUNTIME_CRATES};
+use super::{rust_symbols, stored};
 use super::trace::{Effect, Frame, Trace, file_name, find_line, skip_lines};
 
 pub(super) const PANIC_EXIT_CODE: i32 = 101;
@@ -51,7 +51,7 @@ pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
         cause: Some("panic".to_owned()),
         headline: Some(lines[message_end - 1].full.trim().to_owned()),
         frames: symbols.clone().map(to_frame).collect(),
-        former_frames: Some(symbols.filter_map(to_former_frame).collect()),
+        former_frames: Some(symbols.filter_map(stored::rust_frame).collect()),
         location: Some(short_location(location).to_owned()),
         // Assume the main thread if none is named, since a custom panic hook may omit the name.
         effect: if thread.contains("thread '") && !thread.contains("thread 'main'") {
@@ -103,13 +103,4 @@ fn parse_symbol(line: &Line) -> Option<&str> {
 fn to_frame(symbol: &str) -> Frame {
     let symbol = rust_symbols::normalize(symbol);
     Frame { function: short_function(&symbol), location: None, is_runtime: rust_symbols::is_runtime(&symbol) }
-}
-
-/// Returns the frame as release 0.1.5 parsed it, so that saved names still match.
-fn to_former_frame(symbol: &str) -> Option<Frame> {
-    let symbol =
-        symbol.rsplit_once("::h").filter(|(_, hash)| hash.len() == 16).map_or(symbol, |(name, _)| name);
-    let path = symbol.trim_start_matches(['<', '&']);
-    let is_runtime = RUNTIME_CRATES.contains(&path.split([':', '[']).next()?) || !path.contains("::");
-    Some(Frame { function: short_function(symbol), location: None, is_runtime })
 }

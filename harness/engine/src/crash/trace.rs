@@ -120,12 +120,6 @@ impl Trace {
         }
     }
 
-    /// Returns the name that release 0.1.5 gave this trace, if it was different.
-    pub(super) fn former_name(&self, default_cause: &str) -> Option<String> {
-        let former = Trace { frames: self.former_frames.clone()?, ..self.clone() }.name(default_cause);
-        (former != self.name(default_cause)).then_some(former)
-    }
-
     /// Returns the frames of the application, or all frames if the crash is entirely inside a library.
     pub(super) fn application_frames(&self) -> Vec<&Frame> {
         let frames = self.frames.iter().filter(|frame| !frame.is_runtime);

@@ -4,15 +4,12 @@
 //! repeat a case that is known to fail, so they also accept a possible match: [`Outcome::recurrence_of`]. For
 //! example, a `lost write` becomes a `missed write` if a client overwrites the key before the final reads.
 
-use serde::{Deserialize, Serialize};
-
-use super::{Finding, Kind, Outcome};
+use super::{Finding, Naming, Outcome};
 use crate::verdict::Verdict;
 
-const HISTORY: &str = "history: ";
+pub(super) const HISTORY: &str = "history: ";
 const CRASH: &str = "crash: ";
 const FAILED_RESTART: &str = "failed restart: ";
-const MISSES: [&str; 3] = ["lost write", "stale read", "missed write"];
 /// Pairs of name fragments that can describe the same bug, depending on the timing of a run.
 const TIMING_DEPENDENT: [(&str, &str); 4] = [
     ("missed write", "lost write"),
@@ -22,31 +19,11 @@ const TIMING_DEPENDENT: [(&str, &str); 4] = [
     (CRASH, FAILED_RESTART),
 ];
 
-/// The version of the naming rules that produced a saved finding's signature.
-///
-/// A name can change its meaning. For example, `history: set` included aborted reads in 0.1.5, but no longer
-/// does.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub enum Naming {
-    /// The naming rules of release 0.1.5. This is the default, because that release didn't save a `naming`
-    /// key.
-    #[default]
-    #[serde(rename = "0.1.5")]
-    Former,
-    /// The rules of this release.
-    #[serde(rename = "0.1.6")]
-    Current,
-}
-
 impl Finding {
     /// True if the saved `name` definitely identifies this finding. `naming` says which release's rules
     /// produced the name.
     pub fn has_name(&self, name: &str, naming: Naming) -> bool {
-        let is_former =
-            naming == Naming::Former && self.former_signatures.iter().any(|former| former == name);
-        self.signature == name
-            || self.is_same_exit(name)
-            || (is_former && !self.was_renamed_before_0_1_5(name))
+        self.signature == name || self.is_same_exit(name) || self.had_name(name, naming)
     }
 
     /// True if `name` is a crash or a failed restart with the same error message as this finding.
@@ -70,23 +47,7 @@ impl Finding {
         self.strip_precondition(&self.signature).unwrap_or(&self.signature)
     }
 
-    /// True if `former` had already stopped being this finding's name by release 0.1.5. No earlier release
-    /// saved findings, so a saved finding named `former` must be a different bug.
-    fn was_renamed_before_0_1_5(&self, former: &str) -> bool {
-        let is_miss = |name: &str| name.strip_prefix(HISTORY).is_some_and(|name| MISSES.contains(&name));
-        match self.kind {
-            Kind::Restart if self.is_timeout => former == "the cluster did not recover",
-            Kind::Crash | Kind::Restart => former == "nodes differ",
-            // Lost writes, missed writes and stale reads were once named `history: counter`, or after the
-            // isolation anomaly that they caused.
-            Kind::History if is_miss(self.plain_name()) && !is_miss(former) => {
-                former == "history: counter" || !self.is_name_of_checker(former)
-            }
-            _ => false,
-        }
-    }
-
-    fn is_name_of_checker(&self, name: &str) -> bool {
+    pub(super) fn is_name_of_checker(&self, name: &str) -> bool {
         self.checker.is_some() && name.strip_prefix(HISTORY) == self.checker.as_deref()
     }
 
@@ -138,25 +99,7 @@ impl Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn former_name_matches_unless_it_meant_another_bug_when_names_were_first_saved() {
-        for (kind, name, former, expected) in [
-            (Kind::History, "history: missed event", "history: watch", true),
-            (Kind::Restart, "failed restart: exit 1", "crash: exit 1", true),
-            (Kind::Restart, "failed restart: exit 1", "the cluster did not recover", true),
-            (Kind::Restart, "failed restart: exit 1", "nodes differ", false),
-            (Kind::History, "history: lost write", "history: G-single-realtime", false),
-            (Kind::History, "history: lost write", "history: counter", false),
-        ] {
-            let mut finding = Finding::new(kind, name, "");
-            assert!(!finding.has_name(former, Naming::Former));
-            finding.former_signatures.push(former.to_owned());
-            assert_eq!(finding.has_name(former, Naming::Former), expected, "{former}");
-            assert!(!finding.has_name(former, Naming::Current));
-            assert!(finding.matches(former));
-        }
-    }
+    use crate::Kind;
 
     #[test]
     fn imprecise_name_is_a_possible_recurrence() {

@@ -7,6 +7,7 @@
 mod activity;
 mod index;
 mod ownership;
+mod stored;
 
 use std::fs;
 use std::io;
@@ -131,7 +132,7 @@ pub fn scan(out: &Path) -> io::Result<Vec<PastRun>> {
 
 /// Returns the HTML report of a run, a series or a search, if it has one.
 pub fn report_of(directory: &Path) -> Option<PathBuf> {
-    Some(results_directory(directory).join(Folder::PAGE)).filter(|report| report.is_file())
+    Some(stored::results_directory(directory).join(Folder::PAGE)).filter(|report| report.is_file())
 }
 
 /// Formats a size with two or three digits, such as `1.5 MB` or `265 MB`.
@@ -147,7 +148,7 @@ pub fn format_size(bytes: u64) -> String {
 /// Reads a run directory's status and summary. Returns `None` if the harness didn't create the directory.
 fn read(out: &Path, directory: &Path, kind: RunKind, activity: &Activity) -> Option<PastRun> {
     let time = time_in_name(directory);
-    let record = RunRecord::read(&results_directory(directory));
+    let record = RunRecord::read(&stored::results_directory(directory));
     let has_results = !matches!(record, Err(RecordError::Missing(_) | RecordError::Foreign(_)));
     let has_run_file = RUN_FILES.iter().any(|name| directory.join(name).is_file());
     // Also recognize a directory by the timestamp in its name, because a run that was killed during startup
@@ -186,15 +187,6 @@ fn summary_of(record: &RunRecord) -> String {
         return record.reason.clone().unwrap_or_default();
     }
     record.findings.iter().map(|finding| &finding.signature).unique().join("; ")
-}
-
-/// Returns the directory that holds the results. That is `directory` itself, except that earlier releases put
-/// a search's results under `series/`.
-fn results_directory(directory: &Path) -> PathBuf {
-    let series = directory.join("series");
-    let has_series = !series.is_symlink() && Folder::results_metadata(directory).is_none();
-    let summaries = if has_series { subdirectories(&series).unwrap_or_default() } else { Vec::new() };
-    summaries.into_iter().max().unwrap_or_else(|| directory.to_owned())
 }
 
 fn is_part(directory: &Path) -> bool {

@@ -9,7 +9,7 @@ use super::{RawFrame, qualified_function};
 /// The number of frames that a signal handler may have above its trampoline.
 const MAX_FRAMES: usize = 24;
 /// The maximum number of handler frames if the stack has no recognizable trampoline.
-const MAX_GUESSED_FRAMES: usize = 8;
+pub(super) const MAX_GUESSED_FRAMES: usize = 8;
 
 pub(super) const TRAMPOLINES: [&str; 4] =
     ["__restore_rt", "__kernel_rt_sigreturn", "_sigtramp", "<signal handler called>"];
@@ -56,17 +56,7 @@ pub(super) fn count(stack: &[RawFrame<'_>]) -> usize {
     ends.filter(|end| has_application_frame(&stack[*end..])).max().unwrap_or(0)
 }
 
-/// Counts handler frames as release 0.1.5 did. This must not change, because saved findings have signatures
-/// that depend on it.
-pub(super) fn former_count(stack: &[RawFrame<'_>]) -> usize {
-    let top = &stack[..stack.len().min(MAX_GUESSED_FRAMES)];
-    let named = top.iter().position(|frame| TRAMPOLINES.contains(&frame.symbol));
-    let unnamed =
-        top.iter().position(RawFrame::is_in_libc).filter(|last| has_application_frame(&stack[*last..]));
-    named.or(unnamed).map_or(0, |last| last + 1)
-}
-
-fn has_application_frame(frames: &[RawFrame<'_>]) -> bool {
+pub(super) fn has_application_frame(frames: &[RawFrame<'_>]) -> bool {
     frames.iter().any(|frame| !frame.is_runtime())
 }
 
