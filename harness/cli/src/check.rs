@@ -72,8 +72,10 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
                 args.output
                     .print_summary(&report::details(&checked), &report::terminal_summary(&name, &checked))?;
                 let reason = checked.reason().filter(|_| checked.verdict() != engine::Verdict::Valid);
-                let mut case = TestCase::new(&name, checked.verdict(), &reason.unwrap_or_default());
-                case.page.clone_from(&args.html);
+                let case = TestCase {
+                    page: args.html.clone(),
+                    ..TestCase::new(&name, checked.verdict(), &reason.unwrap_or_default())
+                };
                 (case, checked.verdict().into())
             }
             Err(refusal) => {

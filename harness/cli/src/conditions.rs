@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 
-use engine::{SavedEngine, RecordedFault, RunRecord, Targets};
+use engine::{RecordedFault, RunRecord, SavedEngine, Targets};
 use frontend::recheck::SavedFinding;
 use itertools::Itertools as _;
 use nemesis::{Kind, Link, NodeId};

@@ -235,9 +235,10 @@ impl Search<'_> {
             let violation = row.counterexample.as_ref().map(table::Counterexample::summary);
             let reason = violation.or_else(|| row.result.reason.clone());
             let reason = reason.map(|reason| format!("{reason}\nrepeat: {}", self.command(self.chosen)));
-            let mut case = TestCase::new(row.profile, row.result.verdict, &reason.unwrap_or_default());
-            case.took = row.took;
-            case
+            TestCase {
+                took: row.took,
+                ..TestCase::new(row.profile, row.result.verdict, &reason.unwrap_or_default())
+            }
         };
         searched.iter().map(case).collect()
     }

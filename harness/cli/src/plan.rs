@@ -15,9 +15,8 @@ use itertools::Itertools as _;
 use nemesis::{
     AnySchedule, BadFaults, ChainStyle, FaultEntry, FaultList, Faults, Kind, Kinds, Rhythm, UnknownFault,
 };
-use runner::systems::{Layout, System, Timeouts, catalogue};
-use runner::{Capabilities, Disk, Overrides, Plan};
-use runner::{MOST_CLIENTS, MOST_NODES};
+use runner::systems::{Layout, System, catalogue};
+use runner::{Capabilities, Disk, MOST_CLIENTS, MOST_NODES, Overrides, Plan, Timeouts};
 use workload::registry::{Choice, Flag};
 
 use crate::args::{DiskArg, RunArgs, RunFlags, parse_schedule, role_and_program};
@@ -61,12 +60,7 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     if let Some(unpacked) = &case.unpacked {
         args.common.system = Some(unpacked.system.clone());
     }
-    let (bin, mut overrides) = overrides(&args)?;
-    overrides.script.clone_from(&case.ops);
-    overrides.retries.clone_from(&case.retries);
-    overrides.loses_synced_writes = case.loses_synced_writes;
-    overrides.earlier_requests.clone_from(&case.earlier_requests);
-    overrides.catch_up_time = Duration::from_secs(case.catch_up_s.unwrap_or_default().into());
+    let (bin, mut overrides) = overrides(case, &args)?;
     let place = Capabilities::of(&overrides);
     let system = find_system(args.common.system(), &overrides)?;
     let mut settings = BTreeMap::new();
@@ -107,8 +101,7 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     let nemesis = generated.kinds();
     let schedule =
         case.schedule.as_deref().map(|text| parse_schedule(text, common.schedule.as_deref(), layout.roles()));
-    let mut style = chain_style(&args)?;
-    style.omits_recovery_crashes = case.has_old_chain;
+    let style = chain_style(case, &args)?;
     let faults = schedule.transpose()?.map_or(generated, Faults::from).with_style(style);
     let schedule = faults.schedule();
 
@@ -172,17 +165,18 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     Ok((plan, Settings { workload, overrides, layout, place, left_out }))
 }
 
-fn chain_style(args: &RunFlags) -> Result<ChainStyle, Refusal> {
+fn chain_style(case: &Case, args: &RunFlags) -> Result<ChainStyle, Refusal> {
     if args.chain.is_none() && (args.long_fault.is_some() || args.steer_elections) {
         return Err(Refusal::wrong("--long-fault and --steer-elections need --chain"));
     }
     let duration = |flag, value: Option<f64>| value.map(|value| seconds(flag, value, LONGEST)).transpose();
-    let mut style = ChainStyle::default();
-    style.failover = duration("--failover-time", args.failover_time)?;
-    style.recovery = duration("--recovery-time", args.recovery_time)?;
-    style.long_fault = duration("--long-fault", args.long_fault)?;
-    style.steers_elections = args.steer_elections;
-    Ok(style)
+    Ok(ChainStyle {
+        failover: duration("--failover-time", args.failover_time)?,
+        recovery: duration("--recovery-time", args.recovery_time)?,
+        long_fault: duration("--long-fault", args.long_fault)?,
+        steers_elections: args.steer_elections,
+        omits_recovery_crashes: case.has_old_chain,
+    })
 }
 
 /// Returns the time limit. By default, the run is long enough to inject each fault at each of its targets.
@@ -223,39 +217,55 @@ fn time_limit(
     Ok(limit.max(for_all.min(LONGEST)))
 }
 
-/// Converts flags into [`Overrides`]. If `--bin` was given without a role, also returns its path. That
-/// program runs on the nodes that clients connect to.
-fn overrides(args: &RunFlags) -> Result<(Option<PathBuf>, Overrides), Refusal> {
-    let mut overrides = Overrides::default();
-    overrides.role_nodes = args.common.role_nodes();
-    overrides.upgrade_to.clone_from(&args.upgrade_to);
-    overrides.keeps_fault_durations = args.interval.is_some();
-    overrides.is_virtual = args.virtual_time;
-    overrides.fails_on_crash = args.fail_on_crash;
-    overrides.keeps_time_limit = args.common.is_limited();
-    overrides.may_retry_faults = !args.common.is_limited();
-
-    overrides.mounts_disks = args.disk == Some(DiskArg::Faulty);
-    overrides.loses_startup_writes = args.lose_startup_writes;
-    overrides.disks.rules = args.crash_model.rules();
-    overrides.disks.sync_delay = Duration::from_millis(args.sync_delay.unwrap_or(SYNC_DELAY_MS));
-    overrides.disks.capacity = args.disk_size.unwrap_or(DISK_SIZE_MIB) << 20;
-
+/// Converts a case and its flags into [`Overrides`]. If `--bin` was given without a role, also returns its
+/// path. That program runs on the nodes that clients connect to.
+fn overrides(case: &Case, args: &RunFlags) -> Result<(Option<PathBuf>, Overrides), Refusal> {
     let timeout = |flag, value: Option<f64>| value.map(|value| seconds(flag, value, LONGEST)).transpose();
-    overrides.timeouts.start = timeout("--start-timeout", args.start_timeout)?;
-    overrides.timeouts.setup = timeout("--setup-timeout", args.setup_timeout)?;
-    overrides.timeouts.op = timeout("--op-timeout", args.op_timeout)?;
-    overrides.timeouts.failover = timeout("--failover-timeout", args.failover_timeout)?;
+    let timeouts = Timeouts {
+        start: timeout("--start-timeout", args.start_timeout)?,
+        setup: timeout("--setup-timeout", args.setup_timeout)?,
+        op: timeout("--op-timeout", args.op_timeout)?,
+        failover: timeout("--failover-timeout", args.failover_timeout)?,
+        client: None,
+    };
+    let disks = faulty_disk::Settings {
+        rules: args.crash_model.rules(),
+        sync_delay: Duration::from_millis(args.sync_delay.unwrap_or(SYNC_DELAY_MS)),
+        capacity: args.disk_size.unwrap_or(DISK_SIZE_MIB) << 20,
+        ..faulty_disk::Settings::default()
+    };
 
     let mut bin = None;
+    let mut role_programs = BTreeMap::new();
     for path in &args.bin {
         match role_and_program(path) {
             (Some(role), program) => {
-                overrides.role_programs.insert(role.to_owned(), program.to_owned());
+                role_programs.insert(role.to_owned(), program.to_owned());
             }
             (None, program) => bin = Some(program.to_owned()),
         }
     }
+
+    let overrides = Overrides {
+        role_nodes: args.common.role_nodes(),
+        role_programs,
+        upgrade_to: args.upgrade_to.clone(),
+        timeouts,
+        disks,
+        mounts_disks: args.disk == Some(DiskArg::Faulty),
+        loses_startup_writes: args.lose_startup_writes,
+        loses_synced_writes: case.loses_synced_writes,
+        keeps_fault_durations: args.interval.is_some(),
+        keeps_time_limit: args.common.is_limited(),
+        may_retry_faults: !args.common.is_limited(),
+        is_virtual: args.virtual_time,
+        fails_on_crash: args.fail_on_crash,
+        script: case.ops.clone(),
+        retries: case.retries.clone(),
+        earlier_requests: case.earlier_requests.clone(),
+        catch_up_time: Duration::from_secs(case.catch_up_s.unwrap_or_default().into()),
+        ..Overrides::default()
+    };
     Ok((bin, overrides))
 }
 

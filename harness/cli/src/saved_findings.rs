@@ -7,7 +7,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use engine::{SavedEngine, Coverage, Folder, RunRecord, Verdict};
+use engine::{Coverage, Folder, RunRecord, SavedEngine, Verdict};
 use frontend::exit::Refusal;
 use frontend::recheck::SavedFinding;
 use itertools::Itertools as _;

@@ -45,7 +45,8 @@ pub(crate) fn sim(args: &SimArgs) -> Result<Exit, Refusal> {
 
     let arguments = Arguments::from(args)?;
     let part = args.part.part(&arguments.seeds)?;
-    let mut series = Series::open(&arguments.out, series::definition(&arguments), part, &|| Ok(Inputs::default()))?;
+    let mut series =
+        Series::open(&arguments.out, series::definition(&arguments), part, &|| Ok(Inputs::default()))?;
     series.set_command(arguments.command());
     output.print(&(arguments.announce() + &series.announcement()))?;
     if series.is_part() {

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use engine::{SavedEngine, Coverage, Folder, Outcome};
+use engine::{Coverage, Folder, Outcome, SavedEngine};
 use frontend::exit::Refusal;
 use frontend::recheck::{SavedCommand, SavedFinding, Variations};
 use frontend::{Board, Output};

@@ -54,15 +54,14 @@ impl CrashModelArgs {
 
     /// The model that these flags choose.
     pub fn rules(&self) -> Rules {
-        let mut rules = Rules::default();
-        rules.names = match self.crash_model.unwrap_or(Names::Journal) {
+        let names = match self.crash_model.unwrap_or(Names::Journal) {
             Names::Journal => NameModel::Journal,
             Names::Posix => NameModel::Posix,
         };
-        rules.sector = match self.sector.unwrap_or(Bytes::Page) {
+        let sector = match self.sector.unwrap_or(Bytes::Page) {
             Bytes::Small => Sector::Small,
             Bytes::Page => Sector::Page,
         };
-        rules
+        Rules { sector, names }
     }
 }

@@ -13,9 +13,9 @@ use std::path::{self, Component, Path, PathBuf};
 use std::sync::Arc;
 use std::{env, fmt, fs, io};
 
+use engine::SavedEngine;
 use frontend::Scratch;
 use frontend::exit::Refusal;
-use engine::SavedEngine;
 use frontend::recheck::SavedFinding;
 use serde::{Deserialize, Serialize};
 

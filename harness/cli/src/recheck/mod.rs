@@ -11,7 +11,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use engine::{SavedEngine, Folder, Verdict, stamp};
+use engine::{Folder, SavedEngine, Verdict, stamp};
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, seconds, writable_folder};
 use frontend::formats::TestCase;

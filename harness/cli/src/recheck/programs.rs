@@ -5,7 +5,7 @@ use std::env;
 use std::path::{self, Path, PathBuf};
 
 use crash::CrashCase;
-use engine::{SavedEngine, RecordError, RunRecord};
+use engine::{RecordError, RunRecord, SavedEngine};
 use frontend::Board;
 use frontend::exit::Refusal;
 use frontend::recheck::{SavedCommand, Variations};

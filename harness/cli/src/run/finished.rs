@@ -62,9 +62,8 @@ impl Finished {
         record.commands.repeat = case.run_command(&case.words());
         record.add_finding(finding);
 
-        let mut outcome = Outcome::default();
-        outcome.seed = plan.seed;
-        outcome.repeat.clone_from(&record.commands.repeat);
+        let mut outcome =
+            Outcome { seed: plan.seed, repeat: record.commands.repeat.clone(), ..Outcome::default() };
         outcome.set_findings(findings(&record));
         let mut text = Lines::default();
         for finding in &record.findings {

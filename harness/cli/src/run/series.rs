@@ -122,12 +122,16 @@ pub(super) fn outcome(settings: &Settings, plan: &Plan, record: &RealRun) -> Out
     let observed = &record.details;
     let ops = observed.figures.ops;
 
-    let mut outcome = Outcome::default();
-    outcome.seed = record.seed;
-    outcome.ops = ops.ok + ops.fail + ops.info;
-    outcome.faults = record.faults.len() as u64;
-    outcome.requested_faults = requested_faults(settings, plan);
-    outcome.coverage = record.coverage.clone();
+    let mut outcome = Outcome {
+        seed: record.seed,
+        ops: ops.ok + ops.fail + ops.info,
+        faults: record.faults.len() as u64,
+        requested_faults: requested_faults(settings, plan),
+        coverage: record.coverage.clone(),
+        repeat: record.commands.repeat.clone(),
+        folder: record.folder.clone(),
+        ..Outcome::default()
+    };
     outcome.situations.insert("leader change".to_owned(), observed.figures.leader_changes);
     if observed.has_hit_leader && settings.layout.can_show_failover() {
         outcome.situations.insert(Totals::LEADER_FAULT.to_owned(), 1);
@@ -142,8 +146,6 @@ pub(super) fn outcome(settings: &Settings, plan: &Plan, record: &RealRun) -> Out
     for (name, note) in &observed.maintenance_errors {
         outcome.notes.insert(format!("maintenance:{name}"), note.clone());
     }
-    outcome.repeat.clone_from(&record.commands.repeat);
-    outcome.folder.clone_from(&record.folder);
     outcome
 }
 
@@ -174,8 +176,7 @@ fn definition(executor: &Executor, plan: &Plan, seeds: Range<u64>) -> Definition
 
     // Make the series unknown if any run is inconclusive. A series of real runs is short, and each run is
     // reported separately.
-    let mut rule = Rule::default();
-    rule.requires_every_run = true;
+    let rule = Rule { requires_every_run: true, ..Rule::default() };
     Definition::new(command, files, seeds, rule)
 }
 
@@ -252,8 +253,7 @@ mod tests {
         let identify = |name: &str, contents: &str| {
             let program = directory.path().join(name);
             fs::write(&program, contents).unwrap();
-            let mut overrides = Overrides::default();
-            overrides.upgrade_to = Some(program.clone());
+            let overrides = Overrides { upgrade_to: Some(program.clone()), ..Overrides::default() };
             let flags = RunFlags { upgrade_to: Some(program), ..RunFlags::default() };
             (portable_command("run", &plan, flags), checksum_of_files(&plan, &overrides))
         };

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use engine::{SavedEngine, Finding, Folder, Kind, Naming, Outcome, RunRecord, Verdict};
+use engine::{Finding, Folder, Kind, Naming, Outcome, RunRecord, SavedEngine, Verdict};
 use frontend::exit::Refusal;
 use frontend::flags::{program, quote};
 use frontend::recheck::SavedFinding;

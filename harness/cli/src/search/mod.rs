@@ -189,9 +189,8 @@ fn default_threads(settings: &Settings) -> usize {
 }
 
 fn rule_for(mix: &Mix) -> Rule {
-    let mut rule = Rule::default();
-    rule.min_valid_runs = MIN_VALID_RUNS;
-    rule.requires_failover = mix.expects_failover();
+    let mut rule =
+        Rule { min_valid_runs: MIN_VALID_RUNS, requires_failover: mix.expects_failover(), ..Rule::default() };
     if !mix.listed_faults().is_empty() {
         // Every fault listed in `--nemesis` must take effect at least once. By default, this is only checked
         // after 100 runs. Most searches of real processes end sooner, so lower the threshold to one run.

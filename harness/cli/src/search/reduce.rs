@@ -15,7 +15,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use engine::{SavedEngine, Finding, Folder, Kind, Outcome, Reducer, Verdict};
+use engine::{Finding, Folder, Kind, Outcome, Reducer, SavedEngine, Verdict};
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, seconds};
 use frontend::formats::TestCase;

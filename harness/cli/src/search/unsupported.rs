@@ -147,8 +147,7 @@ impl Unsupported {
         if let Ended::Outcome(outcome) = ended {
             outcome.set_findings([finding]);
         } else {
-            let mut outcome = Outcome::default();
-            outcome.seed = case.flags().seed.unwrap_or_default();
+            let mut outcome = Outcome { seed: case.flags().seed.unwrap_or_default(), ..Outcome::default() };
             outcome.set_findings([finding]);
             *ended = Ended::Outcome(Box::new(outcome));
         }
@@ -301,8 +300,7 @@ mod tests {
     #[test]
     fn bug_on_a_single_node_is_not_an_outage() {
         let is_outage = |kinds: &[Kind], ops| {
-            let mut outcome = Outcome::default();
-            outcome.ops = ops;
+            let mut outcome = Outcome { ops, ..Outcome::default() };
             outcome.set_findings(kinds.iter().map(|kind| Finding::new(*kind, format!("{kind:?}"), "")));
             outage(&Ended::Outcome(Box::new(outcome))).is_some()
         };

@@ -44,17 +44,19 @@ impl Engine for Arguments {
         if run.outcome == RunOutcome::Stopped {
             return None;
         }
-        let mut outcome = Outcome::default();
-        outcome.seed = seed;
-        outcome.ops = run.counts.all();
-        outcome.faults = run.faults.len() as u64;
-        outcome.checksum = crc32c::crc32c(&run.digest.to_le_bytes());
+        let mut outcome = Outcome {
+            seed,
+            ops: run.counts.all(),
+            faults: run.faults.len() as u64,
+            checksum: crc32c::crc32c(&run.digest.to_le_bytes()),
+            requested_faults: self.kinds.as_slice().iter().map(ToString::to_string).collect(),
+            coverage: coverage(self.plan.base().simulated(), self.plan.base().nodes, run),
+            ..Outcome::default()
+        };
         outcome.set_findings(findings(checked));
         if outcome.finding.is_some() {
             outcome.repeat = simulated::command(&self.plan, self.schedule.as_deref(), only(seed));
         }
-        outcome.requested_faults = self.kinds.as_slice().iter().map(ToString::to_string).collect();
-        outcome.coverage = coverage(self.plan.base().simulated(), self.plan.base().nodes, run);
         Some(outcome)
     }
 

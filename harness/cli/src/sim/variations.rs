@@ -10,7 +10,7 @@ mod stored;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use engine::{SavedEngine, Folder, Outcome};
+use engine::{Folder, Outcome, SavedEngine};
 use frontend::exit::Refusal;
 use frontend::flags::{of, program, quote};
 use frontend::recheck::{FIRST_LONG_RUN, SavedFinding, Variations};

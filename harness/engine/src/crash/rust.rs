@@ -3,8 +3,8 @@
 
 use super::lines::{Line, is_number};
 use super::native_frames::short_function;
-use super::{rust_symbols, stored};
 use super::trace::{Effect, Frame, Trace, file_name, find_line, skip_lines};
+use super::{rust_symbols, stored};
 
 pub(super) const PANIC_EXIT_CODE: i32 = 101;
 

@@ -91,13 +91,13 @@ impl Definition {
     }
 
     pub(crate) fn rule(&self) -> Rule {
-        let mut rule = Rule::default();
-        rule.enough_runs = self.enough_runs;
-        rule.requires_faults = !self.faults_are_optional;
-        rule.requires_every_run = self.requires_every_run;
-        rule.min_valid_runs = self.min_valid_runs;
-        rule.requires_failover = self.requires_failover;
-        rule
+        Rule {
+            enough_runs: self.enough_runs,
+            requires_faults: !self.faults_are_optional,
+            requires_every_run: self.requires_every_run,
+            min_valid_runs: self.min_valid_runs,
+            requires_failover: self.requires_failover,
+        }
     }
 }
 

@@ -307,10 +307,11 @@ impl Summary {
     /// Returns the CI test case for the series as a whole. It is unknown unless [`Summary::doubts`] is empty.
     pub fn case_of_series(&self) -> TestCase {
         let verdict = if self.doubts.is_empty() { Verdict::Valid } else { Verdict::Unknown };
-        let mut case = TestCase::new("the series as a whole", verdict, &self.doubts().join("; "));
-        case.took = self.durations.iter().sum();
-        case.page = self.page_path().cloned();
-        case
+        TestCase {
+            took: self.durations.iter().sum(),
+            page: self.page_path().cloned(),
+            ..TestCase::new("the series as a whole", verdict, &self.doubts().join("; "))
+        }
     }
 
     /// Returns the CI test cases: one per finding, including known findings, and one for the whole series
@@ -324,9 +325,8 @@ impl Summary {
             let Example { seed, sentence, repeat, .. } = finding.example();
             let reason =
                 format!("{}; seed {seed}: {sentence}; repeat: {repeat}", runs_of(&finding.group.seeds));
-            let mut case = TestCase::new(finding.signature, finding.verdict, &reason);
-            case.page = finding.run_report();
-            cases.push(case);
+            let case = TestCase::new(finding.signature, finding.verdict, &reason);
+            cases.push(TestCase { page: finding.run_report(), ..case });
         }
         for (directory, known) in self.seen_known_findings() {
             let reason = format!("{}, in {}", known.name, runs_of(&known.seeds));

@@ -32,9 +32,11 @@ impl Engine for Recorded {
             b'f' => Some(Kind::History),
             _ => None,
         };
-        let mut outcome = Outcome::default();
-        outcome.seed = seed;
-        outcome.finding = kind.map(|kind| Finding::new(kind, "<signature>", "<sentence>"));
+        let mut outcome = Outcome {
+            seed,
+            finding: kind.map(|kind| Finding::new(kind, "<signature>", "<sentence>")),
+            ..Outcome::default()
+        };
         outcome.requested_faults.insert("kill".to_owned());
         outcome.coverage.add_faults("kill", (*letter != b'n').into());
         outcome.coverage.add_faults("pause", 0);
@@ -75,10 +77,8 @@ fn verdicts(engine: &Recorded, rule: Rule) -> [Verdict; 3] {
 
 #[test]
 fn verdict_does_not_depend_on_the_number_of_parts() {
-    let mut strict = Rule::default();
-    strict.requires_every_run = true;
-    let mut without_faults = Rule::default();
-    without_faults.requires_faults = false;
+    let strict = Rule { requires_every_run: true, ..Rule::default() };
+    let without_faults = Rule { requires_faults: false, ..Rule::default() };
 
     for (runs, rule, expected) in [
         ("vvvvvv", Rule::default(), Verdict::Valid),
@@ -187,8 +187,7 @@ fn concluded_part_starts_over_and_keeps_its_bug_reports() {
 fn failure_in_a_part_of_an_earlier_release_counts() {
     let out = tempdir().unwrap();
     let engine = Recorded("vvf");
-    let mut strict = Rule::default();
-    strict.requires_every_run = true;
+    let strict = Rule { requires_every_run: true, ..Rule::default() };
     for (number, rule) in [(1, strict), (2, strict), (3, Rule::default())] {
         run(&mut open(out.path(), &engine, rule, Some(Part { number, count: 3 })), &engine).unwrap();
     }

@@ -117,8 +117,7 @@ impl SeedArgs {
         let part = if self.seeds.is_some() { self.part.part(&range)? } else { None };
         let shrinks = self.shrink || (!self.no_shrink && replay.is_none());
         // A replay may have no faults left, and a single `--seed` has its own rule (see `is_alone`).
-        let mut rule = Rule::default();
-        rule.requires_faults = self.seeds.is_some();
+        let rule = Rule { requires_faults: self.seeds.is_some(), ..Rule::default() };
         Ok(Some(Seeds {
             range,
             part,
@@ -142,8 +141,7 @@ impl Seeds {
     /// Returns the seed options for one `harness recheck` run: a single seed, with no reduction.
     pub(super) fn of_variation(seed: u64, replay: Option<CaseFile>, is_real_time: bool) -> Seeds {
         let range = seed..seed.saturating_add(1);
-        let mut rule = Rule::default();
-        rule.requires_faults = false;
+        let rule = Rule { requires_faults: false, ..Rule::default() };
         Seeds {
             range,
             part: None,

@@ -190,15 +190,17 @@ impl Engine for Trials<'_> {
     fn outcome(&self, seed: u64, trial: &Option<Trial>) -> Option<Outcome> {
         let trial = trial.as_ref()?;
         let Run { record, results, leaks, .. } = &trial.run;
-        let mut outcome = Outcome::default();
-        outcome.seed = seed;
-        outcome.ops = results.ops.count;
-        outcome.faults = record.script.faults.len() as u64;
-        outcome.checksum = trial.checksum;
-        outcome.repeat = self.test.with_seed(seed).repeat();
+        let mut outcome = Outcome {
+            seed,
+            ops: results.ops.count,
+            faults: record.script.faults.len() as u64,
+            checksum: trial.checksum,
+            repeat: self.test.with_seed(seed).repeat(),
+            requested_faults: self.test.settings.nemesis.iter().map(ToString::to_string).collect(),
+            coverage: coverage(&trial.case.settings, &trial.case.script, record),
+            ..Outcome::default()
+        };
         outcome.set_findings(trial.findings());
-        outcome.requested_faults = self.test.settings.nemesis.iter().map(ToString::to_string).collect();
-        outcome.coverage = coverage(&trial.case.settings, &trial.case.script, record);
         for (name, times) in leaks {
             outcome.situations.insert(format!("not repeatable: {name}"), *times);
         }

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use engine::{SavedEngine, Coverage, Folder, Outcome, Verdict};
+use engine::{Coverage, Folder, Outcome, SavedEngine, Verdict};
 use frontend::exit::Refusal;
 use frontend::recheck::{SavedCommand, SavedFinding, Variations};
 use frontend::series::Engine as _;

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use engine::{Coverage, Kind};
 use engine::SavedEngine;
+use engine::{Coverage, Kind};
 use tempfile::TempDir;
 
 use super::*;

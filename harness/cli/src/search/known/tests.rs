@@ -23,13 +23,11 @@ fn new_findings(faults: &[&str], findings: &[(Kind, &str)]) -> (Vec<String>, Ver
                 saved: SavedFinding::new(SavedEngine::Run, name, &coverage(faults)),
             }
         });
-    let mut outcome = Outcome::default();
-    outcome.coverage = coverage(faults);
+    let mut outcome = Outcome { coverage: coverage(faults), ..Outcome::default() };
     outcome.set_findings(findings.iter().map(|(kind, name)| Finding::new(*kind, *name, "")));
     KnownFindings(known.into()).separate(1, &mut Case::default(), &mut outcome, &|_| unreachable!()).unwrap();
 
-    let mut rule = Rule::default();
-    rule.min_valid_runs = 5;
+    let rule = Rule { min_valid_runs: 5, ..Rule::default() };
     let totals = rule.count(outcome);
     assert_eq!(totals.valid_runs(), 0, "a run with a known finding is not valid");
     (totals.failures.keys().cloned().collect(), Rule::verdict(&totals, &rule.doubts(&totals, true)))
@@ -63,9 +61,11 @@ fn finding_is_known_only_if_the_further_faults_pass_alone() {
     // and whether the case to reduce still contains the kill.
     let separate = |without_kill: Option<Kind>| {
         let mut case = Case { schedule: Some(steps.to_owned()), ..Case::default() };
-        let mut outcome = Outcome::default();
-        outcome.coverage = record.coverage.clone();
-        outcome.folder = Some(directory.path().to_owned());
+        let mut outcome = Outcome {
+            coverage: record.coverage.clone(),
+            folder: Some(directory.path().to_owned()),
+            ..Outcome::default()
+        };
         outcome.set_findings([Finding::new(Kind::History, "lost write", "")]);
         let repeat = |_: &Case| {
             let mut outcome = Outcome::default();
@@ -85,9 +85,11 @@ fn finding_is_known_only_if_the_further_faults_pass_alone() {
     for recurs in [true, false] {
         let mut damaged = Finding::new(Kind::History, "lost write (after damage)", "");
         damaged.precondition = Some("after damage".to_owned());
-        let mut outcome = Outcome::default();
-        outcome.coverage = record.coverage.clone();
-        outcome.folder = Some(directory.path().to_owned());
+        let mut outcome = Outcome {
+            coverage: record.coverage.clone(),
+            folder: Some(directory.path().to_owned()),
+            ..Outcome::default()
+        };
         outcome.set_findings([damaged]);
         let repeat = |case: &Case| {
             let mut rerun = Outcome::default();
