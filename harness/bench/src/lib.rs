@@ -7,7 +7,9 @@
 mod cache;
 mod checker;
 mod event_store;
-mod raft;
+pub mod raft;
+mod turns;
+mod usage;
 
 use clap::{Args, Subcommand};
 use frontend::exit::{Exit, Refusal};
@@ -25,18 +27,18 @@ pub struct BenchArgs {
 
 #[derive(Subcommand, Debug)]
 enum Subject {
-    Raft(raft::RaftArgs),
-    EventStore(event_store::EventsArgs),
-    Cache(cache::CacheArgs),
+    Raft(raft::flags::RaftArgs),
+    EventStore(event_store::flags::EventsArgs),
+    Cache(cache::flags::CacheArgs),
     Checker(checker::CheckerArgs),
 }
 
 /// Runs `harness bench`.
 pub fn bench(args: BenchArgs) -> Result<Exit, Refusal> {
     match args.subject {
-        Subject::Raft(args) => raft::raft(args),
-        Subject::EventStore(args) => event_store::events(args),
-        Subject::Cache(args) => cache::cache(args),
+        Subject::Raft(args) => raft::flags::raft(args),
+        Subject::EventStore(args) => event_store::flags::events(args),
+        Subject::Cache(args) => cache::flags::cache(args),
         Subject::Checker(args) => checker::bench(args),
     }
 }

@@ -15,7 +15,7 @@
 //! * `execution` runs the phases of a test. `drive` hands operations to clients, `recorder` writes the
 //!   history, and `play` injects the faults. Code that is generic over the workload is confined to `ops.rs`
 //!   and `open_op.rs`, because it is compiled once per workload.
-//! * `clients` implements each protocol, and the [`registry`] finds clients by name.
+//! * [`clients`] implements each protocol, and the [`registry`] finds clients by name.
 //! * [`report`] derives a verdict from what was observed during the run.
 //! * [`systems`] finds a system by its name, file or URL, and validates a plan against it.
 //! * [`execute()`] ties these parts together, and [`heal()`] cleans up after a run that was
@@ -27,11 +27,9 @@
 //! without a verdict.
 #![forbid(unsafe_code)]
 
-#[cfg(feature = "bench")]
-pub mod benchmarks;
 mod capture;
 mod classifier;
-mod clients;
+pub mod clients;
 pub mod cluster;
 mod containers;
 mod error;

@@ -7,7 +7,7 @@ use wire::{etcdserverpb as etcd, read_models};
 
 macro_rules! methods {
     ($($name:ident: $request:ty => $response:ty, $path:literal;)*) => {
-        $(pub(crate) const $name: Method<$request, $response> = Method::new($path);)*
+        $(#[doc = concat!("The method `", $path, "`.")] pub const $name: Method<$request, $response> = Method::new($path);)*
     };
 }
 

@@ -5,9 +5,9 @@
 
 mod bundled;
 pub(crate) mod command;
-pub(crate) mod etcd;
-pub(crate) mod grpc;
+pub mod etcd;
+pub mod grpc;
 pub(crate) mod http;
-pub(crate) mod kurrent;
-pub(crate) mod redis;
+pub mod kurrent;
+pub mod redis;
 pub(crate) mod sql;

@@ -23,7 +23,7 @@ use crate::error::Error;
 use crate::execution::coverage::op_log::{Answer, LoggedOp, OpLog, Phase, Reason};
 use crate::execution::coverage::symptoms::symptom;
 use crate::execution::latency::Latencies;
-pub use crate::execution::violations::Violation;
+pub(crate) use crate::execution::violations::Violation;
 use crate::execution::violations::Violations;
 use crate::settings::secrets::Secrets;
 

@@ -1,7 +1,5 @@
 //! Statistics helpers for reports and benchmarks.
 
-pub use engine::words::count;
-
 /// Returns the median, or `None` if there are no values.
 pub fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);

@@ -30,6 +30,7 @@ pub(crate) use self::record::{Observed, RealRun};
 pub use self::record::{VirtualTime, note_on_service};
 pub(crate) use crate::execution::findings::Failings;
 pub use crate::execution::findings::{Check, Program, Sent, Untested};
+pub use crate::execution::latency::Latencies;
 pub use crate::execution::recorder::Counts;
 use crate::execution::recorder::Tally;
 use crate::folder::KeptData;

@@ -8,7 +8,7 @@ use std::process::Command;
 pub(crate) fn forgetful() -> PathBuf {
     let tests = std::env::current_exe().unwrap();
     // The depth of a test program below the profile's directory is an implementation detail of Cargo.
-    let mut candidates = tests.ancestors().map(|directory| directory.join("examples/forgetful"));
+    let mut candidates = tests.ancestors().map(|directory| directory.join("examples").join(crate::EXAMPLE));
     candidates.find(|path| path.is_file()).expect("Cargo has built the example")
 }
 

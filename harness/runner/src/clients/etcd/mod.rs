@@ -155,7 +155,7 @@ struct Client {
 }
 
 /// A channel that connects when it is first used, and again after the connection was lost.
-pub(crate) fn channel(address: SocketAddr) -> Channel {
+pub fn channel(address: SocketAddr) -> Channel {
     let endpoint = Endpoint::from_shared(format!("http://{address}"));
     let endpoint = endpoint.expect("an address with a port makes a valid URL");
     endpoint.connect_timeout(PATIENCE).tcp_nodelay(true).connect_lazy()

@@ -419,7 +419,7 @@ fn append_of(kind: &str, stream: &Key, expected: Expected, events: Vec<(u64, Str
 
 /// Builds a request that reads one stream, or all events outside system streams. With `last`, it reads that
 /// many events backwards from the end.
-pub(crate) fn read(stream: &Key, last: Option<u64>) -> ReadReq {
+pub fn read(stream: &Key, last: Option<u64>) -> ReadReq {
     use read_req::all_options::AllOption;
     use stream_options::RevisionOption;
     let is_of_all = stream.as_str() == ALL;

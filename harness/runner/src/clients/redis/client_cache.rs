@@ -22,7 +22,7 @@ pub(super) struct ClientCache {
 }
 
 /// An invalidation that the server pushed.
-pub(crate) enum Push {
+pub enum Push {
     /// The value of this key is outdated.
     Outdated(Bytes),
     /// Any value from this server may be outdated.
@@ -85,14 +85,14 @@ fn key_of(command: &Command) -> Option<&Bytes> {
 
 impl Connection {
     /// Switches to RESP3 and turns on tracking, so that the server pushes invalidations.
-    pub(crate) async fn with_tracking(mut self) -> io::Result<Connection> {
+    pub async fn with_tracking(mut self) -> io::Result<Connection> {
         self.configure(&["HELLO", "3"]).await?;
         self.configure(&["CLIENT", "TRACKING", "ON"]).await?;
         Ok(self)
     }
 
     /// Like [`Connection::call`], but also returns the invalidation messages that precede the response.
-    pub(crate) async fn call_tracking(&mut self, words: &[Bytes]) -> io::Result<(Vec<Push>, Answer)> {
+    pub async fn call_tracking(&mut self, words: &[Bytes]) -> io::Result<(Vec<Push>, Answer)> {
         resp::send(&mut self.stream, words).await?;
         let mut pushes = Vec::new();
         loop {
@@ -105,8 +105,7 @@ impl Connection {
     }
 
     /// Waits for a push message from the server.
-    #[cfg(feature = "bench")]
-    pub(crate) async fn pushed(&mut self) -> io::Result<()> {
+    pub async fn pushed(&mut self) -> io::Result<()> {
         while self.take_pushes()?.is_empty() {
             self.read_more().await?;
         }

@@ -12,7 +12,7 @@ mod identity;
 mod logged_in;
 mod probe;
 mod replicas;
-pub(crate) mod resp;
+pub mod resp;
 mod running;
 mod transaction;
 
@@ -306,14 +306,14 @@ fn redirected(error: &str) -> Option<Moved> {
 }
 
 /// A connection to a Redis server. It can be reused only if no command is in flight.
-pub(crate) struct Connection {
+pub struct Connection {
     stream: Stream,
     read: BytesMut,
 }
 
 impl Connection {
-    #[cfg(feature = "bench")]
-    pub(crate) async fn open(address: SocketAddr) -> io::Result<Connection> {
+    /// Opens a connection without a login.
+    pub async fn open(address: SocketAddr) -> io::Result<Connection> {
         Connection::open_as(address, &Login::default()).await
     }
 
@@ -354,7 +354,7 @@ impl Connection {
         }
     }
 
-    pub(crate) async fn call(&mut self, words: &[Bytes]) -> io::Result<Answer> {
+    pub async fn call(&mut self, words: &[Bytes]) -> io::Result<Answer> {
         resp::send(&mut self.stream, words).await?;
         resp::receive(&mut self.stream, &mut self.read).await
     }

@@ -18,7 +18,7 @@ pub(super) async fn send(stream: &mut (impl AsyncWrite + Unpin), words: &[Bytes]
 }
 
 /// Appends a command to `out` as a RESP array of bulk strings.
-pub(crate) fn encode(words: &[Bytes], out: &mut BytesMut) {
+pub fn encode(words: &[Bytes], out: &mut BytesMut) {
     out.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
     for word in words {
         out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
@@ -28,7 +28,7 @@ pub(crate) fn encode(words: &[Bytes], out: &mut BytesMut) {
 }
 
 /// Receives one response. Any bytes that follow it stay in `read`.
-pub(crate) async fn receive(
+pub async fn receive(
     stream: &mut (impl AsyncRead + Unpin),
     read: &mut BytesMut,
 ) -> io::Result<Answer> {

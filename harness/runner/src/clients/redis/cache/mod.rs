@@ -123,8 +123,7 @@ fn is_unsharded(plan: &Plan) -> bool {
 
 /// Returns the client addresses of the primaries, or `None` while a shard has yet to reach its assigned
 /// nodes.
-#[cfg(feature = "bench")]
-pub(crate) async fn settled_primaries(address: SocketAddr) -> Option<Vec<SocketAddr>> {
+pub async fn settled_primaries(address: SocketAddr) -> Option<Vec<SocketAddr>> {
     let status = probe::status(address).await?;
     if status.get("unplaced")? != "0" {
         return None;
@@ -135,8 +134,7 @@ pub(crate) async fn settled_primaries(address: SocketAddr) -> Option<Vec<SocketA
 }
 
 /// Returns the number of copies of the least replicated shard, or `None` if the node doesn't report it.
-#[cfg(feature = "bench")]
-pub(crate) async fn fewest_copies(address: SocketAddr) -> Option<u64> {
+pub async fn fewest_copies(address: SocketAddr) -> Option<u64> {
     probe::status(address).await?.get("smallest_set")?.parse().ok()
 }
 

@@ -8,10 +8,11 @@ use clap::builder::RangedU64ValueParser;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, in_seconds, seconds};
 use frontend::render;
-use runner::benchmarks::redis::{self as bench, Bench, Failover, Invalidations, Memory};
 use serde::Serialize;
 
-use super::{progress, runtime, to_refusal};
+use super::{Bench, Failover, Invalidations, Memory};
+use crate::{progress, runtime, to_refusal};
+
 
 /// Benchmark cache-server, optionally against Redis.
 ///
@@ -30,7 +31,7 @@ Example:   harness bench cache --against redis
            harness bench cache --memory
            harness bench cache --failover 10
            harness bench cache --invalidations 10000")]
-pub(super) struct CacheArgs {
+pub(crate) struct CacheArgs {
     /// System to compare with: redis
     #[arg(long, value_name = "SYSTEM", value_parser = ["redis"])]
     against: Option<String>,
@@ -94,21 +95,21 @@ fn up_to_10_000() -> RangedU64ValueParser<usize> {
     RangedU64ValueParser::new().range(1..=10_000)
 }
 
-pub(super) fn cache(args: CacheArgs) -> Result<Exit, Refusal> {
+pub(crate) fn cache(args: CacheArgs) -> Result<Exit, Refusal> {
     let folder = tempfile::tempdir().map_err(Refusal::broken)?;
     let out = args.out.unwrap_or_else(|| folder.path().to_owned());
     let runtime = runtime()?;
     if args.memory {
         let asked = Memory { keys: args.keys.unwrap_or(1_000_000), out };
-        return print(runtime.block_on(bench::memory(&asked, progress)), args.json);
+        return print(runtime.block_on(super::memory(&asked, progress)), args.json);
     }
     if let Some(kills) = args.failover {
         let asked = Failover { kills, out };
-        return print(runtime.block_on(bench::failover(&asked, progress)), args.json);
+        return print(runtime.block_on(super::failover(&asked, progress)), args.json);
     }
     if let Some(changes) = args.invalidations {
         let asked = Invalidations { changes, out };
-        return print(runtime.block_on(bench::invalidations(&asked, progress)), args.json);
+        return print(runtime.block_on(super::invalidations(&asked, progress)), args.json);
     }
     let usual = if args.nodes > 1 { vec![16] } else { vec![1, 16, 32] };
     let asked = Bench {
@@ -122,7 +123,7 @@ pub(super) fn cache(args: CacheArgs) -> Result<Exit, Refusal> {
         out,
     };
     let table =
-        if args.unsharded { bench::unsharded(&asked, progress) } else { bench::bench(&asked, progress) };
+        if args.unsharded { super::unsharded(&asked, progress) } else { super::bench(&asked, progress) };
     print(runtime.block_on(table), args.json)
 }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use runner::Error;
-use runner::benchmarks::etcd::{Bench, Contender, Failover, Kind, Row, Table, bench, failover};
+use bench::raft::{Bench, Contender, Failover, Kind, Row, Table, bench, failover};
 use tempfile::TempDir;
 
 use crate::forgetful::{forgetful, write_script};

@@ -15,6 +15,7 @@
 
 mod connection;
 mod failover;
+pub(crate) mod flags;
 mod load;
 mod table;
 mod watches;
@@ -33,17 +34,16 @@ use serde::Serialize;
 pub use table::{DiscardedTurn, Ratio, Row, Sample, Table};
 use tokio::task::block_in_place;
 pub use watches::{WatchFigures, watches};
+use runner::cluster::Cluster;
+use runner::systems::System;
+use runner::cluster::probe::TermLeader;
+use runner::folder::Folder;
+use history::text::count;
+use runner::{Error, Overrides, Plan};
 
-use crate::benchmarks::usage::Usage;
-use crate::benchmarks::{Progress, order};
-use crate::cluster::Cluster;
-use crate::cluster::interface::system::System;
-use crate::cluster::probe::TermLeader;
-use crate::error::Error;
-use crate::folder::Folder;
-use crate::report::figures::count;
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::Plan;
+use crate::usage::Usage;
+use crate::turns::{Progress, order};
+
 
 /// The settings of the throughput and watch benchmarks.
 #[derive(Clone, Debug)]
@@ -269,7 +269,7 @@ fn why_discarded(before: TermLeader, after: TermLeader, done: &Done) -> Option<S
         let first_error = done.first_error.as_deref().unwrap_or_default();
         return Some(format!(
             "{} failed, the first with: {first_error}",
-            count(done.errors.into(), "request")
+            count(done.errors, "request")
         ));
     }
     (done.ops == 0).then(|| "no request completed during it".to_owned())

@@ -6,9 +6,10 @@ use clap::Args;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, in_seconds, seconds};
 use frontend::render;
-use runner::benchmarks::kurrent::{Bench, bench};
 
-use super::{progress, runtime, to_refusal};
+use super::{Bench, bench};
+use crate::{progress, runtime, to_refusal};
+
 
 /// Benchmark event-store appends and reads, optionally against Redis streams.
 ///
@@ -18,7 +19,7 @@ use super::{progress, runtime, to_refusal};
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 measured, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness bench event-store --against redis")]
-pub(super) struct EventsArgs {
+pub(crate) struct EventsArgs {
     /// System to compare with, on one node: redis
     #[arg(long, value_name = "SYSTEM", value_parser = ["redis"])]
     against: Option<String>,
@@ -44,7 +45,7 @@ pub(super) struct EventsArgs {
     json: bool,
 }
 
-pub(super) fn events(args: EventsArgs) -> Result<Exit, Refusal> {
+pub(crate) fn events(args: EventsArgs) -> Result<Exit, Refusal> {
     let folder = tempfile::tempdir().map_err(Refusal::broken)?;
     let asked = Bench {
         nodes: args.nodes,

@@ -21,15 +21,15 @@ use tokio::task::block_in_place;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 use wire::etcdserverpb::PutRequest;
+use runner::clients::etcd;
+use runner::clients::grpc::PUT;
+use runner::cluster::Cluster;
+use runner::report::figures::median;
+use runner::{Error, Plan};
 
 use super::{Contender, await_leader};
-use crate::benchmarks::{order, start};
-use crate::clients::etcd;
-use crate::clients::grpc::PUT;
-use crate::cluster::Cluster;
-use crate::error::Error;
-use crate::report::figures::median;
-use crate::settings::plan::Plan;
+use crate::turns::{order, start};
+
 
 /// The time to wait for a response before retrying on the same node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);

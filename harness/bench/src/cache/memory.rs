@@ -5,11 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use runner::{Error, Overrides};
 use serde::Serialize;
+use runner::Error;
 
 use super::{Subject, System};
-use crate::benchmarks::usage::Usage;
-use crate::error::Error;
+use crate::usage::Usage;
+
 
 /// The size of a value in bytes.
 const VALUE: usize = 8;
@@ -18,7 +20,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
-pub struct Memory {
+pub(crate) struct Memory {
     /// The number of keys.
     pub keys: u32,
     /// The directory for the nodes' output.
@@ -27,7 +29,7 @@ pub struct Memory {
 
 /// The results of the memory benchmark.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct Memories {
+pub(crate) struct Memories {
     /// The number of keys.
     pub keys: u32,
     /// The results for `cache-server` and Redis, in that order.
@@ -36,7 +38,7 @@ pub struct Memories {
 
 /// One system's memory usage before and after the keys were written.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct Resident {
+pub(crate) struct Resident {
     /// The name of the system.
     pub system: &'static str,
     /// Anonymous resident memory of the empty server.
@@ -48,7 +50,7 @@ pub struct Resident {
 }
 
 /// Runs the benchmark, reporting progress to `progress` before each system.
-pub fn memory<'a>(
+pub(crate) fn memory<'a>(
     asked: &'a Memory,
     progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Memories, Error>> {

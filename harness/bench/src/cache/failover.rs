@@ -21,14 +21,15 @@ use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use workload::redis::{Answer, moved};
+use runner::clients::redis::{Connection, cache};
+use runner::cluster::Cluster;
+use history::text::count;
+use runner::report::figures::median;
+use runner::{Error, Plan};
 
 use super::keys::key;
 use super::{Subject, System};
-use crate::clients::redis::{Connection, cache};
-use crate::cluster::Cluster;
-use crate::error::Error;
-use crate::report::figures::{count, median};
-use crate::settings::plan::Plan;
+
 
 /// The number of nodes.
 const NODES: u16 = 3;
@@ -49,7 +50,7 @@ const SETTLE_TIME: Duration = Duration::from_millis(500);
 
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
-pub struct Failover {
+pub(crate) struct Failover {
     /// The number of times to kill a node. Each node is restarted before the next kill.
     pub kills: usize,
     /// The directory for the nodes' data.
@@ -58,7 +59,7 @@ pub struct Failover {
 
 /// The failover benchmark's results: how long keys were unwritable after each kill.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct Outages {
+pub(crate) struct Outages {
     /// The number of kills.
     pub kills: usize,
     /// The outages of keys whose primary was the killed node.
@@ -69,7 +70,7 @@ pub struct Outages {
 
 /// Outage statistics for a group of keys.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct Outage {
+pub(crate) struct Outage {
     /// Each outage in milliseconds, in the order of the kills.
     pub millis: Vec<f64>,
     /// The median outage, or `None` if there are no samples.
@@ -81,7 +82,7 @@ pub struct Outage {
 }
 
 /// Runs the benchmark, reporting progress to `progress` after each kill.
-pub fn failover<'a>(
+pub(crate) fn failover<'a>(
     asked: &'a Failover,
     progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Outages, Error>> {
@@ -265,7 +266,7 @@ impl fmt::Display for Outages {
                 .map(|millis| millis.map_or_else(|| "-".to_owned(), |millis| format!("{millis:.0}")));
             writeln!(f, "{keys:28}{:>8}{median:>12}{p90:>10}{max:>10}", outage.millis.len())?;
         }
-        let kills = count(self.kills as u64, "kill");
+        let kills = count(self.kills, "kill");
         writeln!(f, "\n{kills} of one of {NODES} nodes, each when every key had {NODES} copies")?;
         write!(f, "outage: from SIGKILL until a write to the key is acknowledged; {KEYS} keys are written")
     }

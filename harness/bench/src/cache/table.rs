@@ -5,16 +5,18 @@ use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
+use history::text::count;
+use runner::report::figures::median;
 
 use super::{Command, System};
-use crate::report::figures::{count, median};
+
 
 /// The size of a value in bytes.
 pub(super) const VALUE: usize = 64;
 
 /// The metrics of one measurement, or the medians or ratios of several measurements.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
-pub struct Sample {
+pub(crate) struct Sample {
     /// Completed commands per second.
     pub commands_per_second: f64,
     /// The median latency of a pipelined batch.
@@ -52,7 +54,7 @@ impl Sample {
 
 /// One system's results within a table row.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct Measured {
+pub(crate) struct Measured {
     /// The name of the system.
     pub system: &'static str,
     /// The median of each metric.
@@ -63,7 +65,7 @@ pub struct Measured {
 
 /// The results for one command and pipeline depth.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct Row {
+pub(crate) struct Row {
     /// The measured command, `SET` or `GET`.
     pub command: Command,
     /// The number of commands per pipelined batch.
@@ -95,7 +97,7 @@ impl Row {
 
 /// The results of the benchmark.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct Table {
+pub(crate) struct Table {
     /// The number of nodes of `cache-server`.
     pub nodes: u16,
     /// The number of connections.
@@ -103,7 +105,7 @@ pub struct Table {
     /// The number of distinct keys that the clients accessed.
     pub keys: u32,
     /// The duration of each measurement.
-    #[serde(rename = "turn_seconds", serialize_with = "crate::benchmarks::as_seconds")]
+    #[serde(rename = "turn_seconds", serialize_with = "crate::turns::as_seconds")]
     pub turn: Duration,
     /// The number of measurements per system for each row.
     pub rounds: usize,

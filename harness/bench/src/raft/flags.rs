@@ -9,9 +9,10 @@ use clap::Args;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, in_seconds, seconds};
 use frontend::render;
-use runner::benchmarks::etcd::{Bench, Contender, Failover, Kind};
 
-use super::{progress, runtime, to_refusal};
+use super::{Bench, Contender, Failover, Kind};
+use crate::{progress, runtime, to_refusal};
+
 
 /// Benchmark raft-node puts and reads, optionally against another system.
 ///
@@ -27,7 +28,7 @@ use super::{progress, runtime, to_refusal};
            255 the harness itself failed.
 Example:   harness bench raft --against etcd --clients 1,64 --rounds 3
            harness bench raft --against etcd --failover 30")]
-pub(super) struct RaftArgs {
+pub(crate) struct RaftArgs {
     /// System to compare with, and optionally the path of its executable [see: harness list systems]
     #[arg(long, value_name = "SYSTEM[=BINARY]")]
     against: Option<Against>,
@@ -92,7 +93,7 @@ impl FromStr for Against {
     }
 }
 
-pub(super) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
+pub(crate) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
     if args.clients.contains(&0) || args.rounds == 0 {
         return Err(Refusal::wrong("--clients and --rounds must be at least 1"));
     }
@@ -112,7 +113,7 @@ pub(super) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
         }
         let asked = Failover { systems, nodes: args.nodes, kills, out };
         let outages = runtime
-            .block_on(runner::benchmarks::etcd::failover(&asked, progress))
+            .block_on(super::failover(&asked, progress))
             .map_err(|error| to_refusal(&error))?;
         if args.json {
             render::json(&outages)?;
@@ -134,7 +135,7 @@ pub(super) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
     };
     if args.watches {
         let all = runtime
-            .block_on(runner::benchmarks::etcd::watches(&bench, progress))
+            .block_on(super::watches(&bench, progress))
             .map_err(|error| to_refusal(&error))?;
         if args.json {
             render::json(&serde_json::json!({ "systems": all }))?;
@@ -144,7 +145,7 @@ pub(super) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
         return Ok(Exit::Valid);
     }
     let table = runtime
-        .block_on(runner::benchmarks::etcd::bench(&bench, progress))
+        .block_on(super::bench(&bench, progress))
         .map_err(|error| to_refusal(&error))?;
     if args.json {
         render::json(&table)?;

@@ -10,11 +10,12 @@ use futures_util::future::try_join_all;
 use serde::Serialize;
 use tonic::Status;
 use wire::etcdserverpb::{PutRequest, RangeRequest};
+use runner::clients::etcd;
+use runner::clients::grpc::{PUT, RANGE};
+use runner::report::Latencies;
 
 use super::connection::Connection;
-use crate::clients::etcd;
-use crate::clients::grpc::{PUT, RANGE};
-use crate::execution::latency::Latencies;
+
 
 /// The kind of request that the benchmark's clients send.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]

@@ -12,12 +12,12 @@ use futures_util::future::BoxFuture;
 use serde::Serialize;
 use tokio::time::timeout;
 use workload::redis::Answer;
+use runner::clients::redis::Connection;
+use runner::{Error, Plan};
 
 use super::keys::key;
 use super::{Subject, System};
-use crate::clients::redis::Connection;
-use crate::error::Error;
-use crate::settings::plan::Plan;
+
 
 /// The number of nodes.
 const NODES: u16 = 3;
@@ -26,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
-pub struct Invalidations {
+pub(crate) struct Invalidations {
     /// The number of writes to measure. Each write causes one invalidation.
     pub changes: usize,
     /// The directory for the nodes' data.
@@ -35,7 +35,7 @@ pub struct Invalidations {
 
 /// Latencies, measured from when each write was sent.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct Delays {
+pub(crate) struct Delays {
     /// The number of writes that were measured.
     pub changes: usize,
     /// The time until the reader received the invalidation.
@@ -46,7 +46,7 @@ pub struct Delays {
 
 /// Latency statistics in milliseconds.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
-pub struct Delay {
+pub(crate) struct Delay {
     /// The median.
     pub median_ms: f64,
     /// The 99th percentile.
@@ -56,7 +56,7 @@ pub struct Delay {
 }
 
 /// Starts a `cache-server` cluster and measures its invalidation latency.
-pub fn invalidations<'a>(
+pub(crate) fn invalidations<'a>(
     asked: &'a Invalidations,
     progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Delays, Error>> {

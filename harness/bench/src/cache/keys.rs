@@ -8,8 +8,9 @@ use bytes::{Bytes, BytesMut};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use workload::redis::{Answer, Reply, moved};
+use runner::clients::redis::{Connection, resp};
 
-use crate::clients::redis::{Connection, resp};
+
 
 /// Maps each address to the IDs of the keys that it serves.
 pub(super) type Routes = BTreeMap<SocketAddr, Vec<u32>>;

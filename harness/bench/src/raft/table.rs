@@ -5,9 +5,11 @@ use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
+use history::text::count;
+use runner::report::figures::median;
 
 use super::{Contender, Kind};
-use crate::report::figures::{count, median};
+
 
 /// The metrics from one measurement (*turn*) of one system.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
@@ -131,7 +133,7 @@ pub struct Table {
     /// The measured systems and their settings, in the same order as [`Row::medians`].
     pub systems: Vec<Contender>,
     /// The duration of each measurement.
-    #[serde(rename = "turn_seconds", serialize_with = "crate::benchmarks::as_seconds")]
+    #[serde(rename = "turn_seconds", serialize_with = "crate::turns::as_seconds")]
     pub turn: Duration,
     /// The number of measurements per system for each row.
     pub rounds: usize,
@@ -157,7 +159,7 @@ impl fmt::Display for Table {
         for row in &self.rows {
             row.write(&self.systems, f)?;
         }
-        let turns = count(self.rounds as u64, "turn");
+        let turns = count(self.rounds, "turn");
         let seconds = self.turn.as_secs_f64();
         let again = if self.systems.len() > 1 { ", in alternating order" } else { "" };
         writeln!(f, "medians of {turns} of {seconds:.1} s each{again}")?;

@@ -3,6 +3,8 @@
 //! Both systems fsync before responding. The speed of a shared machine varies from minute to minute, so they
 //! take turns under load, and we report the median ratio of adjacent turns.
 
+pub(crate) mod flags;
+
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -23,15 +25,15 @@ use wire::event_store::client::streams::{
 };
 use wire::event_store::client::{Empty, StreamIdentifier, Uuid, uuid};
 use workload::redis::Answer;
+use runner::clients::etcd::channel;
+use runner::clients::kurrent;
+use runner::clients::redis::resp;
+use runner::cluster::Cluster;
+use history::text::count;
+use runner::report::figures::median;
+use runner::{Error, Overrides, Plan};
 
-use crate::clients::etcd::channel;
-use crate::clients::kurrent;
-use crate::clients::redis::resp;
-use crate::cluster::Cluster;
-use crate::error::Error;
-use crate::report::figures::{count, median};
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::Plan;
+
 
 /// The size of an event's data, in bytes.
 const DATA: usize = 256;
@@ -42,7 +44,7 @@ const IDS_PER_TURN: u64 = 1 << 40;
 
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
-pub struct Bench {
+pub(crate) struct Bench {
     /// The number of nodes of the event store.
     pub nodes: u16,
     /// Whether Redis is measured too.
@@ -57,7 +59,7 @@ pub struct Bench {
 
 /// The results of the benchmark.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct Table {
+pub(crate) struct Table {
     /// The number of nodes of the event store.
     pub nodes: u16,
     /// One row per measured load, such as single-event appends or reading all events.
@@ -66,7 +68,7 @@ pub struct Table {
 
 /// The medians for one load, in events per second.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct Row {
+pub(crate) struct Row {
     /// A description of the load, such as `reading all events`.
     pub load: String,
     /// The event store's throughput.
@@ -94,7 +96,7 @@ impl fmt::Display for Load {
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let nodes = count(self.nodes.into(), "node");
+        let nodes = count(self.nodes, "node");
         let width = self.rows.iter().map(|row| row.load.len()).max().unwrap_or(0);
         writeln!(
             f,
@@ -125,7 +127,7 @@ async fn start(bench: &Bench, system: &str, nodes: u16) -> Result<(Cluster, Sock
     // Apply the default settings for test runs, which make Redis fsync before each response.
     let system = plan.check(&Overrides::default())?;
     let workload = plan.workload.entry();
-    let cluster = super::start(&plan.settled(&*system, workload)).await?;
+    let cluster = crate::turns::start(&plan.settled(&*system, workload)).await?;
     let leader = cluster.probes().current_leader().await.map(|seen| seen.leader);
     let addresses = cluster.addresses();
     let address = leader.and_then(|leader| addresses.get(&leader)).or(addresses.values().next());
@@ -134,7 +136,7 @@ async fn start(bench: &Bench, system: &str, nodes: u16) -> Result<(Cluster, Sock
 }
 
 /// Runs the benchmark, reporting progress to `progress` before each row.
-pub fn bench<'a>(
+pub(crate) fn bench<'a>(
     bench: &'a Bench,
     progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Table, Error>> {

@@ -18,15 +18,16 @@ use tonic::{Status, Streaming};
 use wire::etcdserverpb::watch_client::WatchClient;
 use wire::etcdserverpb::watch_request::RequestUnion;
 use wire::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
+use runner::clients::etcd::channel;
+use runner::clients::grpc::PUT;
+use runner::Error;
+use runner::report::Latencies;
+use runner::report::figures::median;
 
 use super::{Bench, Kind, Subject, await_leader};
-use crate::benchmarks::order;
-use crate::benchmarks::usage::Usage;
-use crate::clients::etcd::channel;
-use crate::clients::grpc::PUT;
-use crate::error::Error;
-use crate::execution::latency::Latencies;
-use crate::report::figures::median;
+use crate::turns::order;
+use crate::usage::Usage;
+
 
 /// The number of watches per gRPC stream, and the number of streams per connection.
 const PER_STREAM: u32 = 100;

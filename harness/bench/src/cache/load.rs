@@ -18,12 +18,13 @@ use serde::Serialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use runner::clients::redis::resp;
+use runner::report::Latencies;
 
 use super::keys::{Routes, key};
 use super::table::{Sample, VALUE};
-use crate::benchmarks::usage::Usage;
-use crate::clients::redis::resp;
-use crate::execution::latency::Latencies;
+use crate::usage::Usage;
+
 
 /// The time before the measurement, in which connections and caches warm up.
 const WARM: Duration = Duration::from_millis(100);
@@ -37,7 +38,7 @@ const MAX_THREADS: usize = 4;
 /// The command that is measured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "UPPERCASE")]
-pub enum Command {
+pub(crate) enum Command {
     /// Writes a value.
     Set,
     /// Reads a value.

@@ -5,6 +5,7 @@
 //! a time. The clients use the remaining cores.
 
 mod failover;
+pub(crate) mod flags;
 mod invalidations;
 mod keys;
 mod load;
@@ -15,25 +16,23 @@ mod table;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use failover::{Failover, Outage, Outages, failover};
+use failover::{Failover, failover};
 use futures_util::future::BoxFuture;
-pub use invalidations::{Delay, Delays, Invalidations, invalidations};
-pub use load::Command;
+use invalidations::{Invalidations, invalidations};
+use load::Command;
 use load::Load;
-pub use memory::{Memories, Memory, Resident, memory};
+use memory::{Memory, memory};
 use nemesis_net::Cores;
 use subject::{Subject, System};
 use table::VALUE;
-pub use table::{Measured, Row, Sample, Table};
+use table::{Row, Table};
 
-use crate::benchmarks::order;
-use crate::error::Error;
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::Plan;
+use crate::turns::order;
+
 
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
-pub struct Bench {
+pub(crate) struct Bench {
     /// The number of nodes of `cache-server`. With several, only SET is measured, and Redis has a replica.
     pub nodes: u16,
     /// Whether Redis is measured too.
@@ -53,7 +52,7 @@ pub struct Bench {
 }
 
 /// Runs the benchmark, reporting progress to `progress` before each row.
-pub fn bench<'a>(
+pub(crate) fn bench<'a>(
     bench: &'a Bench,
     progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Table, Error>> {
@@ -64,7 +63,7 @@ pub fn bench<'a>(
 
 /// Compares three `cache-server` setups: a sharded cluster, an unsharded cluster with clients on the primary,
 /// and an unsharded cluster with clients on a replica that relays their commands. Redis isn't measured.
-pub fn unsharded<'a>(
+pub(crate) fn unsharded<'a>(
     bench: &'a Bench,
     progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Table, Error>> {

@@ -1,0 +1,33 @@
+//! The code that all benchmarks of servers share. They measure the systems in alternating turns.
+//!
+//! To keep client overhead low, each benchmark uses its protocol's connections directly. No history is
+//! recorded or checked.
+
+use std::time::{Duration, SystemTime};
+
+use runner::cluster::Cluster;
+use runner::folder::Folder;
+use runner::{Error, Overrides, Plan};
+
+
+
+/// A callback that reports progress.
+pub(crate) type Progress<'a> = &'a (dyn Fn(&str) + Send + Sync);
+
+/// Validates `plan`, creates its run directory, and starts its cluster.
+pub(crate) async fn start(plan: &Plan) -> Result<Cluster, Error> {
+    let system = plan.check(&Overrides::default())?;
+    let folder = Folder::create(plan, &*system, SystemTime::now())?;
+    Cluster::start(system, plan, &folder).await
+}
+
+/// Returns the order of the systems in a round. It alternates so that leftover background work does not
+/// always penalize the same system.
+pub(crate) fn order(round: usize, systems: usize) -> Vec<usize> {
+    let forth = 0..systems;
+    if round.is_multiple_of(2) { forth.collect() } else { forth.rev().collect() }
+}
+
+pub(crate) fn as_seconds<S: serde::Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_f64(duration.as_secs_f64())
+}
