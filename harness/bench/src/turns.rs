@@ -9,8 +9,6 @@ use runner::cluster::Cluster;
 use runner::folder::Folder;
 use runner::{Error, Overrides, Plan};
 
-
-
 /// A callback that reports progress.
 pub(crate) type Progress<'a> = &'a (dyn Fn(&str) + Send + Sync);
 

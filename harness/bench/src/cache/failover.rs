@@ -15,21 +15,20 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use history::text::count;
 use nemesis::{NodeId, Target as _};
+use runner::clients::redis::{Connection, cache};
+use runner::cluster::Cluster;
+use runner::report::figures::median;
+use runner::{Error, Plan};
 use serde::Serialize;
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use workload::redis::{Answer, moved};
-use runner::clients::redis::{Connection, cache};
-use runner::cluster::Cluster;
-use history::text::count;
-use runner::report::figures::median;
-use runner::{Error, Plan};
 
 use super::keys::key;
 use super::{Subject, System};
-
 
 /// The number of nodes.
 const NODES: u16 = 3;

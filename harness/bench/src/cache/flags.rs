@@ -13,7 +13,6 @@ use serde::Serialize;
 use super::{Bench, Failover, Invalidations, Memory};
 use crate::{progress, runtime, to_refusal};
 
-
 /// Benchmark cache-server, optionally against Redis.
 ///
 /// Each server is one process. Both are pinned to the first core, and the clients use the other cores. The

@@ -9,15 +9,14 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use runner::clients::redis::Connection;
+use runner::{Error, Plan};
 use serde::Serialize;
 use tokio::time::timeout;
 use workload::redis::Answer;
-use runner::clients::redis::Connection;
-use runner::{Error, Plan};
 
 use super::keys::key;
 use super::{Subject, System};
-
 
 /// The number of nodes.
 const NODES: u16 = 3;

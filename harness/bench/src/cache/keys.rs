@@ -5,12 +5,10 @@ use std::io;
 use std::net::SocketAddr;
 
 use bytes::{Bytes, BytesMut};
+use runner::clients::redis::{Connection, resp};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use workload::redis::{Answer, Reply, moved};
-use runner::clients::redis::{Connection, resp};
-
-
 
 /// Maps each address to the IDs of the keys that it serves.
 pub(super) type Routes = BTreeMap<SocketAddr, Vec<u32>>;

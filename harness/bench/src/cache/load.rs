@@ -14,17 +14,16 @@ use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use nemesis_net::Cores;
+use runner::clients::redis::resp;
+use runner::report::Latencies;
 use serde::Serialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use runner::clients::redis::resp;
-use runner::report::Latencies;
 
 use super::keys::{Routes, key};
 use super::table::{Sample, VALUE};
 use crate::usage::Usage;
-
 
 /// The time before the measurement, in which connections and caches warm up.
 const WARM: Duration = Duration::from_millis(100);

@@ -5,13 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use runner::{Error, Overrides};
-use serde::Serialize;
 use runner::Error;
+use serde::Serialize;
 
 use super::{Subject, System};
 use crate::usage::Usage;
-
 
 /// The size of a value in bytes.
 const VALUE: usize = 8;

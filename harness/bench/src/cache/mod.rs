@@ -23,12 +23,12 @@ use load::Command;
 use load::Load;
 use memory::{Memory, memory};
 use nemesis_net::Cores;
+use runner::{Error, Overrides, Plan};
 use subject::{Subject, System};
 use table::VALUE;
-use table::{Row, Table};
+pub(crate) use table::{Measured, Row, Sample, Table};
 
 use crate::turns::order;
-
 
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]

@@ -6,16 +6,15 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use nemesis_net::Cores;
-use tokio::task::block_in_place;
 use runner::clients::redis::cache;
 use runner::cluster::Cluster;
 use runner::{Error, Plan};
+use tokio::task::block_in_place;
 
 use super::keys::{self, Routes};
 use super::load::Load;
 use super::table::{Sample, VALUE};
 use crate::turns::{Progress, start};
-
 
 /// The timeout for a Redis replica to connect, or for a `cache-server` cluster to assign all its shards.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);

@@ -4,12 +4,11 @@
 use std::fmt;
 use std::time::Duration;
 
-use serde::Serialize;
 use history::text::count;
 use runner::report::figures::median;
+use serde::Serialize;
 
 use super::{Command, System};
-
 
 /// The size of a value in bytes.
 pub(super) const VALUE: usize = 64;
@@ -130,7 +129,7 @@ impl fmt::Display for Table {
             f,
             "{clients} connections, {keys} keys of 16 bytes with values of {} bytes; medians of {} of {} s",
             VALUE,
-            count(*rounds as u64, "turn"),
+            count(rounds, "turn"),
             turn.as_secs_f64()
         )?;
         if *nodes > 1 {

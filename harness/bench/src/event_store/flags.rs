@@ -10,7 +10,6 @@ use frontend::render;
 use super::{Bench, bench};
 use crate::{progress, runtime, to_refusal};
 
-
 /// Benchmark event-store appends and reads, optionally against Redis streams.
 ///
 /// Both systems sync to disk before they respond. The load alternates between them in short turns, and the

@@ -12,6 +12,13 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::{BoxFuture, join_all};
+use history::text::count;
+use runner::clients::etcd::channel;
+use runner::clients::kurrent;
+use runner::clients::redis::resp;
+use runner::cluster::Cluster;
+use runner::report::figures::median;
+use runner::{Error, Overrides, Plan};
 use serde::Serialize;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -25,15 +32,6 @@ use wire::event_store::client::streams::{
 };
 use wire::event_store::client::{Empty, StreamIdentifier, Uuid, uuid};
 use workload::redis::Answer;
-use runner::clients::etcd::channel;
-use runner::clients::kurrent;
-use runner::clients::redis::resp;
-use runner::cluster::Cluster;
-use history::text::count;
-use runner::report::figures::median;
-use runner::{Error, Overrides, Plan};
-
-
 
 /// The size of an event's data, in bytes.
 const DATA: usize = 256;

@@ -16,20 +16,19 @@ use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use nemesis::Target as _;
-use serde::Serialize;
-use tokio::task::block_in_place;
-use tokio::time::timeout;
-use tonic::transport::Channel;
-use wire::etcdserverpb::PutRequest;
 use runner::clients::etcd;
 use runner::clients::grpc::PUT;
 use runner::cluster::Cluster;
 use runner::report::figures::median;
 use runner::{Error, Plan};
+use serde::Serialize;
+use tokio::task::block_in_place;
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use wire::etcdserverpb::PutRequest;
 
 use super::{Contender, await_leader};
 use crate::turns::{order, start};
-
 
 /// The time to wait for a response before retrying on the same node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);

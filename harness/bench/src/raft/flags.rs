@@ -13,7 +13,6 @@ use frontend::render;
 use super::{Bench, Contender, Failover, Kind};
 use crate::{progress, runtime, to_refusal};
 
-
 /// Benchmark raft-node puts and reads, optionally against another system.
 ///
 /// Both clusters run side by side, with etcd's default timeouts. The same client alternates between them in
@@ -112,9 +111,8 @@ pub(crate) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
             return Err(Refusal::wrong("--failover must be at least 1, and needs --nodes 3 or more"));
         }
         let asked = Failover { systems, nodes: args.nodes, kills, out };
-        let outages = runtime
-            .block_on(super::failover(&asked, progress))
-            .map_err(|error| to_refusal(&error))?;
+        let outages =
+            runtime.block_on(super::failover(&asked, progress)).map_err(|error| to_refusal(&error))?;
         if args.json {
             render::json(&outages)?;
         } else {
@@ -134,9 +132,7 @@ pub(crate) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
         out,
     };
     if args.watches {
-        let all = runtime
-            .block_on(super::watches(&bench, progress))
-            .map_err(|error| to_refusal(&error))?;
+        let all = runtime.block_on(super::watches(&bench, progress)).map_err(|error| to_refusal(&error))?;
         if args.json {
             render::json(&serde_json::json!({ "systems": all }))?;
         } else {
@@ -144,9 +140,7 @@ pub(crate) fn raft(args: RaftArgs) -> Result<Exit, Refusal> {
         }
         return Ok(Exit::Valid);
     }
-    let table = runtime
-        .block_on(super::bench(&bench, progress))
-        .map_err(|error| to_refusal(&error))?;
+    let table = runtime.block_on(super::bench(&bench, progress)).map_err(|error| to_refusal(&error))?;
     if args.json {
         render::json(&table)?;
     } else {

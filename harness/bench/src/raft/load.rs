@@ -7,15 +7,14 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use serde::Serialize;
-use tonic::Status;
-use wire::etcdserverpb::{PutRequest, RangeRequest};
 use runner::clients::etcd;
 use runner::clients::grpc::{PUT, RANGE};
 use runner::report::Latencies;
+use serde::Serialize;
+use tonic::Status;
+use wire::etcdserverpb::{PutRequest, RangeRequest};
 
 use super::connection::Connection;
-
 
 /// The kind of request that the benchmark's clients send.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]

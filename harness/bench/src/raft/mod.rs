@@ -28,22 +28,21 @@ use std::time::{Duration, Instant, SystemTime};
 
 pub use failover::{Failover, Outage, Outages, failover};
 use futures_util::future::BoxFuture;
+use history::text::count;
 pub use load::Kind;
 use load::{Done, Load};
+use runner::cluster::Cluster;
+use runner::cluster::probe::TermLeader;
+use runner::folder::Folder;
+use runner::systems::System;
+use runner::{Error, Overrides, Plan};
 use serde::Serialize;
 pub use table::{DiscardedTurn, Ratio, Row, Sample, Table};
 use tokio::task::block_in_place;
 pub use watches::{WatchFigures, watches};
-use runner::cluster::Cluster;
-use runner::systems::System;
-use runner::cluster::probe::TermLeader;
-use runner::folder::Folder;
-use history::text::count;
-use runner::{Error, Overrides, Plan};
 
-use crate::usage::Usage;
 use crate::turns::{Progress, order};
-
+use crate::usage::Usage;
 
 /// The settings of the throughput and watch benchmarks.
 #[derive(Clone, Debug)]
@@ -150,7 +149,7 @@ async fn measure(bench: &Bench, subjects: &mut [Subject], progress: Progress<'_>
     let mut rows = Vec::new();
     for kind in &bench.kinds {
         for clients in &bench.clients {
-            progress(&format!("{kind} with {}", count(*clients as u64, "client")));
+            progress(&format!("{kind} with {}", count(clients, "client")));
             let (mut turns, mut discarded) = (vec![Vec::new(); subjects.len()], Vec::new());
             for round in 0..bench.rounds {
                 for at in order(round, subjects.len()) {
@@ -267,10 +266,7 @@ fn why_discarded(before: TermLeader, after: TermLeader, done: &Done) -> Option<S
     }
     if done.errors > 0 {
         let first_error = done.first_error.as_deref().unwrap_or_default();
-        return Some(format!(
-            "{} failed, the first with: {first_error}",
-            count(done.errors, "request")
-        ));
+        return Some(format!("{} failed, the first with: {first_error}", count(done.errors, "request")));
     }
     (done.ops == 0).then(|| "no request completed during it".to_owned())
 }

@@ -4,12 +4,11 @@
 use std::fmt;
 use std::time::Duration;
 
-use serde::Serialize;
 use history::text::count;
 use runner::report::figures::median;
+use serde::Serialize;
 
 use super::{Contender, Kind};
-
 
 /// The metrics from one measurement (*turn*) of one system.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]

@@ -10,6 +10,11 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes};
 use futures_util::future::{BoxFuture, try_join_all};
 use futures_util::{StreamExt as _, stream};
+use runner::Error;
+use runner::clients::etcd::channel;
+use runner::clients::grpc::PUT;
+use runner::report::Latencies;
+use runner::report::figures::median;
 use serde::Serialize;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep_until};
@@ -18,16 +23,10 @@ use tonic::{Status, Streaming};
 use wire::etcdserverpb::watch_client::WatchClient;
 use wire::etcdserverpb::watch_request::RequestUnion;
 use wire::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
-use runner::clients::etcd::channel;
-use runner::clients::grpc::PUT;
-use runner::Error;
-use runner::report::Latencies;
-use runner::report::figures::median;
 
 use super::{Bench, Kind, Subject, await_leader};
 use crate::turns::order;
 use crate::usage::Usage;
-
 
 /// The number of watches per gRPC stream, and the number of streams per connection.
 const PER_STREAM: u32 = 100;

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use runner::Error;
 use bench::raft::{Bench, Contender, Failover, Kind, Row, Table, bench, failover};
+use runner::Error;
 use tempfile::TempDir;
 
 use crate::forgetful::{forgetful, write_script};

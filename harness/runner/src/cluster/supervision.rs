@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
-use engine::words::count;
+use history::text::count;
 use nemesis::NodeId;
 use nemesis_net::Launch;
 
@@ -80,7 +80,7 @@ impl Cluster {
     pub(crate) fn supervised_restarts(&self) -> Vec<String> {
         let describe = |node| {
             let exits = fs::read_to_string(self.members.get(&node)?.endpoints.folder.join(EXITS)).ok()?;
-            let times = count(exits.lines().count() as u64, "time");
+            let times = count(exits.lines().count(), "time");
             let code = exits.lines().last()?;
             Some(format!(
                 "{node} was restarted {times} after it had ended, last with exit {code}; {}",

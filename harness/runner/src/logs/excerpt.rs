@@ -155,8 +155,8 @@ impl Column {
         let mut kept = self.kept.into_vec();
         kept.sort_by_key(|candidate| candidate.place);
         let gap = |seconds, count: usize| {
-            let what = if node.is_some() { "line" } else { "mark" };
-            let text = format!("{count} more {what}{} in {FILE}", if count == 1 { "" } else { "s" });
+            let noun = if node.is_some() { "more line" } else { "more mark" };
+            let text = format!("{} in {FILE}", history::text::count(count, noun));
             shown(seconds, node, LogKind::Gap, &text, MAX_TEXT)
         };
         let mut lines: Vec<(usize, LogLine)> = Vec::new();

@@ -126,7 +126,7 @@ pub(crate) fn conclude(
         record.findings.push(finding);
     }
     record.doubts = doubts;
-    // Store null if a library caller passed no case file, or a case file that isn't JSON.
+    // Store null if the caller passed no case file, or a case file that isn't JSON.
     record.case = settings.overrides.case_file.as_deref().unwrap_or_default().parse().unwrap_or_default();
     record.faults = faults::recorded(&played).into_iter().map(|(_, fault)| fault).collect();
     record.coverage = ending.coverage;

@@ -28,10 +28,7 @@ pub fn encode(words: &[Bytes], out: &mut BytesMut) {
 }
 
 /// Receives one response. Any bytes that follow it stay in `read`.
-pub async fn receive(
-    stream: &mut (impl AsyncRead + Unpin),
-    read: &mut BytesMut,
-) -> io::Result<Answer> {
+pub async fn receive(stream: &mut (impl AsyncRead + Unpin), read: &mut BytesMut) -> io::Result<Answer> {
     let bad = |why| io::Error::new(io::ErrorKind::InvalidData, why);
     loop {
         // Every response ends with CRLF. Checking for it avoids reparsing a long response after every chunk.

@@ -11,7 +11,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use engine::words::count;
+use history::text::count;
 use itertools::Itertools as _;
 use nemesis::{
     Capability, ConnectionCounts, Kind, Link, LinkConditions, LinkCounts, LinkTraffic, NodeId, Sever,

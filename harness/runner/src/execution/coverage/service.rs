@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use engine::words::count;
+use history::text::count;
 use nemesis::{NodeId, Nodes, Time};
 
 use super::op_log::{Answer, OpLog};

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use checker::{Story, StoryEvent};
-use engine::words::{count, truncate};
+use engine::words::truncate;
+use history::text::count;
 use itertools::Itertools as _;
 use serde_json::Value;
 
@@ -273,7 +274,7 @@ impl Narrator<'_> {
             (other_faults.saturating_sub(MAX_OTHER_FAULTS), "more overlapping fault"),
         ];
         let omitted = omitted.iter().filter(|(number, _)| *number > 0);
-        let omitted = omitted.map(|(number, what)| count(*number as u64, what)).join(", ");
+        let omitted = omitted.map(|(number, what)| count(number, what)).join(", ");
         if !omitted.is_empty() {
             notes.push(format!("Not shown: {omitted}."));
         }
