@@ -161,6 +161,13 @@ impl Maintenance for StatusService {
         Err(unsupported())
     }
 
+    async fn defragment(
+        &self,
+        _request: Request<pb::DefragmentRequest>,
+    ) -> Result<Response<pb::DefragmentResponse>, Status> {
+        Err(unsupported())
+    }
+
     async fn hash(&self, _request: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
         Err(unsupported())
     }

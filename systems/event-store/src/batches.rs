@@ -22,7 +22,7 @@ use tonic::{Status, Streaming};
 use wire::event_store::client::streams::{
     BatchAppendReq, BatchAppendResp, ProposedMessage, batch_append_req, batch_append_resp,
 };
-use wire::event_store::client::{Empty, StreamIdentifier, Uuid, uuid};
+use wire::event_store::client::{Empty, StreamIdentifier, Timestamp, Uuid, uuid};
 
 use crate::convert;
 use crate::errors::{Error, received};
@@ -152,9 +152,18 @@ async fn prepare_metadata(writer: &Writer, batch: &Batch) -> Result<(), Error> {
         return Ok(());
     };
     let metadata: Vec<_> = batch.sent.iter().map(|event| (subject, &event.data)).collect();
-    let limit = options.deadline.map_or(Duration::MAX, convert::duration);
+    let limit = time_limit(writer, options).unwrap_or(Duration::MAX);
     let prepared = Box::pin(timeout(limit, writer.deletion_features.before_metadata(&metadata))).await;
     prepared.unwrap_or_else(|_| Err(late("the deadline had passed, so nothing was appended")))
+}
+
+/// Returns how long an append may take from now on, if the client set a deadline.
+fn time_limit(writer: &Writer, options: &batch_append_req::Options) -> Option<Duration> {
+    let Some(Timestamp { seconds, nanos }) = options.absolute_deadline else {
+        return options.deadline.map(convert::duration);
+    };
+    let since_epoch = convert::duration(wire::event_store::client::Duration { seconds, nanos });
+    Some(since_epoch.saturating_sub(writer.wall_time()))
 }
 
 /// The error for a missed deadline.
@@ -200,7 +209,7 @@ async fn append(caller: &Caller, writer: &Writer, mut batch: Box<Batch>) -> Answ
             events.push(convert::new_event(sent)?);
         }
         let appended = pin!(writer.append_prepared(caller, stream, expected, events));
-        match options.deadline.map(convert::duration) {
+        match time_limit(writer, &options) {
             Some(Duration::ZERO) => Err(late("the deadline had passed, so nothing was appended")),
             Some(limit) => {
                 let done = timeout(limit, appended).await;

@@ -23,7 +23,6 @@ mod batches;
 mod catch_up;
 mod client;
 mod convert;
-mod deadlines;
 mod deletion_features;
 mod environment;
 mod errors;

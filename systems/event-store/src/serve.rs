@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::map_request;
 use axum::response::Response;
-use axum::routing::{get, post};
+use axum::routing::get;
 use events::access::{AuthStore, Caller};
 use events::{Limits, Store};
 use node::cluster::{JoinError, join_secured};
@@ -37,7 +37,6 @@ use crate::ahead::Ahead;
 use crate::args::Plan;
 use crate::auth::{self, Auth, LocalAccess};
 use crate::backup;
-use crate::deadlines;
 use crate::extension::Extension;
 use crate::features::Features;
 use crate::file_size::FileSize;
@@ -301,8 +300,6 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
     }
     .install();
     let backups = backup::Service::new(handle.clone(), reader, plan.data_dir.clone());
-    let (appends, clock) = (streams.clone(), handle.clock().clone());
-    let batch_append = move |call| deadlines::batch_append(appends, clock, largest, call);
     let operators = Operators::new(handle.clone(), own, ids, env!("CARGO_PKG_VERSION"));
     let routes = Routes::new(StreamsServer::new(streams.clone()).max_decoding_message_size(largest))
         .add_service(StreamsServiceServer::new(streams).max_decoding_message_size(largest))
@@ -316,9 +313,8 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         .add_service(ProjectionsServer::new(read_models.clone()))
         .add_service(QueriesServer::new(read_models))
         .add_service(auth.users_service())
-        .add_service(auth.login_service())
-        .into_axum_router()
-        .route(deadlines::PATH, post(batch_append));
+        .into_axum_router();
+    let routes = auth.add_login_route(routes);
     let routes = operations::add_routes(routes);
     let routes = with_pages(auth.add_routes(routes), extension);
     let routes = with_gate(routes, Arc::clone(&auth), incomplete, largest);

@@ -157,6 +157,11 @@ impl Writer {
         is_alone && self.handle.mean_sync_time().is_some_and(|time| time < QUICK_SYNC)
     }
 
+    /// The time since the Unix epoch on this node's clock.
+    pub(crate) fn wall_time(&self) -> Duration {
+        Duration::from_nanos(self.handle.clock().now().wall.0)
+    }
+
     /// Appends events to a stream.
     pub(crate) async fn append(
         &self,

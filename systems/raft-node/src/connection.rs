@@ -149,8 +149,8 @@ mod tests {
     use tonic::codegen::Service as _;
     use tonic::transport::{Channel, Endpoint, Server, Uri};
     use tonic::{Request, Response, Status};
-    use wire::etcdserverpb as pb;
-    use wire::etcdserverpb::auth_server::{Auth, AuthServer};
+    use wire::v3lockpb as pb;
+    use wire::v3lockpb::lock_server::{Lock, LockServer};
 
     use super::*;
     use crate::outgoing::{self, Budget};
@@ -159,14 +159,21 @@ mod tests {
     struct LongAnswers(Budget);
 
     #[tonic::async_trait]
-    impl Auth for LongAnswers {
-        async fn authenticate(
+    impl Lock for LongAnswers {
+        async fn lock(
             &self,
-            request: Request<pb::AuthenticateRequest>,
-        ) -> Result<Response<pb::AuthenticateResponse>, Status> {
-            let token = "x".repeat(ANSWER_SIZE);
-            let answer = pb::AuthenticateResponse { token, ..pb::AuthenticateResponse::default() };
+            request: Request<pb::LockRequest>,
+        ) -> Result<Response<pb::LockResponse>, Status> {
+            let key = vec![b'x'; ANSWER_SIZE].into();
+            let answer = pb::LockResponse { key, ..pb::LockResponse::default() };
             self.0.answer(&Unsent::of(request.extensions()), answer)
+        }
+
+        async fn unlock(
+            &self,
+            _: Request<pb::UnlockRequest>,
+        ) -> Result<Response<pb::UnlockResponse>, Status> {
+            Err(Status::unimplemented("the tests only call `Lock`"))
         }
     }
 
@@ -178,7 +185,7 @@ mod tests {
     fn serve(budget: Budget, socket: DuplexStream) {
         let served = Server::builder()
             .layer(tower::util::MapResponseLayer::new(outgoing::hold))
-            .add_service(AuthServer::new(LongAnswers(budget)))
+            .add_service(LockServer::new(LongAnswers(budget)))
             .serve_with_incoming(futures_util::stream::iter([Ok::<_, io::Error>(Connection::new(
                 socket,
                 Client::default(),
@@ -207,9 +214,9 @@ mod tests {
     /// Sends a request, and returns the response without reading its body.
     async fn ask(client: &mut Channel) -> http::Response<Body> {
         let mut body = vec![0; 5];
-        pb::AuthenticateRequest::default().encode(&mut body).expect("the buffer grows");
+        pb::LockRequest::default().encode(&mut body).expect("the buffer grows");
         let body = Body::new(http_body_util::Full::new(body.into()).map_err(|never| match never {}));
-        let request = http::Request::post("http://talker:1/etcdserverpb.Auth/Authenticate")
+        let request = http::Request::post("http://talker:1/v3lockpb.Lock/Lock")
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             .body(body)

@@ -15,19 +15,11 @@
 pub mod schema;
 mod unary;
 
-/// Clients and servers for the etcd v3 API: `KV`, `Watch`, `Lease`, `Cluster`, `Maintenance` and
-/// `Auth/Authenticate`.
+/// Clients and servers for the etcd v3 API: `KV`, `Watch`, `Lease`, `Cluster`, `Maintenance` and `Auth`.
 pub mod etcdserverpb {
     #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
     #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
     include!("generated/etcdserverpb.rs");
-}
-
-/// The whole `Auth` service of the etcd v3 API.
-pub mod authpb {
-    #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
-    #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
-    include!("generated/authpb.rs");
 }
 
 /// The `Lock` service of the etcd v3 API.
@@ -84,7 +76,7 @@ pub mod event_store {
             #![expect(clippy::pedantic, clippy::large_enum_variant, reason = "generated code")]
             #![expect(missing_docs, unused_qualifications, reason = "generated code")]
             #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
-            include!("generated/event_store.client.groups.rs");
+            include!("generated/event_store.client.persistent_subscriptions.rs");
         }
 
         /// Atomic appends to multiple streams.
@@ -106,14 +98,6 @@ pub mod event_store {
             #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
             #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
             include!("generated/event_store.client.users.rs");
-        }
-
-        /// A subset of [`groups`], kept for compatibility with earlier releases.
-        #[doc(hidden)]
-        pub mod persistent_subscriptions {
-            #![expect(clippy::pedantic, unused_qualifications, reason = "generated code")]
-            #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
-            include!("generated/event_store.client.persistent_subscriptions.rs");
         }
     }
 }

@@ -206,6 +206,7 @@ fn request(load: Load, first: u64, data: &Bytes) -> BatchAppendReq {
         options: Some(batch_append_req::Options {
             stream_identifier: Some(StreamIdentifier { stream_name: stream.into() }),
             expected_stream_position: Some(ExpectedStreamPosition::Any(Empty {})),
+            absolute_deadline: None,
             deadline: None,
         }),
         proposed_messages: (first..first + load.events).map(event).collect(),

@@ -5,19 +5,37 @@
 //! return is simply the Basic credentials. Every node therefore accepts it without a table of tokens, and it
 //! stops working as soon as the password does.
 
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
 use axum::http::HeaderValue;
+use axum::routing::post;
 use events::access::Caller;
 use tonic::{Request, Response, Status};
-use wire::etcdserverpb::{AuthenticateRequest, AuthenticateResponse, auth_server};
+use tonic_prost::ProstCodec;
+use wire::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 
 use super::rules::Rule;
-use super::{Auth, Login, Secret};
+use super::{Auth, Login, MAX_PASSWORD_REQUEST_SIZE, Secret};
 
 /// The header in which etcd's clients send their token.
 pub(super) const TOKEN_HEADER: &str = "token";
 
-#[tonic::async_trait]
-impl auth_server::Auth for Auth {
+impl Auth {
+    /// Adds a route for `Authenticate`, the only supported method of etcd's `Auth` service.
+    pub(crate) fn add_login_route(self: &Arc<Self>, router: Router) -> Router {
+        let auth = Arc::clone(self);
+        let serve = move |call: axum::extract::Request| async move {
+            let method = tower::service_fn(|request| auth.authenticate(request));
+            let codec = ProstCodec::<AuthenticateResponse, AuthenticateRequest>::default();
+            let mut grpc =
+                tonic::server::Grpc::new(codec).max_decoding_message_size(MAX_PASSWORD_REQUEST_SIZE);
+            grpc.unary(method, call).await.map(Body::new)
+        };
+        router.route("/etcdserverpb.Auth/Authenticate", post(serve))
+    }
+
     async fn authenticate(
         &self,
         request: Request<AuthenticateRequest>,

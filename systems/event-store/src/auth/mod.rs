@@ -27,7 +27,6 @@ use node::credentials::{CredentialsError, PasswordHasher};
 use node::{Handle, OpenPeerPortError};
 use tokio::sync::watch;
 use tonic::{Code, Status};
-use wire::etcdserverpb::auth_server::AuthServer;
 use wire::event_store::client::users::users_server::UsersServer;
 
 use self::gate::FailedLogins;
@@ -125,11 +124,6 @@ impl Auth {
     /// Returns `KurrentDB`'s `Users` service.
     pub(crate) fn users_service(self: &Arc<Self>) -> UsersServer<Auth> {
         UsersServer::from_arc(Arc::clone(self)).max_decoding_message_size(MAX_PASSWORD_REQUEST_SIZE)
-    }
-
-    /// Returns the service through which `etcdctl` logs in.
-    pub(crate) fn login_service(self: &Arc<Self>) -> AuthServer<Auth> {
-        AuthServer::from_arc(Arc::clone(self)).max_decoding_message_size(MAX_PASSWORD_REQUEST_SIZE)
     }
 
     /// Returns the users and default ACLs, using a linearizable read.

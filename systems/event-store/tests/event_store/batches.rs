@@ -18,6 +18,7 @@ fn part(number: u64, events: Vec<ProposedMessage>, is_final: bool) -> BatchAppen
     let options = batch_append_req::Options {
         stream_identifier: Some(name("a")),
         expected_stream_position: Some(ExpectedStreamPosition::Any(Empty {})),
+        absolute_deadline: None,
         deadline: None,
     };
     let correlation_id = event(number, "").id;
@@ -129,4 +130,18 @@ async fn append_whose_deadline_has_passed_does_nothing() {
     let late = Code::DeadlineExceeded;
     assert_eq!(codes, BTreeMap::from([(7, late), (8, Code::Ok), (9, late)]));
     assert_eq!(read(&mut client, of_stream("a", 0)).await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn deadline_may_be_a_timestamp() {
+    let server = Running::start();
+    let mut client = server.client().await;
+    let timed = |number, seconds| {
+        let mut part = part(number, vec![event(number, "1")], true);
+        part.options.as_mut().unwrap().absolute_deadline = Some(client::Timestamp { seconds, nanos: 0 });
+        part
+    };
+    // These times are in the years 2001 and 2096.
+    let (codes, _) = codes(&mut client, vec![timed(7, 1_000_000_000), timed(8, 4_000_000_000)]).await;
+    assert_eq!(codes, BTreeMap::from([(7, Code::DeadlineExceeded), (8, Code::Ok)]));
 }

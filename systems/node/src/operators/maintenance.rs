@@ -82,6 +82,13 @@ impl<M: Machine> Maintenance for Operators<M> {
         }
     }
 
+    async fn defragment(
+        &self,
+        _: Request<pb::DefragmentRequest>,
+    ) -> Result<Response<pb::DefragmentResponse>, Status> {
+        unserved("Defragment")
+    }
+
     async fn hash(&self, _: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
         unserved("Hash")
     }

@@ -9,9 +9,8 @@ use kv::Keys;
 use kv::auth::{Access, AuthError, AuthReply, Caller, Change, Mode, Permission, encode_change};
 use node::credentials;
 use tonic::{Request, Response, Status};
-use wire::authpb::auth_server::Auth;
-use wire::authpb::{self as pb, permission};
-use wire::etcdserverpb::{AuthenticateRequest, AuthenticateResponse, ResponseHeader};
+use wire::etcdserverpb::auth_server::Auth;
+use wire::etcdserverpb::{self as pb, AuthenticateRequest, AuthenticateResponse, ResponseHeader, permission};
 
 use crate::api::Api;
 use crate::auth::{self, auth_error, credentials_error};

@@ -430,8 +430,10 @@ pub mod batch_append_req {
     pub struct Options {
         #[prost(message, optional, tag = "1")]
         pub stream_identifier: ::core::option::Option<super::super::StreamIdentifier>,
-        /// How long the append may take. Some clients send a moment instead, in field 6, which `event-store` converts
-        /// into this field.
+        /// The time by which the append must finish. The Node.js client sends this field instead of `deadline`.
+        #[prost(message, optional, tag = "6")]
+        pub absolute_deadline: ::core::option::Option<super::super::Timestamp>,
+        /// How long the append may take.
         #[prost(message, optional, tag = "7")]
         pub deadline: ::core::option::Option<super::super::Duration>,
         #[prost(oneof = "options::ExpectedStreamPosition", tags = "2, 3, 4, 5")]

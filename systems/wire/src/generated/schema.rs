@@ -421,110 +421,110 @@ pub static MESSAGES: &[&[Field]] = &[
     &[
         Field { name: "header", number: 1, kind: Kind::Message(2), is_list: false },
     ],
-    // 74: authpb.Permission
+    // 74: etcdserverpb.Permission
     &[
         Field { name: "permType", number: 1, kind: Kind::Enum(&["READ", "WRITE", "READWRITE"]), is_list: false },
         Field { name: "key", number: 2, kind: Kind::Bytes, is_list: false },
         Field { name: "range_end", number: 3, kind: Kind::Bytes, is_list: false },
     ],
-    // 75: authpb.ChangeResponse
+    // 75: etcdserverpb.ChangeResponse
     &[
         Field { name: "header", number: 1, kind: Kind::Message(2), is_list: false },
     ],
-    // 76: authpb.AuthEnableRequest
+    // 76: etcdserverpb.AuthEnableRequest
     &[
     ],
-    // 77: authpb.AuthDisableRequest
+    // 77: etcdserverpb.AuthDisableRequest
     &[
     ],
-    // 78: authpb.AuthStatusRequest
+    // 78: etcdserverpb.AuthStatusRequest
     &[
     ],
-    // 79: authpb.AuthStatusResponse
+    // 79: etcdserverpb.AuthStatusResponse
     &[
         Field { name: "header", number: 1, kind: Kind::Message(2), is_list: false },
         Field { name: "enabled", number: 2, kind: Kind::Bool, is_list: false },
         Field { name: "authRevision", number: 3, kind: Kind::Uint64, is_list: false },
     ],
-    // 80: authpb.UserAddOptions
+    // 80: etcdserverpb.UserAddOptions
     &[
         Field { name: "no_password", number: 1, kind: Kind::Bool, is_list: false },
     ],
-    // 81: authpb.AuthUserAddRequest
+    // 81: etcdserverpb.AuthUserAddRequest
     &[
         Field { name: "name", number: 1, kind: Kind::String, is_list: false },
         Field { name: "password", number: 2, kind: Kind::String, is_list: false },
         Field { name: "options", number: 3, kind: Kind::Message(80), is_list: false },
         Field { name: "hashedPassword", number: 4, kind: Kind::String, is_list: false },
     ],
-    // 82: authpb.AuthUserGetRequest
+    // 82: etcdserverpb.AuthUserGetRequest
     &[
         Field { name: "name", number: 1, kind: Kind::String, is_list: false },
     ],
-    // 83: authpb.AuthUserGetResponse
+    // 83: etcdserverpb.AuthUserGetResponse
     &[
         Field { name: "header", number: 1, kind: Kind::Message(2), is_list: false },
         Field { name: "roles", number: 2, kind: Kind::String, is_list: true },
     ],
-    // 84: authpb.AuthUserListRequest
+    // 84: etcdserverpb.AuthUserListRequest
     &[
     ],
-    // 85: authpb.AuthUserListResponse
+    // 85: etcdserverpb.AuthUserListResponse
     &[
         Field { name: "header", number: 1, kind: Kind::Message(2), is_list: false },
         Field { name: "users", number: 2, kind: Kind::String, is_list: true },
     ],
-    // 86: authpb.AuthUserDeleteRequest
+    // 86: etcdserverpb.AuthUserDeleteRequest
     &[
         Field { name: "name", number: 1, kind: Kind::String, is_list: false },
     ],
-    // 87: authpb.AuthUserChangePasswordRequest
+    // 87: etcdserverpb.AuthUserChangePasswordRequest
     &[
         Field { name: "name", number: 1, kind: Kind::String, is_list: false },
         Field { name: "password", number: 2, kind: Kind::String, is_list: false },
         Field { name: "hashedPassword", number: 3, kind: Kind::String, is_list: false },
     ],
-    // 88: authpb.AuthUserGrantRoleRequest
+    // 88: etcdserverpb.AuthUserGrantRoleRequest
     &[
         Field { name: "user", number: 1, kind: Kind::String, is_list: false },
         Field { name: "role", number: 2, kind: Kind::String, is_list: false },
     ],
-    // 89: authpb.AuthUserRevokeRoleRequest
+    // 89: etcdserverpb.AuthUserRevokeRoleRequest
     &[
         Field { name: "name", number: 1, kind: Kind::String, is_list: false },
         Field { name: "role", number: 2, kind: Kind::String, is_list: false },
     ],
-    // 90: authpb.AuthRoleAddRequest
+    // 90: etcdserverpb.AuthRoleAddRequest
     &[
         Field { name: "name", number: 1, kind: Kind::String, is_list: false },
     ],
-    // 91: authpb.AuthRoleGetRequest
+    // 91: etcdserverpb.AuthRoleGetRequest
     &[
         Field { name: "role", number: 1, kind: Kind::String, is_list: false },
     ],
-    // 92: authpb.AuthRoleGetResponse
+    // 92: etcdserverpb.AuthRoleGetResponse
     &[
         Field { name: "header", number: 1, kind: Kind::Message(2), is_list: false },
         Field { name: "perm", number: 2, kind: Kind::Message(74), is_list: true },
     ],
-    // 93: authpb.AuthRoleListRequest
+    // 93: etcdserverpb.AuthRoleListRequest
     &[
     ],
-    // 94: authpb.AuthRoleListResponse
+    // 94: etcdserverpb.AuthRoleListResponse
     &[
         Field { name: "header", number: 1, kind: Kind::Message(2), is_list: false },
         Field { name: "roles", number: 2, kind: Kind::String, is_list: true },
     ],
-    // 95: authpb.AuthRoleDeleteRequest
+    // 95: etcdserverpb.AuthRoleDeleteRequest
     &[
         Field { name: "role", number: 1, kind: Kind::String, is_list: false },
     ],
-    // 96: authpb.AuthRoleGrantPermissionRequest
+    // 96: etcdserverpb.AuthRoleGrantPermissionRequest
     &[
         Field { name: "name", number: 1, kind: Kind::String, is_list: false },
         Field { name: "perm", number: 2, kind: Kind::Message(74), is_list: false },
     ],
-    // 97: authpb.AuthRoleRevokePermissionRequest
+    // 97: etcdserverpb.AuthRoleRevokePermissionRequest
     &[
         Field { name: "role", number: 1, kind: Kind::String, is_list: false },
         Field { name: "key", number: 2, kind: Kind::Bytes, is_list: false },

@@ -9,17 +9,18 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
-use tonic_prost_build::{Builder, configure};
+use tonic_prost_build::configure;
 
 mod schema;
 mod unary;
 
-const SOURCES: [&str; 14] = [
+const SOURCES: [&str; 15] = [
     "election.proto",
     "lock.proto",
     "events.proto",
     "kv.proto",
     "rpc.proto",
+    "auth.proto",
     "peer.proto",
     "backup.proto",
     "kurrent/appends.proto",
@@ -45,50 +46,16 @@ fn main() -> Result<ExitCode> {
 
 /// Generates code from the `.proto` files, keyed by output file name.
 fn generate(proto: &Path) -> Result<BTreeMap<String, String>> {
-    let mut files = compile(configure(), proto, &SOURCES)?;
+    let descriptors = protox::compile(SOURCES, [proto]).context("the .proto files do not compile")?;
+    let scratch = tempfile::tempdir()?;
+    configure().bytes(".").out_dir(scratch.path()).compile_fds(descriptors)?;
+
+    let mut files = read(scratch.path())?;
     files.insert("schema.rs".to_owned(), schema::of(proto)?);
-
-    // Compile `groups.proto` separately, because it declares the same package as
-    // `persistent_subscriptions.proto`.
-    let groups = compile(configure(), proto, &["kurrent/groups.proto"])?
-        .remove("event_store.client.persistent_subscriptions.rs");
-    files.insert("event_store.client.groups.rs".to_owned(), groups.context("groups.proto has that package")?);
-
-    // Clients call the full `Auth` service as `etcdserverpb.Auth`, but our released one-method service
-    // already has that name. Generate the full service in `authpb`, and then rewrite its gRPC name.
-    let server_only = configure().build_client(false);
-    let mut auth_files = compile(server_only, proto, &["auth.proto"])?;
-    let auth = auth_files.remove("authpb.rs").context("auth.proto has that package")?;
-    files.insert("authpb.rs".to_owned(), auth.replace(schema::DECLARED_AUTH, schema::SERVED_AUTH));
-
-    let etcd = files.get_mut("etcdserverpb.rs").context("rpc.proto has that package")?;
-    add_default(etcd, "DefragmentRequest")?;
     for code in files.values_mut() {
         unary::share(code)?;
     }
     Ok(files)
-}
-
-/// Compiles `sources` and their imports. Returns the generated code, keyed by file name.
-fn compile(builder: Builder, proto: &Path, sources: &[&str]) -> Result<BTreeMap<String, String>> {
-    let descriptors = protox::compile(sources, [proto]).context("the .proto files do not compile")?;
-    let scratch = tempfile::tempdir()?;
-    builder.bytes(".").out_dir(scratch.path()).compile_fds(descriptors)?;
-    read(scratch.path())
-}
-
-/// Gives the server method that takes `request` a default body that returns "unimplemented", so that older
-/// implementations of the trait still compile.
-fn add_default(code: &mut String, request: &str) -> Result<()> {
-    let method = code
-        .find(&format!(" request: tonic::Request<super::{request}>,"))
-        .context("there is no such method")?;
-    let end = method + code[method..].find(';').context("the method has no end")?;
-    code.replace_range(
-        end..=end,
-        " {\n            let _ = request;\n            Err(tonic::Status::unimplemented(\"\"))\n        }",
-    );
-    Ok(())
 }
 
 fn read(directory: &Path) -> Result<BTreeMap<String, String>> {

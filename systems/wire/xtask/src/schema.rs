@@ -6,11 +6,6 @@ use std::path::Path;
 use anyhow::Result;
 use protox::prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
-/// The name of the whole `Auth` service in `auth.proto`.
-pub const DECLARED_AUTH: &str = "authpb.Auth";
-/// The name under which clients call the `Auth` service.
-pub const SERVED_AUTH: &str = "etcdserverpb.Auth";
-
 pub fn of(proto: &Path) -> Result<String> {
     let files = ["election.proto", "lock.proto", "auth.proto"];
     let pool = protox::Compiler::new([proto])?.open_files(files)?.descriptor_pool();
@@ -43,11 +38,9 @@ pub fn of(proto: &Path) -> Result<String> {
         out += "    ],\n";
     }
     out += "];\n/// All methods.\npub static METHODS: &[Method] = &[\n";
-    // Skip the old one-method `Auth` service, and list the full service under its name instead.
-    for service in pool.services().filter(|service| service.full_name() != SERVED_AUTH) {
-        let name = service.full_name().replace(DECLARED_AUTH, SERVED_AUTH);
+    for service in pool.services() {
         for method in service.methods() {
-            let path = format!("/{name}/{}", method.name());
+            let path = format!("/{}/{}", service.full_name(), method.name());
             let (request, response, streams) =
                 (index(method.input()), index(method.output()), method.is_server_streaming());
             writeln!(

@@ -410,6 +410,7 @@ fn append_of(kind: &str, stream: &Key, expected: Expected, events: Vec<(u64, Str
                 Expected::Exists => ExpectedStreamPosition::StreamExists(Empty {}),
                 Expected::Exactly(revision) => ExpectedStreamPosition::StreamPosition(revision),
             }),
+            absolute_deadline: None,
             deadline: None,
         }),
         proposed_messages: proposed.collect(),

@@ -47,6 +47,7 @@ pub(super) fn batch(stream: &str) -> Vec<u8> {
     let options = batch_append_req::Options {
         stream_identifier: Some(name(stream)),
         expected_stream_position: Some(batch_append_req::options::ExpectedStreamPosition::Any(Empty {})),
+        absolute_deadline: None,
         deadline: None,
     };
     let correlation_id = event.id.clone();

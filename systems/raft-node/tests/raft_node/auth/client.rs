@@ -7,10 +7,10 @@ use tonic::client::Grpc;
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
-use wire::authpb::permission::Type;
+use wire::etcdserverpb as pb;
+use wire::etcdserverpb::permission::Type;
 use wire::etcdserverpb::request_op::Request as Op;
 use wire::etcdserverpb::watch_request::RequestUnion;
-use wire::{authpb, etcdserverpb as pb};
 
 use crate::cluster::{Cluster, Node};
 use crate::fixtures::wait::eventually;
@@ -156,10 +156,10 @@ impl Client {
     /// Adds a user, who gets a new role with the same name.
     pub(super) async fn add_user(&self, name: &str) {
         let password = password_of(name);
-        let user = authpb::AuthUserAddRequest { name: name.to_owned(), password, ..Default::default() };
+        let user = pb::AuthUserAddRequest { name: name.to_owned(), password, ..Default::default() };
         self.call("Auth/UserAdd", user).await.unwrap();
-        self.call("Auth/RoleAdd", authpb::AuthRoleAddRequest { name: name.to_owned() }).await.unwrap();
-        let grant = authpb::AuthUserGrantRoleRequest { user: name.to_owned(), role: name.to_owned() };
+        self.call("Auth/RoleAdd", pb::AuthRoleAddRequest { name: name.to_owned() }).await.unwrap();
+        let grant = pb::AuthUserGrantRoleRequest { user: name.to_owned(), role: name.to_owned() };
         self.call("Auth/UserGrantRole", grant).await.unwrap();
     }
 
@@ -171,16 +171,14 @@ impl Client {
     }
 
     pub(super) async fn grant(&self, role: &str, mode: Type, key: &str, end: &str) -> Result<(), Status> {
-        let perm =
-            Some(authpb::Permission { perm_type: mode.into(), key: bytes(key), range_end: bytes(end) });
-        let request = authpb::AuthRoleGrantPermissionRequest { name: role.to_owned(), perm };
+        let perm = Some(pb::Permission { perm_type: mode.into(), key: bytes(key), range_end: bytes(end) });
+        let request = pb::AuthRoleGrantPermissionRequest { name: role.to_owned(), perm };
         self.call("Auth/RoleGrantPermission", request).await
     }
 
     pub(super) async fn revoke(&self, role: &str, key: &str, end: &str) -> Result<(), Status> {
         let role = role.to_owned();
-        let request =
-            authpb::AuthRoleRevokePermissionRequest { role, key: bytes(key), range_end: bytes(end) };
+        let request = pb::AuthRoleRevokePermissionRequest { role, key: bytes(key), range_end: bytes(end) };
         self.call("Auth/RoleRevokePermission", request).await
     }
 

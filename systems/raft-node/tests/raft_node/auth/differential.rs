@@ -14,9 +14,9 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use tonic::transport::Endpoint;
-use wire::authpb::permission::Type;
+use wire::etcdserverpb::permission::Type;
 use wire::etcdserverpb::request_op::Request as Op;
-use wire::{authpb, etcdserverpb as pb, v3electionpb, v3lockpb};
+use wire::{etcdserverpb as pb, v3electionpb, v3lockpb};
 
 use super::client::{
     Client, DENIED, INVALID_TOKEN, NO_CREDENTIALS, bytes, outcome, put, range, watch, watch_outcome,
@@ -169,8 +169,8 @@ impl Generator {
                     .call("Lease/LeaseTimeToLive", pb::LeaseTimeToLiveRequest { id, keys: self.0.random() })
                     .await
             }
-            28 => caller.call("Auth/UserGet", authpb::AuthUserGetRequest { name }).await,
-            29 => caller.call("Auth/RoleGet", authpb::AuthRoleGetRequest { role: name }).await,
+            28 => caller.call("Auth/UserGet", pb::AuthUserGetRequest { name }).await,
+            29 => caller.call("Auth/RoleGet", pb::AuthRoleGetRequest { role: name }).await,
             30 => {
                 let request = v3electionpb::LeaderRequest { name: bytes(self.pick(&KEYS)) };
                 caller.call("/v3electionpb.Election/Leader", request).await
@@ -196,22 +196,21 @@ impl Generator {
             let role_name = role.to_owned();
             outcomes.push(outcome(match action {
                 0 => {
-                    let request = authpb::AuthUserGrantRoleRequest { user: user.clone(), role: role_name };
+                    let request = pb::AuthUserGrantRoleRequest { user: user.clone(), role: role_name };
                     root.call("Auth/UserGrantRole", request).await
                 }
                 1 if user != role => {
-                    let request = authpb::AuthUserRevokeRoleRequest { name: user.clone(), role: role_name };
+                    let request = pb::AuthUserRevokeRoleRequest { name: user.clone(), role: role_name };
                     root.call("Auth/UserRevokeRole", request).await
                 }
                 // Recreate the role occasionally, or it would accumulate permissions for every key.
                 2 => {
-                    let request = authpb::AuthRoleDeleteRequest { role: role_name.clone() };
+                    let request = pb::AuthRoleDeleteRequest { role: role_name.clone() };
                     root.call("Auth/RoleDelete", request).await.unwrap();
-                    root.call("Auth/RoleAdd", authpb::AuthRoleAddRequest { name: role_name.clone() })
+                    root.call("Auth/RoleAdd", pb::AuthRoleAddRequest { name: role_name.clone() })
                         .await
                         .unwrap();
-                    let request =
-                        authpb::AuthUserGrantRoleRequest { user: role_name.clone(), role: role_name };
+                    let request = pb::AuthUserGrantRoleRequest { user: role_name.clone(), role: role_name };
                     root.call("Auth/UserGrantRole", request).await
                 }
                 3 => root.revoke(role, key, end).await,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use wire::{authpb, etcdserverpb as pb};
+use wire::etcdserverpb as pb;
 
 use super::client::{
     Client, DENIED, INVALID_TOKEN, LOGIN_FAILED, NO_CREDENTIALS, add_users, outcome, password_of, put, range,
@@ -48,7 +48,7 @@ async fn all_members_enforce_the_same_permissions() {
     cluster.nodes[1].start();
     let anonymous = Client::new(cluster.nodes[0].channel());
     let add_role = || async {
-        let request = authpb::AuthRoleAddRequest { name: "first".to_owned() };
+        let request = pb::AuthRoleAddRequest { name: "first".to_owned() };
         outcome(anonymous.call("Auth/RoleAdd", request).await)
     };
     let rejected = || async {
@@ -140,9 +140,9 @@ async fn member_that_missed_auth_enable_never_serves_anonymous_reads() {
 
     let other = anonymous.at(&cluster.nodes[0]);
     let password = password_of("root");
-    let user = authpb::AuthUserAddRequest { name: "root".into(), password, ..Default::default() };
+    let user = pb::AuthUserAddRequest { name: "root".into(), password, ..Default::default() };
     decision(&other, "Auth/UserAdd", user).await;
-    let grant = authpb::AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() };
+    let grant = pb::AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() };
     decision(&other, "Auth/UserGrantRole", grant).await;
     decision(&other, "Auth/AuthEnable", ()).await;
     cluster.nodes[0].kill().await;
@@ -189,7 +189,7 @@ async fn no_password_or_token_reaches_a_file_or_an_error() {
     app.call("KV/Put", put("app/in-the-wal")).await.unwrap();
     let change = |password: String| {
         let request =
-            authpb::AuthUserChangePasswordRequest { name: "late".into(), password, ..Default::default() };
+            pb::AuthUserChangePasswordRequest { name: "late".into(), password, ..Default::default() };
         root.call("Auth/UserChangePassword", request)
     };
     change("secret-changed".into()).await.unwrap();

@@ -1,9 +1,9 @@
 //! Tests that permissions can't be bypassed through transactions, leases or watches. The first five tests
 //! cover bugs that etcd has had, and [`lifecycle`](super::lifecycle) covers more.
 
-use wire::authpb::permission::Type;
+use wire::etcdserverpb as pb;
+use wire::etcdserverpb::permission::Type;
 use wire::etcdserverpb::request_op::Request as Op;
-use wire::{authpb, etcdserverpb as pb};
 
 use super::client::{
     Client, DENIED, INVALID_TOKEN, NO_CREDENTIALS, add_users, outcome, put, range, start_with_users, txn,
@@ -135,7 +135,7 @@ async fn request_id_does_not_return_the_response_of_another_user() {
 async fn new_password_and_deletion_invalidate_tokens() {
     let (_cluster, root, app) = start_with_users().await;
     let name = "app".to_owned();
-    let change = authpb::AuthUserChangePasswordRequest {
+    let change = pb::AuthUserChangePasswordRequest {
         name: name.clone(),
         password: "new".into(),
         ..Default::default()
@@ -144,8 +144,8 @@ async fn new_password_and_deletion_invalidate_tokens() {
     assert_eq!(outcome(app.call("KV/Put", put("app/a")).await), INVALID_TOKEN);
 
     let app = app.log_in("app", "new").await.unwrap();
-    root.call("Auth/UserDelete", authpb::AuthUserDeleteRequest { name: name.clone() }).await.unwrap();
-    let again = authpb::AuthUserAddRequest { name, password: "new".into(), ..Default::default() };
+    root.call("Auth/UserDelete", pb::AuthUserDeleteRequest { name: name.clone() }).await.unwrap();
+    let again = pb::AuthUserAddRequest { name, password: "new".into(), ..Default::default() };
     root.call("Auth/UserAdd", again).await.unwrap();
     assert_eq!(outcome(app.call("Maintenance/Status", ()).await), INVALID_TOKEN);
 }
@@ -165,7 +165,7 @@ async fn open_keep_alive_stream_survives_a_new_password_but_not_a_revocation() {
         responses.message().await
     };
 
-    let change = authpb::AuthUserChangePasswordRequest {
+    let change = pb::AuthUserChangePasswordRequest {
         name: "app".into(),
         password: "new".into(),
         ..Default::default()
@@ -205,7 +205,7 @@ async fn admin_call_that_is_completed_after_a_revocation_is_denied() {
     // Cover both kinds of permission check: `Snapshot` uses local state, and `MemberRemove` uses a
     // linearizable read.
     for method in ["Maintenance/Snapshot", "Cluster/MemberRemove"] {
-        let grant = authpb::AuthUserGrantRoleRequest { user: "app".to_owned(), role: "root".to_owned() };
+        let grant = pb::AuthUserGrantRoleRequest { user: "app".to_owned(), role: "root".to_owned() };
         root.call("Auth/UserGrantRole", grant).await.unwrap();
         let (release, released) = tokio::sync::oneshot::channel();
         let held_call =
@@ -216,8 +216,7 @@ async fn admin_call_that_is_completed_after_a_revocation_is_denied() {
             for _ in 0..2 {
                 app.call("Auth/UserList", ()).await.unwrap();
             }
-            let revoke =
-                authpb::AuthUserRevokeRoleRequest { name: "app".to_owned(), role: "root".to_owned() };
+            let revoke = pb::AuthUserRevokeRoleRequest { name: "app".to_owned(), role: "root".to_owned() };
             root.call("Auth/UserRevokeRole", revoke).await.unwrap();
             // Send the body of `held_call`. Ignore an error, which means that the call has already been
             // denied.
