@@ -148,15 +148,17 @@ impl TlsFlags {
 
     /// Builds the TLS settings from the flags. Returns `None` if no certificate is configured.
     fn settings(&self) -> Result<Option<Settings>, BadTls> {
-        let mut settings = Settings::default();
-        settings.identity = Identity::of(
-            ("tls-cert-file", self.tls_cert_file.as_deref()),
-            ("tls-key-file", self.tls_key_file.as_deref()),
-        )?;
-        settings.caller_identity = Identity::of(
-            ("tls-client-cert-file", self.tls_client_cert_file.as_deref()),
-            ("tls-client-key-file", self.tls_client_key_file.as_deref()),
-        )?;
+        let mut settings = Settings {
+            identity: Identity::of(
+                ("tls-cert-file", self.tls_cert_file.as_deref()),
+                ("tls-key-file", self.tls_key_file.as_deref()),
+            )?,
+            caller_identity: Identity::of(
+                ("tls-client-cert-file", self.tls_client_cert_file.as_deref()),
+                ("tls-client-key-file", self.tls_client_key_file.as_deref()),
+            )?,
+            ..Settings::default()
+        };
         settings.authorities.extend(File::of("tls-ca-cert-file", self.tls_ca_cert_file.as_deref()));
         settings.authorities.extend(File::of("tls-ca-cert-dir", self.tls_ca_cert_dir.as_deref()));
         if !self.tls_protocols.is_empty() {

@@ -156,7 +156,9 @@ fn access_status(error: AccessError) -> Status {
         AccessError::NotLoggedIn => {
             exception(Code::PermissionDenied, "access-denied", message, [(LOGIN_REQUIRED, "true".to_owned())])
         }
-        _ => exception(Code::PermissionDenied, "access-denied", message, []),
+        AccessError::LoginRevoked | AccessError::Denied => {
+            exception(Code::PermissionDenied, "access-denied", message, [])
+        }
     }
 }
 

@@ -174,11 +174,13 @@ impl ReadOptions {
         // support for it.
         let compatibility = options.control_option.map_or(0, |option| option.compatibility);
         let wants_last = compatibility > 0 && most.is_some() && source != Source::All;
-        let mut request = Request::new(source, begin);
-        request.is_back = is_back;
-        request.most = most;
-        request.filter = filter;
-        request.resolves_links = options.resolve_links;
+        let request = Request {
+            is_back,
+            most,
+            filter,
+            resolves_links: options.resolve_links,
+            ..Request::new(source, begin)
+        };
         Ok(ReadOptions { request, ids_in_halves, interval, wants_last })
     }
 }

@@ -51,11 +51,13 @@ impl TlsFlags {
     /// Validates the flags and loads the certificates. Returns the TLS configuration of the client port, if
     /// any, and the security settings of the node's other ports.
     pub(crate) fn load(&self, cluster: &ClusterFlags) -> Result<(Option<Tls>, Security), BadTls> {
-        let mut settings = Settings::default();
-        settings.identity = Identity::of(
-            ("certificate-file", self.certificate_file.as_deref()),
-            ("certificate-private-key-file", self.certificate_private_key_file.as_deref()),
-        )?;
+        let mut settings = Settings {
+            identity: Identity::of(
+                ("certificate-file", self.certificate_file.as_deref()),
+                ("certificate-private-key-file", self.certificate_private_key_file.as_deref()),
+            )?,
+            ..Settings::default()
+        };
         if settings.identity.is_none() {
             return Ok((None, cluster.security(None, None, NEEDED)?));
         }

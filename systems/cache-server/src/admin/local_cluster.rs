@@ -101,9 +101,11 @@ fn observe(address: SocketAddr, running: &[SocketAddr]) -> Result<Observation, C
     let number: u16 = info.get("cache_node").ok_or(ClientError::Protocol)?;
     let nodes: Vec<Registration<'_>> = status.all("node").filter_map(Registration::parse).collect();
 
-    let mut observation = Observation::default();
-    observation.term = status.get("term").unwrap_or_default();
-    observation.is_leader = status.get("leader") == Some(number);
+    let mut observation = Observation {
+        term: status.get("term").unwrap_or_default(),
+        is_leader: status.get("leader") == Some(number),
+        ..Observation::default()
+    };
     if let Some(rebalance) = last_rebalance(&status) {
         observation.note = format!("rebalancing moved {}", describe(&rebalance));
     }

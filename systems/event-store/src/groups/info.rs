@@ -91,7 +91,7 @@ pub(super) fn describe(report: GroupReport) -> SubscriptionInfo {
 pub(super) fn start_text(report: &GroupReport) -> String {
     match report.settings.start {
         Start::At(place) => report.place_text(place),
-        _ => report.place_text(-1),
+        Start::End => report.place_text(-1),
     }
 }
 

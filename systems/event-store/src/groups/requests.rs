@@ -82,23 +82,25 @@ fn settings(given: &groups::Settings, start: Start, strategy: Strategy) -> Resul
         0 => count(name, ticks / TICKS_PER_MILLISECOND),
         _ => count(name, milliseconds.into()),
     };
-    let mut settings = Settings::default();
-    settings.start = start;
-    settings.resolves_links = given.resolve_links;
-    settings.strategy = strategy;
-    settings.timeout_ms =
-        time("the message timeout in ms", given.message_timeout_ms, given.message_timeout_ticks)?;
-    settings.max_retries = count("the retry count", given.max_retry_count.into())?;
-    settings.checkpoint_after_ms =
-        time("the checkpoint interval in ms", given.checkpoint_after_ms, given.checkpoint_after_ticks)?;
-    settings.max_checkpoint_count = count("the maximum checkpoint count", given.max_checkpoint_count.into())?;
-    settings.min_checkpoint_count = count("the minimum checkpoint count", given.min_checkpoint_count.into())?;
-    settings.max_consumers = count("the subscriber count", given.max_subscriber_count.into())?;
-    settings.measures_times = given.extra_statistics;
-    settings.live_buffer_size = count("the live buffer size", given.live_buffer_size.into())?;
-    settings.history_buffer_size = count("the history buffer size", given.history_buffer_size.into())?;
-    settings.read_batch_size = count("the read batch size", given.read_batch_size.into())?;
-    Ok(settings)
+    Ok(Settings {
+        start,
+        resolves_links: given.resolve_links,
+        strategy,
+        timeout_ms: time("the message timeout in ms", given.message_timeout_ms, given.message_timeout_ticks)?,
+        max_retries: count("the retry count", given.max_retry_count.into())?,
+        checkpoint_after_ms: time(
+            "the checkpoint interval in ms",
+            given.checkpoint_after_ms,
+            given.checkpoint_after_ticks,
+        )?,
+        max_checkpoint_count: count("the maximum checkpoint count", given.max_checkpoint_count.into())?,
+        min_checkpoint_count: count("the minimum checkpoint count", given.min_checkpoint_count.into())?,
+        max_consumers: count("the subscriber count", given.max_subscriber_count.into())?,
+        measures_times: given.extra_statistics,
+        live_buffer_size: count("the live buffer size", given.live_buffer_size.into())?,
+        history_buffer_size: count("the history buffer size", given.history_buffer_size.into())?,
+        read_batch_size: count("the read batch size", given.read_batch_size.into())?,
+    })
 }
 
 fn strategy(given: &groups::Settings) -> Result<Strategy, String> {

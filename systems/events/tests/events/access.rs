@@ -250,8 +250,7 @@ fn with_forbidden_stream() -> Node {
 /// Creates a group, and returns the data of the first page that `app` receives from it.
 fn consume(node: &mut Node, source: &str, resolves_links: bool) -> Result<Vec<Bytes>, AccessError> {
     let id = GroupId::new(source, if resolves_links { "targets" } else { "links" });
-    let mut settings = Settings::default();
-    settings.resolves_links = resolves_links;
+    let settings = Settings { resolves_links, ..Settings::default() };
     let definition = Definition::new(id.clone(), settings);
     node.apply(&group::Change::Create { definition, start: 0 }.encode());
 

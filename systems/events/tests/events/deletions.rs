@@ -18,8 +18,10 @@ fn delete(node: &mut Node, stream: &str, is_final: bool) {
 }
 
 fn read(node: &Node, stream: &str) -> Vec<Item> {
-    let mut request = Request::new(Source::Stream(stream.to_owned().into()), Begin::Start);
-    request.resolves_links = true;
+    let request = Request {
+        resolves_links: true,
+        ..Request::new(Source::Stream(stream.to_owned().into()), Begin::Start)
+    };
     node.read(request)
 }
 
@@ -73,9 +75,11 @@ fn deletions_are_linked_as_in_kurrentdb() {
     assert_eq!(links(&node, "$streams").len(), 3);
 
     let index = FilterText::new(Field::Stream, String::new(), vec!["$idx-ce-person".to_owned()]);
-    let mut request = Request::new(Source::All, Begin::Start);
-    request.filter = Some(index.compile().unwrap());
-    request.most = Some(3);
+    let request = Request {
+        filter: Some(index.compile().unwrap()),
+        most: Some(3),
+        ..Request::new(Source::All, Begin::Start)
+    };
     let kinds: Vec<_> = node.read(request).iter().map(|item| item.event().sent.kind.clone()).collect();
     assert_eq!(kinds, ["born", "born", "reborn"]);
 }
@@ -123,8 +127,7 @@ fn group_receives_deletions_with_their_events() {
     node.append(&[("person-1", "born", "")]);
     delete(&mut node, "person-1", true);
     let id = GroupId::new("$ce-person", "workers");
-    let mut settings = Settings::default();
-    settings.resolves_links = true;
+    let settings = Settings { resolves_links: true, ..Settings::default() };
     node.apply(&Change::Create { definition: Definition::new(id.clone(), settings), start: 0 }.encode());
 
     let view = node.store.view();
@@ -161,8 +164,7 @@ fn pinned_group_sends_a_deletion_to_the_consumer_of_its_stream() {
         delete(&mut node, &stream, false);
     }
     let id = GroupId::new("$ce-person", "workers");
-    let mut settings = Settings::default();
-    settings.strategy = Strategy::Pinned;
+    let settings = Settings { strategy: Strategy::Pinned, ..Settings::default() };
     node.apply(&Change::Create { definition: Definition::new(id.clone(), settings), start: 0 }.encode());
 
     let view = node.store.view();

@@ -422,8 +422,10 @@ fn replay_continues_after_a_failover() {
     let got = leader.receive(consumer);
     leader.answer(consumer, &got, &park());
     leader.wait(2);
-    let mut request = Request::new(Source::Stream(leader.id.parked_stream()), Begin::Start);
-    request.resolves_links = true;
+    let request = Request {
+        resolves_links: true,
+        ..Request::new(Source::Stream(leader.id.parked_stream()), Begin::Start)
+    };
     let (event, link) = leader.node.read(request).remove(1).into_parts();
     assert_eq!(event.unwrap().stream, "job-2");
     assert_eq!(

@@ -14,16 +14,14 @@ const STREAMS: [&str; 6] = ["order-1", "order-2-b", "mail-1", "order", "orders-1
 const TYPES: [&str; 2] = ["placed", "paid"];
 
 fn of_stream(name: &str, begin: Begin) -> Request {
-    let mut request = Request::new(Source::Stream(name.to_owned().into()), begin);
-    request.resolves_links = true;
-    request
+    Request { resolves_links: true, ..Request::new(Source::Stream(name.to_owned().into()), begin) }
 }
 
 fn of_index(name: &str, begin: Begin) -> Request {
-    let mut request = Request::new(Source::All, begin);
-    request.filter =
-        Some(FilterText::new(Field::Stream, String::new(), vec![name.to_owned()]).compile().unwrap());
-    request
+    Request {
+        filter: Some(FilterText::new(Field::Stream, String::new(), vec![name.to_owned()]).compile().unwrap()),
+        ..Request::new(Source::All, begin)
+    }
 }
 
 fn limited(mut request: Request, is_back: bool, most: u64) -> Request {

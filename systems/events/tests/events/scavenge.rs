@@ -62,9 +62,7 @@ fn encode(write: &Write) -> Bytes {
 }
 
 pub(crate) fn request(source: Source) -> Request {
-    let mut request = Request::new(source, Begin::Start);
-    request.most = Some(u64::MAX);
-    request
+    Request { most: Some(u64::MAX), ..Request::new(source, Begin::Start) }
 }
 
 pub(crate) fn stream(name: &str) -> Request {

@@ -54,13 +54,15 @@ fn group_id() -> GroupId {
 /// Creates a group that checkpoints often, so that a failover exposes an incorrect checkpoint.
 fn new_group(rng: &mut impl RngExt) -> Change {
     let strategies = [Strategy::RoundRobin, Strategy::DispatchToSingle, Strategy::Pinned];
-    let mut settings = Settings::default();
-    settings.start = Start::At(0);
-    settings.resolves_links = true;
-    settings.strategy = *strategies.choose(rng).expect("there are strategies");
-    settings.timeout_ms = 1000;
-    settings.max_retries = 2;
-    settings.checkpoint_after_ms = 100;
+    let settings = Settings {
+        start: Start::At(0),
+        resolves_links: true,
+        strategy: *strategies.choose(rng).expect("there are strategies"),
+        timeout_ms: 1000,
+        max_retries: 2,
+        checkpoint_after_ms: 100,
+        ..Settings::default()
+    };
     Change::Create { definition: Definition::new(group_id(), settings), start: 0 }
 }
 
