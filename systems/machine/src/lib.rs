@@ -6,7 +6,10 @@
 //! encountered. These files survive `kill -9`, so the harness can read them even after the process has died.
 //!
 //! In production, the shared directory doesn't exist, and the node uses the real clocks and disk directly.
+//!
+//! [`cgroup`] reads the memory limits of the machine, which both the nodes and the harness need.
 
+pub mod cgroup;
 pub mod clock;
 pub mod disk;
 pub mod record;

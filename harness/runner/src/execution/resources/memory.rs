@@ -4,6 +4,8 @@ use std::fmt;
 use std::fs::read_to_string;
 use std::path::Path;
 
+use machine::cgroup::{MemoryCgroup, memory_cgroups};
+
 /// The source of a memory limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Limit {
@@ -48,11 +50,10 @@ impl Memory {
             let unreserved = limit.saturating_sub(kibibytes(&status, counter)?);
             Some(unreserved.max((limit / 2).saturating_sub(used)))
         };
-        let cgroups = root.join("sys/fs/cgroup");
         let candidates = [
             (kibibytes(&read("meminfo"), "MemAvailable:"), Limit::Machine),
             (
-                read("self/cgroup").lines().filter_map(|line| left_in_cgroups(line, &cgroups)).min(),
+                memory_cgroups(root).iter().filter_map(MemoryCgroup::available).min(),
                 Limit::Cgroup,
             ),
             (under_rlimit("Max address space", "VmSize:"), Limit::AddressSpace),
@@ -65,33 +66,7 @@ impl Memory {
     }
 }
 
-/// Returns the least memory that is left in a cgroup or one of its ancestors. `line` names the cgroup, such
-/// as `0::/system.slice` in version 2 and `4:memory:/system.slice` in version 1.
-fn left_in_cgroups(line: &str, root: &Path) -> Option<u64> {
-    let (controller, group) = line.split_once(':')?.1.split_once(':')?;
-    let (limits, usage, caches): (&[&str], _, _) = match controller {
-        "" => (&["memory.max", "memory.high"], "memory.current", ["active_file ", "inactive_file "]),
-        "memory" => (
-            &["memory.limit_in_bytes"],
-            "memory.usage_in_bytes",
-            ["total_active_file ", "total_inactive_file "],
-        ),
-        _ => return None,
-    };
-    let left = |group: &Path| {
-        let read =
-            |name: &str| read_to_string(root.join(controller).join(group).join(name)).unwrap_or_default();
-        let limit = limits.iter().filter_map(|name| number(&read(name), "")).min()?;
-        // Subtract the page cache from the usage. It grows with our history file, but the kernel frees it on
-        // demand.
-        let statistics = read("memory.stat");
-        let cached: u64 = caches.iter().filter_map(|name| number(&statistics, name)).sum();
-        Some(limit.saturating_sub(number(&read(usage), "")?.saturating_sub(cached)))
-    };
-    Path::new(group.trim_start_matches('/')).ancestors().filter_map(left).min()
-}
-
-/// Parses the number after `name` at the start of a line. Returns `None` for `max` and `unlimited`.
+/// Parses the number after `name` at the start of a line. Returns `None` for `unlimited`.
 fn number(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }
