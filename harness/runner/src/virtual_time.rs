@@ -95,13 +95,10 @@ impl Machine {
     ///
     /// This process must have a single thread. When its stdin is closed, it exits together with all processes
     /// that it started.
-    pub fn run(&self, arguments: &[String]) -> io::Result<Option<String>> {
-        self.run_with_input(arguments, &[])
-    }
-
-    /// Like [`Machine::run`], but the program's standard input begins with these bytes. Unlike arguments,
-    /// they can be of any length, and other users can't read them.
-    pub fn run_with_input(&self, arguments: &[String], input: &[u8]) -> io::Result<Option<String>> {
+    ///
+    /// The program's standard input begins with `input`. Unlike arguments, the input can be of any length,
+    /// and other users can't read it.
+    pub fn run(&self, arguments: &[String], input: &[u8]) -> io::Result<Option<String>> {
         let nodes = (1..=MOST_NODES).map(NodeId).map(|node| (address(node), node.to_string()));
         let mut cluster = Cluster::new(nodes.chain([(address(NodeId::CLIENTS), "clients".to_owned())]));
         cluster.delay = self.link_delay;

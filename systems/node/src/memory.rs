@@ -30,5 +30,4 @@ mod tests {
     fn memory_of_the_machine_is_read() {
         assert_eq!(total("MemTotal:       24576000 kB\nMemFree: 1 kB"), Some(24_576_000 << 10));
     }
-
 }

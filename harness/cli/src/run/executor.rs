@@ -79,7 +79,7 @@ impl Executor {
         let mut plan = Plan { out: job.out.clone(), keep: job.keep.into(), argv: job.argv.clone(), ..plan };
         settings.overrides.password = password;
         settings.overrides.images.clone_from(&job.images);
-        if let Some(note) = plan.enter_network_with(&settings.overrides).map_err(|error| refusal(&error))? {
+        if let Some(note) = plan.enter_network(&settings.overrides).map_err(|error| refusal(&error))? {
             let _ = writeln!(io::stderr(), "note: {note}");
         }
 

@@ -298,7 +298,7 @@ fn read_request() -> Result<(Request, String), Failure> {
 
 fn run_machine() -> Result<Option<String>, Failure> {
     let (request, line) = read_request()?;
-    request.machine.run_with_input(&[TRACED.to_owned()], line.as_bytes()).map_err(broken)
+    request.machine.run(&[TRACED.to_owned()], line.as_bytes()).map_err(broken)
 }
 
 fn run_traced(job: Job) -> Result<Ended, Failure> {

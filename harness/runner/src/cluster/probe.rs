@@ -96,14 +96,9 @@ impl Probes {
         join_all(all).await.into_iter().flatten().collect()
     }
 
-    /// Polls the nodes, and sends each observed leadership change to `changes_to` until its receivers are
-    /// dropped.
-    pub async fn watch(self, changes_to: watch::Sender<Leadership>) {
-        self.watch_every(ROUND, changes_to).await;
-    }
-
-    /// Like [`Probes::watch`], but with a custom polling interval.
-    pub(crate) async fn watch_every(self, interval: Duration, changes_to: watch::Sender<Leadership>) {
+    /// Polls the nodes at this interval, and sends each observed leadership change to `changes_to` until its
+    /// receivers are dropped.
+    pub(crate) async fn watch(self, interval: Duration, changes_to: watch::Sender<Leadership>) {
         let mut round = tokio::time::interval(interval);
         round.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !changes_to.is_closed() {

@@ -93,8 +93,7 @@ impl Layout {
     /// Creates the layout of a cluster with `count` nodes that all have the same role.
     pub(crate) fn of_one_role(count: u16, ports: Ports, start_timeout: Duration) -> Layout {
         let nodes = ids::cluster(count);
-        let mut timeouts = Timeouts::default();
-        timeouts.start = Some(start_timeout);
+        let timeouts = Timeouts { start: Some(start_timeout), ..Timeouts::default() };
         let secrets = Arc::<Secrets>::default();
         Layout {
             roles: Roles::single(nodes.clone()),

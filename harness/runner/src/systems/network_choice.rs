@@ -116,12 +116,7 @@ impl Plan {
     /// Chooses the [network](Plan::network). If it is private, [moves this process](private_net::enter) into
     /// it. Returns a note if the run falls back to proxies because this machine doesn't support a private
     /// network.
-    pub fn enter_network(&mut self) -> Result<Option<String>, Error> {
-        self.enter_network_with(&Overrides::default())
-    }
-
-    /// Like [`Plan::enter_network`], but applies the user's overrides.
-    pub fn enter_network_with(&mut self, overrides: &Overrides) -> Result<Option<String>, Error> {
+    pub fn enter_network(&mut self, overrides: &Overrides) -> Result<Option<String>, Error> {
         let system = self.check(overrides)?;
         if Capabilities::of(overrides).has_own_network() {
             // Virtual time gives nodes the same addresses as the private network.

@@ -204,13 +204,15 @@ impl Reader<'_> {
     }
 
     fn op(&self, entry: &OpEntry, is_login: bool, ops: &[&str]) -> Result<OpSpec, ParseError> {
-        let mut spec = OpSpec::default();
-        spec.weight = entry.weight.unwrap_or((!entry.is_final && !is_login).into());
-        spec.is_final = entry.is_final;
-        spec.is_login = is_login;
-        // Treat a login as read-only by default, so that a successful login doesn't count as evidence that
-        // the application accepts writes.
-        spec.only_reads = entry.only_reads.unwrap_or(entry.is_final || is_login);
+        let mut spec = OpSpec {
+            weight: entry.weight.unwrap_or((!entry.is_final && !is_login).into()),
+            is_final: entry.is_final,
+            is_login,
+            // Treat a login as read-only by default, so that a successful login doesn't count as evidence that
+            // the application accepts writes.
+            only_reads: entry.only_reads.unwrap_or(entry.is_final || is_login),
+            ..OpSpec::default()
+        };
         if let Some(idempotent) = &entry.idempotent {
             spec.idempotency = match idempotent.get_ref() {
                 Value::Bool(false) => None,

@@ -42,9 +42,8 @@ impl Backing {
         match self {
             Backing::Mounted(disk) => disk.counts(),
             Backing::Traced(disk) => {
-                let mut counts = Counts::default();
-                counts.syncs = disk.request(DiskRequest::Syncs).unwrap_or_default();
-                counts
+                let syncs = disk.request(DiskRequest::Syncs).unwrap_or_default();
+                Counts { syncs, ..Counts::default() }
             }
         }
     }

@@ -43,7 +43,7 @@ impl Observer {
         let mut watch_role = |role: &Role| {
             let (sender, receiver) = watch::channel(Leadership::default());
             let interval = cluster.poll_interval(role.nodes(), round);
-            let watching = cluster.probes().only(role.nodes()).watch_every(interval, sender);
+            let watching = cluster.probes().only(role.nodes()).watch(interval, sender);
             tasks.push(AbortOnDropHandle::new(tokio::spawn(watching)));
             receiver
         };

@@ -52,10 +52,7 @@ impl Memory {
         };
         let candidates = [
             (kibibytes(&read("meminfo"), "MemAvailable:"), Limit::Machine),
-            (
-                memory_cgroups(root).iter().filter_map(MemoryCgroup::available).min(),
-                Limit::Cgroup,
-            ),
+            (memory_cgroups(root).iter().filter_map(MemoryCgroup::available).min(), Limit::Cgroup),
             (under_rlimit("Max address space", "VmSize:"), Limit::AddressSpace),
             (under_rlimit("Max data size", "VmData:"), Limit::DataSize),
         ];

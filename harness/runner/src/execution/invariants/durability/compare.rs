@@ -285,12 +285,7 @@ impl Comparison<'_> {
     }
 
     fn survival(&self, acknowledged: usize, kept: usize, lost: Vec<u64>) -> Survival {
-        let mut survival = Survival::default();
-        survival.op.clone_from(&self.rule.acknowledged.op);
-        survival.acknowledged = acknowledged;
-        survival.kept = kept;
-        survival.lost = lost;
-        survival
+        Survival { op: self.rule.acknowledged.op.clone(), acknowledged, kept, lost }
     }
 
     fn describe(&self, write: &Write) -> String {
