@@ -52,7 +52,6 @@ fn each_situation_shows_its_bug() {
             AddedBug::WatchRangeEnd => (Name::Watch, "which is not watched"),
             AddedBug::EarlyPeriodicProgress => (Name::Watch, "got a progress note"),
             AddedBug::DropCompactedDeletion => (Name::Watch, "without a deletion"),
-            _ => panic!("{bug} has no test"),
         };
         assert_found(bug.name(), workload, Visibility::WhiteBox, expected);
     }

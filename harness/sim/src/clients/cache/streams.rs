@@ -35,7 +35,6 @@ impl fmt::Display for PeerMessage {
                 write!(f, "{kind} {number} map={map} confirmed={confirmed}")?;
                 parts.iter().try_for_each(|part| part_of(part, f))
             }
-            PeerMessage::Message(other) => write!(f, "{other:?}"),
         }
     }
 }
