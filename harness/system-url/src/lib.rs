@@ -30,4 +30,4 @@ pub use error::UrlError;
 pub use host::Host;
 pub use login::{Account, GivenLogin, Password, Startup};
 pub use url::{Resolved, TlsSettings, Url};
-pub use written::{WrittenUrl, is_url, split_password, take_password};
+pub use written::{WrittenUrl, is_url, take_password};

@@ -318,7 +318,7 @@ fn password_is_removed_from_any_position() {
         ("redis://u:@db", "redis://u:@db", None),
         ("./system.toml", "./system.toml", None),
     ] {
-        let (url, found) = split_password(given);
+        let (url, found) = take_password(given).unwrap();
         assert_eq!((url.as_str(), found.as_ref().map(Password::expose)), (rest, password));
     }
 }
@@ -348,6 +348,6 @@ fn no_part_of_a_password_is_ever_returned() {
     for (place, one, two, three) in itertools::iproduct!(places, signs, signs, signs) {
         let text = place.replace('*', &format!("Q{one}Q{two}Q{three}Q"));
         let shown = take_password(&text).map_or_else(|error| error.to_string(), |(rest, _)| rest);
-        assert!(!shown.contains('Q') && !split_password(&text).0.contains('Q'), "{text}: {shown}");
+        assert!(!shown.contains('Q'), "{text}: {shown}");
     }
 }

@@ -51,15 +51,6 @@ pub fn take_password(system: &str) -> Result<(String, Option<Password>), UrlErro
     Ok((system.to_owned(), None))
 }
 
-/// Like [`take_password`], but treats the whole value as a password if it can't be parsed.
-pub fn split_password(system: &str) -> (String, Option<Password>) {
-    take_password(system).unwrap_or_else(|_| {
-        let scheme = system.split_once(":/").filter(|_| is_url(system));
-        let rest = scheme.map_or("…".to_owned(), |(scheme, _)| format!("{scheme}://…"));
-        (rest, Some(system.to_owned().into()))
-    })
-}
-
 impl WrittenUrl {
     /// Parses a URL.
     pub fn parse(text: &str) -> Result<WrittenUrl, UrlError> {

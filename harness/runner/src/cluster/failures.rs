@@ -9,18 +9,15 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use engine::{Crash, Finding, Kind};
-use itertools::Itertools as _;
 use nemesis::NodeId;
 use nemesis_net::process::describe;
 
 use super::restarts::Restart;
+use super::stored::former_signature;
 use super::{Cluster, Member};
 use crate::capture::Transcript;
 use crate::logs::quotes::output_since;
 use crate::settings::layout::Layout;
-
-/// The number of words that earlier releases kept in a crash signature. See `former_signature`.
-const FORMER_SIGNATURE_WORDS: usize = 10;
 
 /// A finding that a node crashed or failed to restart.
 #[derive(Clone, Debug)]
@@ -216,14 +213,6 @@ pub(crate) fn finding_of(crash: &Crash, is_restart: bool, sentence: String) -> F
     finding
 }
 
-/// Returns the signature that earlier releases gave an exit, so that the old name still matches. `how` holds
-/// the exit status and the last line of output.
-fn former_signature(how: &str) -> String {
-    let is_stable = |word: &&str| !word.contains(|letter: char| letter.is_ascii_digit() || letter == '/');
-    let words = ["ended", "by", "itself"].into_iter().chain(how.split_whitespace().filter(is_stable));
-    format!("a node ended: {:.120}", words.tail(FORMER_SIGNATURE_WORDS).join(" "))
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::process::ExitStatusExt as _;
@@ -261,13 +250,5 @@ mod tests {
         assert_eq!(signature(trace), "KeyError in take (a.py:7)");
         let message = signature("error: the password take was rejected\n");
         assert!(message.contains("rejected") && !message.contains("take"), "{message}");
-    }
-
-    #[test]
-    fn former_signature_is_that_of_earlier_releases() {
-        assert_eq!(
-            former_signature("(signal 11); last line of its output: 12:01 in /src/log.c"),
-            "a node ended: ended by itself (signal last line of its output: in"
-        );
     }
 }

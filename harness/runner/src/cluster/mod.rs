@@ -24,6 +24,7 @@ pub(crate) mod programs;
 mod restarts;
 pub(crate) mod start;
 pub(crate) mod status_commands;
+mod stored;
 mod supervision;
 mod target;
 pub(crate) mod traffic;

@@ -37,7 +37,7 @@ enum Rest {
 
 /// The reason that the clients stopped invoking ops.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum End {
+pub(crate) enum End {
     /// The workload's generator has no more ops.
     Done,
     /// The deadline of the phase passed.
@@ -62,7 +62,7 @@ type Idle = (Process, NodeId, Box<dyn Client>);
 type Connect<'a> = Box<dyn Fn(NodeId, &Endpoints) -> Box<dyn Client> + Send + Sync + 'a>;
 
 /// Drives a run's clients: assigns ops to them, and records the outcomes.
-pub struct Drive<'a> {
+pub(crate) struct Drive<'a> {
     ops: &'a mut dyn Ops,
     connect: Connect<'a>,
     recorder: &'a Recorder,
@@ -118,7 +118,7 @@ impl<'a> Drive<'a> {
     }
 
     /// Executes ops until the generator is done or the deadline passes, then waits for in-flight ops.
-    pub async fn run(&mut self, deadline: Instant, cancel: &CancellationToken) -> Result<End, Error> {
+    pub(crate) async fn run(&mut self, deadline: Instant, cancel: &CancellationToken) -> Result<End, Error> {
         self.run_until(cancel, || deadline).await
     }
 
@@ -210,7 +210,7 @@ impl<'a> Drive<'a> {
     }
 
     /// Resumes invoking ops after a phase has reached its deadline.
-    pub fn go_on(&mut self) {
+    pub(crate) fn go_on(&mut self) {
         self.ops.slots().reopen();
     }
 
@@ -231,12 +231,12 @@ impl<'a> Drive<'a> {
     }
 
     /// Switches the workload to its final reads. Call this after all faults are healed.
-    pub fn conclude(&mut self) {
+    pub(crate) fn conclude(&mut self) {
         self.ops.conclude();
     }
 
     /// The number of final reads that never got a response.
-    pub fn given_up(&self) -> usize {
+    pub(crate) fn given_up(&self) -> usize {
         self.ops.given_up()
     }
 

@@ -42,7 +42,7 @@ impl fmt::Display for Program {
 /// default, the other fields make it `unknown`, unless it is already `invalid`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Failings {
+pub(crate) struct Failings {
     /// The nodes that exited unexpectedly, each with a line of its output.
     pub ended: Vec<String>,
     /// The failures to recover after all faults were healed. Slow final reads aren't included, because a slow
@@ -126,7 +126,7 @@ impl fmt::Display for Untested {
 
 /// A fault that was injected and healed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct FaultReport {
+pub(crate) struct FaultReport {
     /// The fault, with the names of the nodes or links.
     #[serde(flatten)]
     pub fault: Fault,
@@ -165,7 +165,7 @@ impl fmt::Display for FaultReport {
 
 /// A custom fault that was injected and healed. The fields mean the same as in a [`FaultReport`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct OwnFaultReport {
+pub(crate) struct OwnFaultReport {
     /// The fault's name in the system file.
     pub fault: String,
     /// The nodes that the fault targeted.

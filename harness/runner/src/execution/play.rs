@@ -41,7 +41,7 @@ use crate::execution::stalled_election::{ElectionWatch, Observation};
 use crate::folder::Folder;
 
 /// Applies the decisions of the nemesis to a cluster, and records them.
-pub struct Player {
+pub(crate) struct Player {
     /// Decides the next fault.
     pub nemesis: Nemesis,
     /// The nodes that faults act on.
@@ -64,7 +64,7 @@ pub struct Player {
 /// stopped before then. The check doesn't block, because nodes may respond slowly, and faults must still be
 /// healed on time.
 #[derive(Default)]
-pub struct Recovery(Option<AbortOnDropHandle<Vec<NodeId>>>);
+pub(crate) struct Recovery(Option<AbortOnDropHandle<Vec<NodeId>>>);
 
 impl Recovery {
     /// True if stopping another node can't destroy the last copy of data that is only in memory.
@@ -106,7 +106,7 @@ struct ActiveFault {
 
 /// The state and results of a run's fault injection.
 #[derive(Default)]
-pub struct Played {
+pub(crate) struct Played {
     /// The built-in faults that were injected and healed, ordered by start time.
     pub faults: Vec<FaultReport>,
     /// The built-in faults that could not be injected, each with a line that gives the reason.
@@ -562,11 +562,6 @@ async fn pause(until: Instant, stop: &CancellationToken) {
     }
 }
 
-/// Returns an explanation if faults were requested but none had an effect.
-pub fn vacuous(asked: &[Kind], played: &Played) -> Option<String> {
-    if asked.is_empty() { None } else { without_effect(played) }
-}
-
 /// Returns an explanation if no built-in or custom fault had an effect. Assumes that faults were requested.
 pub(crate) fn without_effect(played: &Played) -> Option<String> {
     let own = &played.own.reports;
@@ -589,7 +584,7 @@ pub(crate) fn without_effect(played: &Played) -> Option<String> {
 
 /// Returns the requested fault kinds that never had an effect, or whose requested moment never occurred. A
 /// valid verdict says nothing about them.
-pub fn untested(asked: &[Kind], played: &Played) -> Vec<Untested> {
+pub(crate) fn untested(asked: &[Kind], played: &Played) -> Vec<Untested> {
     let why = |kind: Kind| {
         let injected = played.faults.iter().filter(|fault| fault.fault.kind() == kind);
         let was_skipped = played.skipped.iter().any(|(skipped, _)| *skipped == kind);
@@ -633,7 +628,7 @@ mod tests {
             ..Played::default()
         };
         let asked = [Kind::Partition, Kind::Kill, Kind::Pause];
-        assert_eq!(vacuous(&asked, &played(true)), None);
+        assert_eq!(without_effect(&played(true)), None);
         let lines = |took_effect| {
             let untested = untested(&asked, &played(took_effect));
             untested.iter().map(ToString::to_string).collect::<Vec<String>>()
@@ -643,12 +638,9 @@ mod tests {
         assert_eq!(lines(true), [never, given_up]);
         assert_eq!(lines(false), [never, "kill had no effect", given_up]);
         assert!(
-            vacuous(&asked, &played(false))
-                .unwrap()
-                .contains("none had an effect (kill n1: so it was; pause")
+            without_effect(&played(false)).unwrap().contains("none had an effect (kill n1: so it was; pause")
         );
-        assert_eq!(vacuous(&[], &Played::default()), None);
-        let short = vacuous(&asked, &Played::default()).unwrap();
+        let short = without_effect(&Played::default()).unwrap();
         assert!(short.contains("the run was too short"), "{short}");
     }
 

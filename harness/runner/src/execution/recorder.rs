@@ -67,7 +67,7 @@ const MAX_REASONS: usize = 100;
 
 /// A snapshot of op counts, for all clients and for the clients of selected nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ClientState {
+pub(crate) struct ClientState {
     /// The number of ops invoked so far.
     pub invoked: u64,
     /// The number of ops in flight.
@@ -79,7 +79,7 @@ pub struct ClientState {
 }
 
 /// Records the history of a run, independently of the workload's types.
-pub struct Recorder {
+pub(crate) struct Recorder {
     start: Instant,
     secrets: Arc<Secrets>,
     inner: Mutex<Inner>,
@@ -140,7 +140,7 @@ pub(crate) struct Meaning {
 }
 
 /// A client's history line, without the workload's types.
-pub type PlainLine = Observation<Plain, Answered>;
+pub(crate) type PlainLine = Observation<Plain, Answered>;
 
 impl Recorder {
     /// Creates a recorder that writes the history to `file`. Timestamps are relative to this call.
@@ -176,12 +176,12 @@ impl Recorder {
     }
 
     /// Returns the time since the start of the history.
-    pub fn time(&self) -> Time {
+    pub(crate) fn time(&self) -> Time {
         Time::default().after(self.start.elapsed())
     }
 
     /// Converts a history time to an `Instant`.
-    pub fn instant(&self, time: Time) -> Instant {
+    pub(crate) fn instant(&self, time: Time) -> Instant {
         self.start + Duration::from_nanos(time.0)
     }
 
@@ -281,17 +281,17 @@ impl Recorder {
     }
 
     /// Returns the op statistics so far.
-    pub fn tally(&self) -> Tally {
+    pub(crate) fn tally(&self) -> Tally {
         self.lock().tally.clone()
     }
 
     /// Returns the numbers of `ok`, `fail` and `info` outcomes so far.
-    pub fn counts(&self) -> Counts {
+    pub(crate) fn counts(&self) -> Counts {
         self.lock().tally.counts
     }
 
     /// Records that `process` invokes an op on `node`. The client may send only after this has returned.
-    pub fn invoke(
+    pub(crate) fn invoke(
         &self,
         process: Process,
         node: NodeId,
@@ -335,7 +335,7 @@ impl Recorder {
     }
 
     /// Returns the earliest invalid responses. Only a limited number are kept.
-    pub fn violations(&self) -> Vec<Violation> {
+    pub(crate) fn violations(&self) -> Vec<Violation> {
         self.lock().violations.first().to_vec()
     }
 
@@ -345,7 +345,7 @@ impl Recorder {
     }
 
     /// Appends a nemesis event, such as a fault's injection, to the history, and returns its timestamp.
-    pub fn nemesis(&self, f: &str, value: Value) -> Result<Time, Error> {
+    pub(crate) fn nemesis(&self, f: &str, value: Value) -> Result<Time, Error> {
         let mut inner = self.lock();
         let time = self.time();
         let line = inner.writer.nemesis(time.0, f, value, None)?;
@@ -364,7 +364,7 @@ impl Recorder {
     }
 
     /// Records that a fault has become active.
-    pub fn fault_began(&self) {
+    pub(crate) fn fault_began(&self) {
         self.lock().faults += 1;
     }
 
@@ -379,7 +379,7 @@ impl Recorder {
     }
 
     /// Records that a fault is no longer active.
-    pub fn fault_ended(&self) {
+    pub(crate) fn fault_ended(&self) {
         let mut inner = self.lock();
         inner.faults -= 1;
         inner.last_heal = self.time();
@@ -387,7 +387,7 @@ impl Recorder {
     }
 
     /// Returns the current op counts, for all clients and for the clients of `nodes`.
-    pub fn client_state(&self, nodes: &Nodes) -> ClientState {
+    pub(crate) fn client_state(&self, nodes: &Nodes) -> ClientState {
         let inner = self.lock();
         let open_here = inner.open.values().filter(|open| nodes.contains(&open.node)).count();
         ClientState {

@@ -55,7 +55,7 @@ const START_POLL: Duration = Duration::from_millis(10);
 pub(crate) type LaunchClient = Box<dyn Fn(NodeId, &Endpoints) -> Launch + Send + Sync>;
 
 /// A [`Protocol`] that executes ops by sending them to a user-supplied client program.
-pub struct Command {
+pub(crate) struct Command {
     launch: LaunchClient,
     program: Arc<Program>,
     primary: NodeId,

@@ -11,7 +11,7 @@ use crate::cluster::interface::system::System;
 use crate::settings::plan::Plan;
 
 /// The `raft-node` system. Runs the bundled server unless the plan names another binary.
-pub struct Raft;
+pub(crate) struct Raft;
 
 impl System for Raft {
     fn name(&self) -> &'static str {

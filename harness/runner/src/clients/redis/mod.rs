@@ -354,6 +354,7 @@ impl Connection {
         }
     }
 
+    /// Sends a command, and waits for its response.
     pub async fn call(&mut self, words: &[Bytes]) -> io::Result<Answer> {
         resp::send(&mut self.stream, words).await?;
         resp::receive(&mut self.stream, &mut self.read).await

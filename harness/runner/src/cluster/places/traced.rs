@@ -29,7 +29,7 @@ use crate::error::Error;
 use crate::settings::overrides::Overrides;
 
 /// The faults that are supported in virtual time.
-pub const VIRTUAL_FAULTS: &[Kind] =
+pub(crate) const VIRTUAL_FAULTS: &[Kind] =
     &[Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Power, Kind::Clock];
 /// The components of the run directory's path under the tracer. The path is the same for all runs, because
 /// nodes print and hash it, so a varying path would break determinism.
