@@ -131,7 +131,6 @@ impl Outgoing {
                 self.size += bytes.len();
                 self.batches.push_back((batch.number, bytes));
             }
-            _ => unreachable!("nodes send only batches and acknowledgements"),
         }
     }
 

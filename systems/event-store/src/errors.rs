@@ -156,9 +156,7 @@ fn access_status(error: AccessError) -> Status {
         AccessError::NotLoggedIn => {
             exception(Code::PermissionDenied, "access-denied", message, [(LOGIN_REQUIRED, "true".to_owned())])
         }
-        AccessError::LoginRevoked | AccessError::Denied => {
-            exception(Code::PermissionDenied, "access-denied", message, [])
-        }
+        AccessError::Denied => exception(Code::PermissionDenied, "access-denied", message, []),
     }
 }
 

@@ -210,7 +210,7 @@ fn run(args: &Args, MoreFlags { storage, tls, auth, transition }: &MoreFlags, wa
         .enable_all()
         .build()
         .map_err(ServeError::System)
-        .and_then(|runtime| runtime.block_on(serve::serve_secured(plan, ports, auth, storage.options())));
+        .and_then(|runtime| runtime.block_on(serve::serve(plan, ports, auth, storage.options())));
     match ended {
         Ok(end @ End::Stopped) => {
             node::logs::flush();

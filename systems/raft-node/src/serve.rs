@@ -39,7 +39,7 @@ use crate::place::{self, Misplaced, Place};
 use crate::refusal;
 use crate::services::Services;
 use crate::space::{self, Shrinkage};
-use crate::tls::{self, Ports};
+use crate::tls::Ports;
 use crate::upkeep;
 use crate::watches::Watches;
 
@@ -89,13 +89,8 @@ pub enum ServeError {
     Api(#[from] tonic::transport::Error),
 }
 
-/// Runs a node without TLS until it is asked to stop or exits.
-pub async fn serve(plan: Plan) -> Result<End, ServeError> {
-    tls::reject_https(&plan).map_err(io::Error::other)?;
-    serve_secured(plan, Ports::default(), AuthSettings::default(), wal::Options::default()).await
-}
-
-pub(crate) async fn serve_secured(
+/// Runs a node until it is asked to stop or exits.
+pub(crate) async fn serve(
     plan: Plan,
     ports: Ports,
     auth_settings: AuthSettings,
