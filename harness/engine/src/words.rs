@@ -2,11 +2,6 @@
 
 use history::printable;
 
-/// Formats a count with its noun, such as `1 node` or `3 nodes`.
-pub fn count(number: u64, what: &str) -> String {
-    if number == 1 { format!("1 {what}") } else { format!("{number} {what}s") }
-}
-
 /// Returns the first `max_chars` characters of a string, followed by `…` if there are more.
 pub fn truncate(text: &str, max_chars: usize) -> String {
     match text.char_indices().nth(max_chars) {

@@ -284,7 +284,6 @@ fn write_logs(test: &Test, folder: &Folder, record: &Record) -> io::Result<()> {
                     live.notice(time, Notice::Received(&line));
                 }
             }
-            _ => {}
         }
     }
     live.finish()
