@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cache::map::{Machine, Map, Proposal, Reply};
 use mio::Waker;
-use node::cluster::{JoinError, join_secured};
+use node::cluster::{JoinError, join};
 use node::place::Misplaced;
 use node::{End, Hooks};
 use raft::{Change, Membership, NodeId};
@@ -159,8 +159,7 @@ async fn run(
     let (maps, map) = watch::channel(Arc::clone(machine.map()));
     let hooks = hooks(notify, Arc::clone(&figures), maps);
     let has_run_before = plan.data_dir.join("identity").exists();
-    let joined =
-        join_secured(&plan.place, &plan.security, &plan.data_dir, client_urls, machine, hooks, |_| {}).await;
+    let joined = join(&plan.place, &plan.security, &plan.data_dir, client_urls, machine, hooks, |_| {}).await;
     let (own, handle) =
         joined.map_err(|why| (describe_join_error(&why, &plan.place.name), why.exit_code()))?;
     notify.send(Event::Started(own, Members(handle.clone())));

@@ -15,7 +15,7 @@ use axum::response::Response;
 use axum::routing::get;
 use events::access::{AuthStore, Caller};
 use events::{Limits, Store};
-use node::cluster::{JoinError, join_secured};
+use node::cluster::{JoinError, join};
 use node::operators::{Ids, Operators};
 use node::tls::{Protocols, warn_of_open_port};
 use node::{Accept, End, Handle, Hooks, Http, MetricsPage, OpenPeerPortError, Share};
@@ -261,8 +261,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
     let urls = vec![plan.client_url.clone()];
     let tune = |config: &mut node::Config| tune(config, plan);
     let (own, handle) =
-        join_secured(&plan.cluster, &plan.security, &plan.data_dir, urls, empty_store(plan), hooks, tune)
-            .await?;
+        join(&plan.cluster, &plan.security, &plan.data_dir, urls, empty_store(plan), hooks, tune).await?;
     clock.get_or_init(|| handle.clock().clone());
     let has_auth = load_access(&handle, &access, plan).await?;
     tracing::info!(clients = %address, data = %plan.data_dir.display(), "ready");

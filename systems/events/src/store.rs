@@ -145,11 +145,6 @@ impl Store {
         self.view.files.len()
     }
 
-    /// Returns the name of the stream that contains the event at `position`, if that event is in memory.
-    pub fn stream_at(&self, position: u64) -> Option<Bytes> {
-        self.view.event(position).map(|event| event.stream)
-    }
-
     /// Decodes a command, and adopts the feature level and file size limits that it carries. These take
     /// effect even if the command is then rejected.
     pub(crate) fn prepare(&mut self, entry: &Entry, command: &Bytes) -> Result<Logged, Malformed> {

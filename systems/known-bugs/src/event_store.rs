@@ -86,9 +86,4 @@ crate::bugs! {
 impl Bug {
     /// All bugs.
     pub const ALL: [Bug; 24] = BUGS;
-
-    /// True if the bug is in the projection code.
-    pub fn is_of_projections(self) -> bool {
-        self >= Bug::PositionBeforeState
-    }
 }

@@ -290,7 +290,7 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 async fn find(start: &place::Start, adds_itself: bool, security: &Security) -> Result<Place, Misplaced> {
     let deadline = Instant::now() + REMOVAL_TIMEOUT;
     loop {
-        match place::find_secured(start, security).await {
+        match place::find(start, security).await {
             Err(Misplaced::Blank { .. }) if adds_itself && !start.is_new && Instant::now() < deadline => {
                 sleep(Duration::from_millis(200)).await;
             }
@@ -317,7 +317,7 @@ fn find_or_add<'a>(
                 let others: Vec<String> = others.map(|member| member.peer_urls[0].clone()).collect();
                 let added = joining::add_member(&url, &others, &cluster.detours, security).await;
                 added.map_err(|why| JoinError::Refused { url, why })?;
-                place::find_secured(start, security).await?
+                place::find(start, security).await?
             }
             found => found?,
         };
@@ -333,7 +333,7 @@ fn find_or_add<'a>(
 ///
 /// # Errors
 /// The node cannot join the cluster, a port is in use, or the data directory cannot be used.
-pub async fn join_secured<M: Machine>(
+pub async fn join<M: Machine>(
     cluster: &Cluster,
     security: &Security,
     data_dir: &Path,

@@ -144,15 +144,7 @@ impl Start {
 ///
 /// # Errors
 /// The identity cannot be determined, or is unsafe to use. See [`Misplaced`].
-pub fn find(plan: &Start) -> BoxFuture<'_, Result<Place, Misplaced>> {
-    Box::pin(async { search(plan, &Security::default()).await })
-}
-
-/// Like [`find`], in a cluster with a password or TLS.
-///
-/// # Errors
-/// The identity cannot be determined, or is unsafe to use. See [`Misplaced`].
-pub fn find_secured<'a>(plan: &'a Start, security: &'a Security) -> BoxFuture<'a, Result<Place, Misplaced>> {
+pub fn find<'a>(plan: &'a Start, security: &'a Security) -> BoxFuture<'a, Result<Place, Misplaced>> {
     Box::pin(search(plan, security))
 }
 

@@ -9,11 +9,7 @@ use crate::args::{ClusterState, Plan};
 ///
 /// # Errors
 /// See [`Misplaced`].
-pub async fn find(plan: &Plan) -> Result<Place, Misplaced> {
-    find_secured(plan, &Security::default()).await
-}
-
-pub(crate) async fn find_secured(plan: &Plan, security: &Security) -> Result<Place, Misplaced> {
+pub(crate) async fn find(plan: &Plan, security: &Security) -> Result<Place, Misplaced> {
     let start = node::place::Start {
         node: plan.node,
         name: plan.name.clone(),
@@ -23,5 +19,5 @@ pub(crate) async fn find_secured(plan: &Plan, security: &Security) -> Result<Pla
         detours: plan.detours.clone(),
         data_dir: plan.data_dir.clone(),
     };
-    node::place::find_secured(&start, security).await
+    node::place::find(&start, security).await
 }

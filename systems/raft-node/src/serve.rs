@@ -99,7 +99,7 @@ pub(crate) async fn serve(
     let clients: Vec<TcpListener> = plan.client_listen.iter().map(bind).collect::<Result<_, _>>()?;
     let admin = plan.metrics_listen.as_ref().map(bind).transpose()?;
     let folder = plan.data_dir.display().to_string();
-    let place = place::find_secured(&plan, &ports.node).await?;
+    let place = place::find(&plan, &ports.node).await?;
     // Bind the peer port only after this node has determined its identity. Until then, the closed port makes
     // member list requests from other starting nodes fail fast.
     let listeners = Listeners { peers: bind(&plan.peer_listen)?, admin };

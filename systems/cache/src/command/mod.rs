@@ -297,11 +297,6 @@ impl Command {
         }
     }
 
-    /// True if a [`Store`](crate::Store) executes the command. False for server and connection commands.
-    pub fn is_about_keys(&self) -> bool {
-        self.spec().is_some_and(|spec| matches!(spec.runner, Runner::Store(_)))
-    }
-
     /// True if the command may change a key.
     pub fn writes(&self) -> bool {
         self.spec().is_some_and(table::Spec::writes)
@@ -312,11 +307,6 @@ impl Command {
         !self.keys().is_empty()
             && !matches!(self, Command::GetEx(..))
             && self.spec().is_some_and(|spec| spec.has(table::READS))
-    }
-
-    /// True if the command may use more memory. Such commands are rejected when memory is full.
-    pub fn needs_memory(&self) -> bool {
-        self.spec().is_some_and(|spec| spec.has(table::GROWS))
     }
 
     fn spec(&self) -> Option<&'static table::Spec> {
