@@ -413,7 +413,7 @@ impl Flags {
         };
         let limit = Limit { bytes: self.maxmemory, policy: self.maxmemory_policy };
         let password = self.requirepass.as_ref().and_then(Secret::text).map(str::to_owned);
-        let mut place = self.cluster.cluster_of_any_scheme()?;
+        let mut place = self.cluster.cluster()?;
         let plan = Plan {
             clients,
             hosts: self.bind.clone(),

@@ -184,7 +184,7 @@ pub(crate) fn admit(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut accept = {
         let _context = runtime.enter();
-        Accept::with_tls(listener, Share::of_handshakes(handshakes), Some(tls), Protocols::Other)?
+        Accept::new(listener, Share::of_handshakes(handshakes), Some(tls), Protocols::Other)?
     };
     let (sender, admitted) = mpsc::channel(QUEUE);
     let hand_over = async move {

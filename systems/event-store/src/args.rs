@@ -255,7 +255,7 @@ impl Flags {
         if node::urls::is_https(&client_url) && tls.is_none() {
             return Err(bad(format!("TLS needs {}", tls::NEEDED)));
         }
-        let mut cluster = self.cluster.cluster_of_any_scheme()?;
+        let mut cluster = self.cluster.cluster()?;
         cluster.is_new = self.initial_cluster_state == ClusterState::New;
         let peer_port = security.check_peer_port(cluster.listen);
         let admin_setup = self.auth.admin_setup(peer_port.clone())?;

@@ -213,12 +213,7 @@ fn with_pages(router: Router, extension: Arc<Extension>) -> Router {
 
 /// Wraps the bound client socket in an acceptor that handles TLS and limits the number of connections.
 fn accept(bound: std::net::TcpListener, plan: &Plan) -> std::io::Result<Accept> {
-    Accept::with_tls(
-        bound,
-        Share::of_clients(plan.security.descriptors()),
-        plan.tls.as_ref(),
-        Protocols::Http,
-    )
+    Accept::new(bound, Share::of_clients(plan.security.descriptors()), plan.tls.as_ref(), Protocols::Http)
 }
 
 /// Starts the thread that computes projections, and returns their service.

@@ -67,7 +67,7 @@ async fn serve(accept: Accept, shared: Arc<Shared>, owner: MoreFn, stop: Cancell
 pub(crate) fn accept(bound: TcpListener, tls: Option<&Tls>) -> io::Result<Accept> {
     let descriptors = raise_descriptor_limit();
     let share = Share::of_admin(descriptors, handshakes(tls, descriptors));
-    Accept::with_tls(bound, share, tls, Protocols::Http1)
+    Accept::new(bound, share, tls, Protocols::Http1)
 }
 
 /// Serves `/health` and `/metrics` for a standalone server that doesn't run Raft. `/health` always reports

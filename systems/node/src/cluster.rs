@@ -157,25 +157,12 @@ impl ClusterFlags {
         Ok(security)
     }
 
-    /// Validates the flags for a server that doesn't support TLS, and returns the cluster settings.
-    ///
-    /// # Errors
-    /// The first invalid flag.
-    pub fn cluster(&self) -> Result<Cluster, BadFlags> {
-        let metrics = self.listen_metrics_urls.as_deref().filter(|url| urls::is_https(url));
-        if let Some((flag, url)) = self.https_peer().or(metrics.map(|url| ("listen-metrics-urls", url))) {
-            let why = "this server does not support TLS; use http://".to_owned();
-            return Err(BadFlags::Url { flag, url: url.to_owned(), why });
-        }
-        self.cluster_of_any_scheme()
-    }
-
-    /// Like [`ClusterFlags::cluster`], but accepts `https://` URLs. The caller must check those with
+    /// Validates the flags, and returns the cluster settings. The caller must check `https://` URLs with
     /// [`ClusterFlags::security`].
     ///
     /// # Errors
     /// The first invalid flag.
-    pub fn cluster_of_any_scheme(&self) -> Result<Cluster, BadFlags> {
+    pub fn cluster(&self) -> Result<Cluster, BadFlags> {
         let (members, node) =
             members(&self.name, self.initial_cluster.as_deref(), &self.initial_cluster_token)?;
         let own = members.named(&self.name).expect("this was checked");

@@ -254,7 +254,7 @@ type Open = JoinSet<Result<(), tonic::transport::Error>>;
 fn accept(clients: Vec<TcpListener>, plan: &Plan, ports: &Ports) -> io::Result<Vec<Accept>> {
     let share = Share::of_clients(ports.node.descriptors());
     let accept =
-        |(bound, listen)| Accept::with_tls(bound, share.clone(), ports.of_clients(listen), Protocols::Http);
+        |(bound, listen)| Accept::new(bound, share.clone(), ports.of_clients(listen), Protocols::Http);
     clients.into_iter().zip(&plan.client_listen).map(accept).collect()
 }
 

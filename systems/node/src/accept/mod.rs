@@ -208,17 +208,11 @@ impl Listener {
 impl Accept {
     /// Takes ownership of a bound listener.
     ///
-    /// # Errors
-    /// The runtime cannot use the listener.
-    pub fn new(bound: std::net::TcpListener, share: Share) -> io::Result<Accept> {
-        Accept::with_tls(bound, share, None, Protocols::Other)
-    }
-
-    /// Like [`Accept::new`]. With `tls`, only connections whose handshake has succeeded are handed out.
+    /// With `tls`, only connections whose handshake has succeeded are handed out.
     ///
     /// # Errors
     /// The runtime cannot use the listener.
-    pub fn with_tls(
+    pub fn new(
         bound: std::net::TcpListener,
         share: Share,
         tls: Option<&Tls>,
@@ -299,7 +293,7 @@ mod tests {
     fn accept(size: usize) -> (Accept, SocketAddr) {
         let bound = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = bound.local_addr().unwrap();
-        (Accept::new(bound, Share::new("tests", size)).unwrap(), address)
+        (Accept::new(bound, Share::new("tests", size), None, Protocols::Other).unwrap(), address)
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! TLS with client certificates, for every port of every server.
 //!
 //! A server translates its flags into [`Settings`], and loads them as a [`Tls`]. Encryption then happens
-//! inside the byte [`Stream`]. A [listener](crate::Accept::with_tls) returns a connection only after its
+//! inside the byte [`Stream`]. A [listener](crate::Accept::new) returns a connection only after its
 //! handshake, so application protocols never see a rejected client.
 //!
 //! The certificate files are reread for each new connection. Changed files take effect only if they are valid
