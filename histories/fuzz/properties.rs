@@ -12,13 +12,7 @@ pub(crate) fn check(format: Option<Format>, bytes: &[u8]) {
 }
 
 fn check_detected(bytes: &[u8]) {
-    let opening = match Opening::read(bytes, None) {
-        Ok(opening) => opening,
-        Err(error) => {
-            assert!(error.to_string().contains("UTF-16 without a byte-order mark"), "{error}");
-            return;
-        }
-    };
+    let opening = Opening::read(bytes, None).expect("bytes in memory can be read");
     let format = opening.format();
     let first_f = opening.first_f().map(str::to_owned);
     check_untimed(bytes);
@@ -33,7 +27,7 @@ fn check_detected(bytes: &[u8]) {
 
 /// Checks that all transactions are concurrent if the file has no real-time order.
 fn check_untimed(bytes: &[u8]) {
-    let opening = Opening::read(bytes, None).expect("the encoding is supported");
+    let opening = Opening::read(bytes, None).expect("bytes in memory can be read");
     let history = match (opening.untimed(), opening.format()) {
         (None, _) => return,
         (Some(_), None) => opening.read_steps(),

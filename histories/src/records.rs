@@ -20,7 +20,7 @@ use crate::formats::jepsen_log::Log;
 use crate::formats::line::NotALine;
 use crate::formats::porcupine_kv;
 use crate::formats::reading::Reading;
-use crate::input::Input;
+use crate::input::{self, Input};
 use crate::json::{self, Actor, JsonLine, RawLine};
 use crate::lines::{MAX_LINE_BYTES, read_line};
 use crate::reader::Flaw;
@@ -62,7 +62,7 @@ enum Source<R> {
 
 impl<R: BufRead> Records<R> {
     pub(crate) fn of(format: Format, from: R) -> Records<R> {
-        let from = Input::new(from);
+        let from = input::normalized(from);
         let from = match format {
             Format::JepsenEdn => Source::Edn { from: DatumStream::new(from), decoder: Decoder::default() },
             _ => Source::Lines { from, bytes: Vec::new(), ahead: Ahead::default(), log: Log::default() },

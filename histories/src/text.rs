@@ -6,7 +6,7 @@ use std::path::Path;
 
 use unicode_width::UnicodeWidthStr as _;
 
-use crate::input::Input;
+use crate::input;
 use crate::printable::printable;
 
 /// The separator between two columns.
@@ -57,7 +57,7 @@ pub fn count(number: impl Display, noun: &str) -> String {
 /// Fails if the bytes use a different encoding.
 pub fn decode(bytes: &[u8]) -> io::Result<String> {
     let mut text = Vec::with_capacity(bytes.len());
-    Input::new(bytes).read_to_end(&mut text)?;
+    input::normalized(bytes).read_to_end(&mut text)?;
     let other = |_| io::Error::new(io::ErrorKind::InvalidData, "the file is neither UTF-8 nor UTF-16");
     String::from_utf8(text).map_err(other)
 }

@@ -112,6 +112,9 @@ fn conversion_hint(start: &[u8]) -> Option<&'static str> {
         | [0, 0, 0xFE, 0xFF, ..]
         | [1..=0x7F, 0, 0, 0, ..]
         | [0, 0, 0, 1..=0x7F, ..] => Some("is in UTF-32: save it as UTF-8"),
+        [1..=0x7F, 0, ..] | [0, 1..=0x7F, ..] => {
+            Some("is in UTF-16 without a byte-order mark: save it as UTF-8")
+        }
         _ if is_for_porcupine(start) => Some(
             "is JSON for Porcupine, which is not supported because only its Go model knows what `Input` and `Output` \
              mean: write one JSON line for each call and each return, with the fields in docs/testing/histories.md",

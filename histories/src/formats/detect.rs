@@ -15,7 +15,7 @@ use crate::attempt::History;
 use crate::formats::edn::Edn;
 use crate::formats::reading::Reading;
 use crate::formats::{jepsen_log, porcupine_kv, step_lines};
-use crate::input::Input;
+use crate::input;
 use crate::json::{Actor, Type};
 use crate::lines::read_line;
 use crate::modifiers;
@@ -149,7 +149,7 @@ impl<R: BufRead> Opening<R> {
         mut enough: impl FnMut(Glimpse<'_>) -> bool,
     ) -> io::Result<Opening<R>> {
         let mut rest = Tee { from, seen: Vec::new() };
-        let start = first_lines(&mut Input::new(&mut rest))?;
+        let start = first_lines(&mut input::normalized(&mut rest))?;
         let format = format.or_else(|| Format::of_line(&start));
         let (mut first_f, mut reading) = (None, None);
         let mut untimed = (format.is_none() && step_lines::matches(&start)).then_some(Untimed::Steps);

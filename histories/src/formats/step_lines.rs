@@ -21,7 +21,7 @@ use std::io::BufRead;
 
 use crate::attempt::{Attempt, History};
 use crate::formats::line::NotALine;
-use crate::input::Input;
+use crate::input;
 use crate::keys::Keys;
 use crate::lines::read_line;
 use crate::names::{Moment, Process};
@@ -77,7 +77,7 @@ struct Transactions {
 /// Reads the whole file. Each transaction's invocation index is the number of its first line.
 pub(crate) fn read(from: impl BufRead) -> Result<History<Txn, TxnRead>, ReadError> {
     let mut all = Transactions { attempts: Vec::new(), places: HashMap::new(), keys: Keys::new() };
-    let mut from = Input::new(from);
+    let mut from = input::normalized(from);
     let mut bytes = Vec::new();
     let mut line = 0;
     let error = |line, what| ReadError { line, column: None, what };

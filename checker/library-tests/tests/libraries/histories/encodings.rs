@@ -1,6 +1,6 @@
 //! Tests that invalid bytes are ignored outside ops, and rejected inside them.
 
-use history::{Format, Opening, Plain, Reader};
+use history::{Opening, Plain};
 
 /// Detects the format, and returns the number of ops or the error.
 fn count_ops(bytes: &[u8]) -> Result<usize, String> {
@@ -10,11 +10,9 @@ fn count_ops(bytes: &[u8]) -> Result<usize, String> {
     Ok(history.attempts.len())
 }
 
-/// Encodes `text` twice, with an invalid sequence in place of each `~`: as UTF-8, and as UTF-16.
-fn damaged(text: &str) -> [Vec<u8>; 2] {
-    let utf8 = text.bytes().map(|byte| if byte == b'~' { 0xE9 } else { byte });
-    let utf16 = text.encode_utf16().map(|unit| if unit == u16::from(b'~') { 0xD800 } else { unit });
-    [utf8.collect(), [0xFEFF].into_iter().chain(utf16).flat_map(u16::to_le_bytes).collect()]
+/// Returns the bytes of `text`, with a Latin-1 letter in place of each `~`.
+fn damaged(text: &str) -> Vec<u8> {
+    text.bytes().map(|byte| if byte == b'~' { 0xE9 } else { byte }).collect()
 }
 
 #[test]
@@ -25,9 +23,8 @@ fn invalid_bytes_outside_ops_are_ignored() {
         "; caf~\n{:process 0 ; caf~\n :type :invoke :f :read} ; ~\n",
         "{:process 0, :type :invoke, :f :get, :key \"0\", :value nil} ; caf~\n",
     ] {
-        for bytes in damaged(text) {
-            assert_eq!(count_ops(&bytes), Ok(1), "{text}");
-        }
+        let bytes = damaged(text);
+        assert_eq!(count_ops(&bytes), Ok(1), "{text}");
     }
 }
 
@@ -42,23 +39,11 @@ fn invalid_bytes_inside_an_op_are_rejected() {
         "\n{\"process\":0,\"type\":\"invoke\",\"f\":\"write\",\"value\":\"caf~\"}\n",
         "[\n{\"process\":0,\"type\":\"invoke\",\"f\":\"write\",\"value\":\"caf~\"}]\n",
     ] {
-        for bytes in damaged(text) {
-            let error = count_ops(&bytes).unwrap_err();
-            assert!(error.starts_with("line 2") && error.contains("not UTF-8"), "{text}: {error}");
-        }
+        let bytes = damaged(text);
+        let error = count_ops(&bytes).unwrap_err();
+        assert!(error.starts_with("line 2") && error.contains("not UTF-8"), "{text}: {error}");
     }
-    for bytes in damaged("w(1,7,0,0)\nr(1,7~,1,1)\n") {
-        let error = Opening::read(bytes.as_slice(), None).unwrap().read_steps().unwrap_err().to_string();
-        assert!(error.starts_with("line 2") && error.contains("not UTF-8"), "{error}");
-    }
-}
-
-#[test]
-fn utf16_without_a_mark_is_rejected_in_every_format() {
-    let bytes: Vec<u8> = "; no ops\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    assert!(count_ops(&bytes).unwrap_err().contains("UTF-16 without a byte-order mark"));
-    for format in [Format::JsonLines, Format::JepsenEdn, Format::JepsenLog, Format::PorcupineKv] {
-        let error = Reader::<_, Plain>::of(format, bytes.as_slice()).read_all().unwrap_err().to_string();
-        assert!(error.contains("UTF-16 without a byte-order mark"), "{format}: {error}");
-    }
+    let bytes = damaged("w(1,7,0,0)\nr(1,7~,1,1)\n");
+    let error = Opening::read(bytes.as_slice(), None).unwrap().read_steps().unwrap_err().to_string();
+    assert!(error.starts_with("line 2") && error.contains("not UTF-8"), "{error}");
 }
