@@ -18,6 +18,7 @@ mod report;
 mod results;
 mod servers;
 mod simulator;
+mod stored;
 
 use std::path::PathBuf;
 use std::time::Duration;

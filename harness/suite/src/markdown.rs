@@ -18,6 +18,7 @@ use frontend::signals::stop_on_signal;
 use history::text::count;
 use raft::Bug;
 
+use super::{Method, stored};
 use super::results::{Reduction, Results, Search};
 use super::{Method, stored};
 
@@ -87,10 +88,22 @@ impl Page {
 
     fn read(&self, method: Method) -> Result<Option<Results>, Refusal> {
         let path = self.results_file(method);
-        match fs::read_to_string(&path) {
+        match self.read_file(&path, |text| serde_json::from_str(text))? {
+            Some(results) => Ok(Some(results)),
+            None => self.read_file(&path.with_file_name(stored::file_name(method)), stored::parse),
+        }
+    }
+
+    /// Parses a result file. Returns `None` if the file doesn't exist.
+    fn read_file(
+        &self,
+        path: &Path,
+        parse: fn(&str) -> serde_json::Result<Results>,
+    ) -> Result<Option<Results>, Refusal> {
+        match fs::read_to_string(path) {
             Ok(text) => {
                 let wrong = |error| self.wrong(format_args!("{}: {error}", path.display()));
-                serde_json::from_str(&text).map(Some).map_err(wrong)
+                parse(&text).map(Some).map_err(wrong)
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(self.wrong(error)),
