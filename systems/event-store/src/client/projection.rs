@@ -241,5 +241,23 @@ fn read(file: &Path) -> Result<String, String> {
     if bytes.len() as u64 > MAX_DEFINITION_SIZE {
         return Err(format!("larger than {MAX_DEFINITION_SIZE} bytes, which is too large for a definition"));
     }
-    history::text::decode(&bytes).map_err(|why| why.to_string())
+    decode(&bytes).ok_or_else(|| "is neither UTF-8 nor UTF-16".to_owned())
+}
+
+/// Decodes a definition. Unlike [`history::text::decode`], this keeps the line endings, because the server
+/// compares the text with the stored definition byte by byte.
+fn decode(bytes: &[u8]) -> Option<String> {
+    match bytes {
+        [0xff, 0xfe, text @ ..] => String::from_utf16le(text).ok(),
+        [0xfe, 0xff, text @ ..] => String::from_utf16be(text).ok(),
+        [0xef, 0xbb, 0xbf, text @ ..] | text => String::from_utf8(text.to_vec()).ok(),
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn definition_keeps_its_line_endings() {
+    for file in [&b"a\r\n"[..], b"\xef\xbb\xbfa\r\n", b"\xff\xfea\0\r\0\n\0", b"\xfe\xff\0a\0\r\0\n"] {
+        assert_eq!(decode(file).as_deref(), Some("a\r\n"), "{file:?}");
+    }
 }
