@@ -516,14 +516,14 @@ fn bytes(text: &str) -> Result<usize, &'static str> {
 
 #[cfg(feature = "bugs")]
 fn bugs(names: &[String]) -> Result<Bugs, BadFlags> {
-    let (mut released, mut added) = (Vec::new(), Vec::new());
+    let (mut bugs, mut added) = (Vec::new(), Vec::new());
     for name in names {
         match name.parse::<cache::Bug>() {
-            Ok(bug) => released.push(bug),
+            Ok(bug) => bugs.push(bug),
             Err(unknown) => added.push(name.parse().map_err(|_| BadFlags::Bug(unknown.to_string()))?),
         }
     }
-    Ok(Bugs::of(released).with_added(added))
+    Ok(Bugs::of(bugs).with_added(added))
 }
 
 #[cfg(not(feature = "bugs"))]

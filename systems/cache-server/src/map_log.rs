@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cache::map::Map;
 use cache::placement::Rebalance;
 use cache::replication::Node;
+use history::text::count;
 use raft::NodeId;
 
 use crate::members::Members;
@@ -102,11 +103,6 @@ fn describe(rebalance: Rebalance, map: &Map) -> String {
         "{shards} of {} shards ({copies} of {total_copies} copies) and {primaries} primaries",
         map.shards.len()
     )
-}
-
-/// Formats a number with a noun, such as "1 shard" or "2 shards".
-pub(crate) fn count(number: usize, noun: &str) -> String {
-    if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
 }
 
 /// Formats sorted shard numbers as ranges, such as "0-3,7".

@@ -9,12 +9,13 @@ use std::time::Duration;
 use std::{process, thread};
 
 use cache::policy::{OtherNode, ShutdownPhase, ShutdownStatus};
+use history::text::count;
 use nix::sys::signal::SigSet;
 use raft::NodeId;
 
 use crate::EXIT_FAILURE;
 use crate::control::{Event, Notify};
-use crate::map_log::{count, shard_numbers};
+use crate::map_log::shard_numbers;
 use crate::outgoing::Address;
 
 /// The interval between progress messages.

@@ -1,7 +1,4 @@
 //! Deliberate bugs in the cache's lists and sets.
-//!
-//! New bugs go here, because adding a variant to the enum in [`cache`](crate::cache) would break the public
-//! API.
 
 crate::bugs! {
     /// A deliberate bug that can be enabled in the cache's list and set commands.

@@ -1,8 +1,5 @@
 //! Deliberate bugs in the event store's consumer groups and multi-stream appends. The workload `queue` finds
 //! them.
-//!
-//! New bugs go here, because adding a variant to the enum in [`event_store`](crate::event_store) would break
-//! the public API.
 
 crate::bugs! {
     /// A deliberate bug that can be enabled in the event store.

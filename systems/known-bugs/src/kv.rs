@@ -1,7 +1,7 @@
 //! Deliberate bugs in the watches and leases of `raft-node`. The workloads `watch`, `lock` and `lease` find
 //! them.
 //!
-//! Adding a variant here would break the public API, so new bugs go in [`kv_added`](crate::kv_added).
+//! More of these bugs are in [`kv_added`](crate::kv_added).
 
 crate::bugs! {
     /// A deliberate bug that can be enabled in the key-value store.

@@ -1,7 +1,5 @@
 //! More deliberate bugs in the watches and leases of `raft-node`. Each bug needs a specific situation to
 //! trigger it, and the simulator counts how often those situations occur.
-//!
-//! New bugs go here, because adding a variant to the enum in [`kv`](crate::kv) would break the public API.
 
 crate::bugs! {
     /// A deliberate bug that can be enabled in the key-value store.

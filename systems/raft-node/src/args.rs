@@ -530,7 +530,7 @@ impl Args {
 /// The terms are parsed one by one, because Go allows them in any order and each with a fraction, as in
 /// `.5h1.5m`. `jiff` doesn't.
 fn duration(mut text: &str) -> Result<Duration, &'static str> {
-    const WRONG: &str = "must be a positive duration with a unit (ms, s, m or h), such as 30m";
+    const WRONG: &str = "must be a positive duration with a unit (ns, us, ms, s, m or h), such as 30m";
     let is_digit = |letter: char| letter.is_ascii_digit() || letter == '.';
     let mut seconds = 0.0;
     while !text.is_empty() {

@@ -10,8 +10,7 @@ use node::tls::ClientFlags;
 use node::{BasicLogin, ClusterStatus};
 use tonic::transport::Uri;
 
-/// The subcommands for a running cluster. They have their own enum, because adding variants to
-/// [`Offline`](crate::args::Offline) would break the public API.
+/// The subcommands for a running cluster.
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
     /// Run a cluster on this machine, and kill, pause, add or remove its nodes

@@ -98,8 +98,7 @@ pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
 }
 
-/// Additional flags. They have their own struct, because adding fields to [`CommandLine`] would break the
-/// public API.
+/// The flags for storage, TLS and authentication.
 #[derive(clap::Args)]
 struct MoreFlags {
     #[command(flatten)]
