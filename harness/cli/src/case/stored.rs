@@ -14,9 +14,21 @@ use crate::args::{RunArgs, RunFlags};
 
 const SCHEDULE: &str = "schedule.toml";
 
-/// Parses the `flags` field of a `case.json` file that uses format version 1.
+/// Parses the flags of an old run's command, or the `flags` field of a `case.json` with format version 1.
 pub(super) fn parse_flags(words: &[String]) -> Result<RunFlags, Refusal> {
-    Ok(RunArgs::parse(words)?.flags)
+    // An old run stores its command as the user typed it, which may include the former name of this value.
+    let mut current = Vec::new();
+    let mut previous = "";
+    for word in words {
+        let renamed = match (previous, word.as_str()) {
+            ("--keep", "doubtful") => "unless-valid",
+            (_, "--keep=doubtful") => "--keep=unless-valid",
+            (_, other) => other,
+        };
+        current.push(renamed.to_owned());
+        previous = word;
+    }
+    Ok(RunArgs::parse(&current)?.flags)
 }
 
 /// Reconstructs a case from the command lines recorded in an old run directory, which has no `case.json`.
@@ -47,4 +59,20 @@ pub(super) fn case_of_old_run(run: &Path) -> Result<Case, Refusal> {
         case.generated.common.node_counts = std::mem::take(&mut case.chosen.common.node_counts);
     }
     Ok(case)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_run_opens_although_its_command_has_a_former_value() {
+        for keep in ["--keep doubtful", "--keep=doubtful"] {
+            let run = tempfile::tempdir().unwrap();
+            let commands = serde_json::json!({ "check": "", "repeat": format!("harness run {keep} --seed 7") });
+            let results = serde_json::json!({ "verdict": "valid", "commands": commands });
+            std::fs::write(run.path().join("results.json"), results.to_string()).unwrap();
+            assert_eq!(case_of_old_run(run.path()).unwrap().chosen.seed, Some(7), "{keep}");
+        }
+    }
 }

@@ -9,13 +9,15 @@
 //! A suffix such as `after a flipped bit` is removed from the finding's name once a candidate reproduces the
 //! bug without that damage.
 
+mod stored;
+
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use engine::{Finding, Kind, Naming, Outcome, Reducible, Verdict, run_seeds};
+use engine::{Finding, Naming, Outcome, Reducible, Verdict, run_seeds};
 use frontend::exit::Refusal;
 use frontend::signals::is_interrupted;
 use runner::RealRun;
@@ -255,7 +257,7 @@ impl<'a> Tries<'a> {
             return plain;
         }
         if let Target::Verdict(verdict) = self.target {
-            let first = outcome.findings().find(|finding| explains_verdict(finding, verdict))?;
+            let first = outcome.findings().find(|finding| stored::explains_verdict(finding, verdict))?;
             self.signature.get_or_init(|| first.signature.clone());
         }
         let name = self.name()?;
@@ -275,14 +277,6 @@ impl<'a> Tries<'a> {
 /// exact finding (`has_certain`).
 fn counted_failures(failed: usize, has_certain: bool, enough: usize) -> usize {
     if has_certain { failed } else { failed.min(enough.saturating_sub(1)) }
-}
-
-/// True if `finding` could be the reason for `verdict` in a run of an earlier release, which recorded only
-/// its verdict.
-fn explains_verdict(finding: &Finding, verdict: Verdict) -> bool {
-    let is_violation = matches!(finding.kind, Kind::History | Kind::Invariant);
-    let fits = is_violation == (verdict == Verdict::Invalid) || finding.kind == Kind::Restart;
-    fits && finding.verdict() == Verdict::Invalid
 }
 
 /// True if the `remaining` runs of a batch can still change its result.
