@@ -69,7 +69,8 @@ mod tests {
     fn old_run_opens_although_its_command_has_a_former_value() {
         for keep in ["--keep doubtful", "--keep=doubtful"] {
             let run = tempfile::tempdir().unwrap();
-            let commands = serde_json::json!({ "check": "", "repeat": format!("harness run {keep} --seed 7") });
+            let commands =
+                serde_json::json!({ "check": "", "repeat": format!("harness run {keep} --seed 7") });
             let results = serde_json::json!({ "verdict": "valid", "commands": commands });
             std::fs::write(run.path().join("results.json"), results.to_string()).unwrap();
             assert_eq!(case_of_old_run(run.path()).unwrap().chosen.seed, Some(7), "{keep}");

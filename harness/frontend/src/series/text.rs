@@ -138,10 +138,8 @@ impl Summary {
         let mut out = Lines::default();
         out.add_whole(format_args!("series: {}", self.repeat.clone().unwrap_or_else(|| self.title())));
         out.add(self.facts());
-        let rows = self.tables().concat();
-        let width = rows.iter().map(|[name, ..]| name.len()).max().unwrap_or_default();
-        for [name, runs, times] in rows {
-            out.add(format_args!("{name:width$} {runs:>7} {times:>11}"));
+        for line in history::text::table(self.tables().concat(), &[1, 2]) {
+            out.add(line);
         }
 
         for finding in self.findings() {
