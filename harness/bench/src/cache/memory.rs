@@ -87,11 +87,12 @@ impl Resident {
 
 impl fmt::Display for Memories {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{:14}{:>15}{:>12}{:>12}", "", "bytes per key", "empty MiB", "full MiB")?;
+let mut rows = vec![["", "bytes per key", "empty MiB", "full MiB"].map(String::from)];
         for Resident { system, before_bytes, after_bytes, bytes_per_key } in &self.systems {
-            let (before, after) = (before_bytes >> 20, after_bytes >> 20);
-            writeln!(f, "{system:14}{bytes_per_key:>15.0}{before:>12}{after:>12}")?;
-        }
+let [before, after] = [before_bytes, after_bytes].map(|bytes| (bytes >> 20).to_string());
+rows.push([String::from(*system), format!("{bytes_per_key:.0}"), before, after]);
+}
+writeln!(f, "{}", history::text::table(rows, &[1, 2, 3]).join("\n"))?;
         write!(
             f,
             "\nresident memory without files, for {} keys of 16 bytes with values of {VALUE} bytes",

@@ -114,14 +114,11 @@ pub(crate) struct Table {
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(
-            f,
-            "{:20}{:14}{:>11}{:>9}{:>9}{:>9}{:>9}{:>9}",
-            "", "", "commands/s", "p50 µs", "p99 µs", "CPU µs", "server", "clients"
-        )?;
-        for row in &self.rows {
-            row.write(f)?;
-        }
+let headings = ["", "", "commands/s", "p50 µs", "p99 µs", "CPU µs", "server", "clients"];
+let mut lines = vec![headings.map(String::from).to_vec()];
+lines.extend(self.rows.iter().flat_map(Row::lines));
+writeln!(f, "{}", history::text::table(lines, &[2, 3, 4, 5, 6, 7]).join("\n"))?;
+
         let Table { nodes, clients, keys, turn, rounds, rows } = self;
         let systems = rows.first().map_or(&[][..], |row| row.systems.as_slice());
         writeln!(f)?;
@@ -167,30 +164,29 @@ pub(super) fn load(command: Command, pipeline: usize) -> String {
 }
 
 impl Row {
-    fn write(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let load = load(self.command, self.pipeline);
+    /// Returns the cells of one line for each system, and of a line with the ratios.
+    fn lines(&self) -> Vec<Vec<String>> {
+        let mut lines = Vec::new();
         for (number, Measured { system, medians, .. }) in self.systems.iter().enumerate() {
-            let Sample { commands_per_second, p50_us, p99_us, cpu_per_command_us, .. } = medians;
             let [server, clients] = medians.busy();
-            let load = if number == 0 { load.as_str() } else { "" };
-            write!(f, "{load:20}{system:14}{commands_per_second:>11.0}{p50_us:>9.0}{p99_us:>9.0}")?;
-            writeln!(f, "{cpu_per_command_us:>9.2}{server:>7.0} %{clients:>7.0} %")?;
+            lines.push(vec![
+                if number == 0 { load(self.command, self.pipeline) } else { String::new() },
+                String::from(*system),
+                format!("{:.0}", medians.commands_per_second),
+                format!("{:.0}", medians.p50_us),
+                format!("{:.0}", medians.p99_us),
+                format!("{:.2}", medians.cpu_per_command_us),
+                format!("{server:.0} %"),
+                format!("{clients:.0} %"),
+            ]);
         }
         if let Some(ratio) = &self.ratio {
-            let figures = [
-                (ratio.commands_per_second, 11),
-                (ratio.p50_us, 9),
-                (ratio.p99_us, 9),
-                (ratio.cpu_per_command_us, 9),
-            ];
-            write!(f, "{:20}{:14}", "", "ratio")?;
-            for (figure, width) in figures {
-                let shown = if figure.is_finite() { format!("{figure:.2}") } else { "-".to_owned() };
-                write!(f, "{shown:>width$}")?;
+            let line = lines.push_mut(vec![String::new(), "ratio".to_owned()]);
+            for figure in [ratio.commands_per_second, ratio.p50_us, ratio.p99_us, ratio.cpu_per_command_us] {
+                line.push(if figure.is_finite() { format!("{figure:.2}") } else { "-".to_owned() });
             }
-            writeln!(f)?;
         }
-        Ok(())
+        lines
     }
 }
 

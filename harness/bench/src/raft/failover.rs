@@ -170,11 +170,11 @@ impl Outage {
 
 impl fmt::Display for Outages {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:12} {:>6} {:>10} {:>10}", "system", "kills", "median ms", "max ms")?;
-        for Outage { system, millis, median_ms, max_ms } in &self.systems {
-            write!(f, "\n{:12} {:>6} {median_ms:>10.0} {max_ms:>10.0}", system.system, millis.len())?;
-        }
-        Ok(())
+let mut rows = vec![["system", "kills", "median ms", "max ms"].map(String::from)];
+for Outage { system, millis, median_ms, max_ms } in &self.systems {
+rows.push([system.system.clone(), millis.len().to_string(), format!("{median_ms:.0}"), format!("{max_ms:.0}")]);
+}
+f.write_str(&history::text::table(rows, &[1, 2, 3]).join("\n"))
     }
 }
 
@@ -189,6 +189,6 @@ mod tests {
         assert_eq!((outage.median_ms, outage.max_ms), (450.0, 900.0));
         let outage = Outage::new(contender(), vec![700.0]);
         let table = Outages { systems: vec![outage] }.to_string();
-        assert!(table.lines().nth(1).is_some_and(|row| row.ends_with("700        700")), "{table}");
+        assert!(table.lines().nth(1).is_some_and(|row| row.ends_with("700     700")), "{table}");
     }
 }

@@ -147,17 +147,20 @@ impl Table {
     }
 }
 
-/// Prints each row as one line per system, followed by the ratios and any discarded turns.
+/// Prints each row as one line per system, followed by the ratios. Discarded turns follow the table.
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(
-            f,
-            "{:17} {:>7}  {:10} {:>9} {:>9} {:>9} {:>9} {:>8} {:>6}",
-            "", "clients", "", "ops/s", "p50 µs", "p99 µs", "CPU µs/op", "MiB", "turns"
-        )?;
-        for row in &self.rows {
-            row.write(&self.systems, f)?;
-        }
+let headings = ["", "clients", "", "ops/s", "p50 µs", "p99 µs", "CPU µs/op", "MiB", "turns"];
+let mut lines = vec![headings.map(String::from).to_vec()];
+lines.extend(self.rows.iter().flat_map(|row| row.lines(&self.systems)));
+writeln!(f, "{}", history::text::table(lines, &[1, 3, 4, 5, 6, 7, 8]).join("\n"))?;
+for row in &self.rows {
+let load = format!("{} with {}", row.kind, count(row.clients, "client"));
+for DiscardedTurn { system, round, why } in &row.discarded {
+writeln!(f, "{load}, {system}: turn {round} did not count: {why}")?;
+}
+}
+
         let turns = count(self.rounds, "turn");
         let seconds = self.turn.as_secs_f64();
         let again = if self.systems.len() > 1 { ", in alternating order" } else { "" };
@@ -184,33 +187,31 @@ impl fmt::Display for Table {
 }
 
 impl Row {
-    fn write(&self, systems: &[Contender], f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Returns the cells of one line for each system, and of a line with the ratios.
+    fn lines(&self, systems: &[Contender]) -> Vec<Vec<String>> {
+        let mut lines = Vec::new();
         let figures = systems.iter().zip(&self.medians).zip(&self.turns);
         for ((Contender { system, .. }, sample), turns) in figures {
-            write!(f, "{:17} {:>7}  {system:10} ", self.kind.to_string(), self.clients)?;
+            let line = lines.push_mut(vec![self.kind.to_string(), self.clients.to_string(), system.clone()]);
             match sample {
-                None => writeln!(f, "no turn counted")?,
-                Some(sample) => writeln!(
-                    f,
-                    "{:>9.0} {:>9.0} {:>9.0} {:>9.1} {:>8} {:>6}",
-                    sample.ops_per_second,
-                    sample.p50.as_secs_f64() * 1e6,
-                    sample.p99.as_secs_f64() * 1e6,
-                    sample.cpu_per_op.as_secs_f64() * 1e6,
-                    sample.memory >> 20,
-                    turns.iter().flatten().count(),
-                )?,
+                None => line.push("no turn counted".to_owned()),
+                Some(sample) => line.extend([
+                    format!("{:.0}", sample.ops_per_second),
+                    format!("{:.0}", sample.p50.as_secs_f64() * 1e6),
+                    format!("{:.0}", sample.p99.as_secs_f64() * 1e6),
+                    format!("{:.1}", sample.cpu_per_op.as_secs_f64() * 1e6),
+                    (sample.memory >> 20).to_string(),
+                    turns.iter().flatten().count().to_string(),
+                ]),
             }
         }
         if let Some(ratio) = &self.ratio {
-            let [ops, p50, p99, cpu] = [ratio.throughput, ratio.p50, ratio.p99, ratio.cpu]
-                .map(|ratio| ratio.map_or_else(|| "-".to_owned(), |ratio| format!("{ratio:.2}")));
-            writeln!(f, "{:17} {:>7}  {:10} {ops:>9} {p50:>9} {p99:>9} {cpu:>9}", "", "", "ratio")?;
+            let line = lines.push_mut(vec![String::new(), String::new(), "ratio".to_owned()]);
+            for figure in [ratio.throughput, ratio.p50, ratio.p99, ratio.cpu] {
+                line.push(figure.map_or_else(|| "-".to_owned(), |figure| format!("{figure:.2}")));
+            }
         }
-        for DiscardedTurn { system, round, why } in &self.discarded {
-            writeln!(f, "{:17} {:>7}  {system:10} turn {round} did not count: {why}", "", "")?;
-        }
-        Ok(())
+        lines
     }
 }
 
@@ -282,9 +283,9 @@ mod tests {
         assert!(!table.is_complete());
         let text = table.to_string();
         for said in [
-            "raft       no turn counted",
-            "raft       turn 1 did not count: nobody answered",
-            "ratio              -         -         -         -\n",
+            "raft   no turn counted",
+            "with 1 client, raft: turn 1 did not count: nobody answered",
+            "ratio                -       -       -          -\n",
             "medians of 1 turn of 2.0 s each",
             "\nratio: raft divided by etcd",
             "\netcd with --election-timeout 1000",
