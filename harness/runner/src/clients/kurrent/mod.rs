@@ -7,7 +7,7 @@ mod login;
 mod probe;
 mod queue;
 mod read_models;
-mod stored;
+mod audit;
 mod system;
 mod topic;
 
@@ -125,11 +125,11 @@ impl Protocol for Kurrent {
         &'a self,
         addresses: &'a BTreeMap<NodeId, SocketAddr>,
     ) -> BoxFuture<'a, Option<String>> {
-        if self.has_audit { stored::disagreement(addresses).boxed() } else { ready(None).boxed() }
+        if self.has_audit { audit::disagreement(addresses).boxed() } else { ready(None).boxed() }
     }
 
     fn reports_damage(&self, address: SocketAddr) -> BoxFuture<'_, bool> {
-        if self.has_audit { stored::reports_damage(address).boxed() } else { ready(false).boxed() }
+        if self.has_audit { audit::reports_damage(address).boxed() } else { ready(false).boxed() }
     }
 
     fn membership(&self) -> Option<&dyn Membership> {
