@@ -257,15 +257,15 @@ impl Outage {
 
 impl fmt::Display for Outages {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-let mut rows = vec![["", "outages", "median ms", "p90 ms", "max ms"].map(String::from)];
+        let mut rows = vec![["", "outages", "median ms", "p90 ms", "max ms"].map(String::from)];
         for (keys, outage) in
             [("keys of the killed node", &self.killed), ("keys of other nodes", &self.others)]
         {
             let [median, p90, max] = [outage.median_ms, outage.p90_ms, outage.max_ms]
                 .map(|millis| millis.map_or_else(|| "-".to_owned(), |millis| format!("{millis:.0}")));
-rows.push([keys.to_owned(), outage.millis.len().to_string(), median, p90, max]);
-}
-writeln!(f, "{}", history::text::table(rows, &[1, 2, 3, 4]).join("\n"))?;
+            rows.push([keys.to_owned(), outage.millis.len().to_string(), median, p90, max]);
+        }
+        writeln!(f, "{}", history::text::table(rows, &[1, 2, 3, 4]).join("\n"))?;
         let kills = count(self.kills, "kill");
         writeln!(f, "\n{kills} of one of {NODES} nodes, each when every key had {NODES} copies")?;
         write!(f, "outage: from SIGKILL until a write to the key is acknowledged; {KEYS} keys are written")

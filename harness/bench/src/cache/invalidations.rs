@@ -127,14 +127,19 @@ impl Delay {
 
 impl fmt::Display for Delays {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-let mut rows = vec![["from the change until", "median ms", "p99 ms", "max ms"].map(String::from)];
+        let mut rows = vec![["from the change until", "median ms", "p99 ms", "max ms"].map(String::from)];
         for (what, delay) in
             [("another client is notified", self.invalidation), ("the change is acknowledged", self.reply)]
         {
             let Delay { median_ms, p99_ms, max_ms } = delay;
-rows.push([what.to_owned(), format!("{median_ms:.2}"), format!("{p99_ms:.2}"), format!("{max_ms:.2}")]);
-}
-writeln!(f, "{}", history::text::table(rows, &[1, 2, 3]).join("\n"))?;
+            rows.push([
+                what.to_owned(),
+                format!("{median_ms:.2}"),
+                format!("{p99_ms:.2}"),
+                format!("{max_ms:.2}"),
+            ]);
+        }
+        writeln!(f, "{}", history::text::table(rows, &[1, 2, 3]).join("\n"))?;
         write!(f, "\n{} changes on {NODES} nodes", self.changes)
     }
 }

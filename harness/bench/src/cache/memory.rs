@@ -87,12 +87,12 @@ impl Resident {
 
 impl fmt::Display for Memories {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-let mut rows = vec![["", "bytes per key", "empty MiB", "full MiB"].map(String::from)];
+        let mut rows = vec![["", "bytes per key", "empty MiB", "full MiB"].map(String::from)];
         for Resident { system, before_bytes, after_bytes, bytes_per_key } in &self.systems {
-let [before, after] = [before_bytes, after_bytes].map(|bytes| (bytes >> 20).to_string());
-rows.push([String::from(*system), format!("{bytes_per_key:.0}"), before, after]);
-}
-writeln!(f, "{}", history::text::table(rows, &[1, 2, 3]).join("\n"))?;
+            let [before, after] = [before_bytes, after_bytes].map(|bytes| (bytes >> 20).to_string());
+            rows.push([String::from(*system), format!("{bytes_per_key:.0}"), before, after]);
+        }
+        writeln!(f, "{}", history::text::table(rows, &[1, 2, 3]).join("\n"))?;
         write!(
             f,
             "\nresident memory without files, for {} keys of 16 bytes with values of {VALUE} bytes",

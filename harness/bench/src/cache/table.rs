@@ -114,10 +114,10 @@ pub(crate) struct Table {
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-let headings = ["", "", "commands/s", "p50 µs", "p99 µs", "CPU µs", "server", "clients"];
-let mut lines = vec![headings.map(String::from).to_vec()];
-lines.extend(self.rows.iter().flat_map(Row::lines));
-writeln!(f, "{}", history::text::table(lines, &[2, 3, 4, 5, 6, 7]).join("\n"))?;
+        let headings = ["", "", "commands/s", "p50 µs", "p99 µs", "CPU µs", "server", "clients"];
+        let mut lines = vec![headings.map(String::from).to_vec()];
+        lines.extend(self.rows.iter().flat_map(Row::lines));
+        writeln!(f, "{}", history::text::table(lines, &[2, 3, 4, 5, 6, 7]).join("\n"))?;
 
         let Table { nodes, clients, keys, turn, rounds, rows } = self;
         let systems = rows.first().map_or(&[][..], |row| row.systems.as_slice());

@@ -95,14 +95,15 @@ impl fmt::Display for Load {
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes = count(self.nodes, "node");
-let mut rows = vec![[format!("events/s, {nodes}").as_str(), "event-store", "redis", "ratio"].map(String::from)];
+        let mut rows =
+            vec![[format!("events/s, {nodes}").as_str(), "event-store", "redis", "ratio"].map(String::from)];
         let shown = |number: Option<f64>, digits: usize| {
             number.map_or_else(|| "-".to_owned(), |number| format!("{number:.digits$}"))
         };
         for Row { load, event_store, redis, ratio } in &self.rows {
-rows.push([load.clone(), format!("{event_store:.0}"), shown(*redis, 0), shown(*ratio, 2)]);
-}
-writeln!(f, "{}", history::text::table(rows, &[1, 2, 3]).join("\n"))
+            rows.push([load.clone(), format!("{event_store:.0}"), shown(*redis, 0), shown(*ratio, 2)]);
+        }
+        writeln!(f, "{}", history::text::table(rows, &[1, 2, 3]).join("\n"))
     }
 }
 

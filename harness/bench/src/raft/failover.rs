@@ -170,11 +170,16 @@ impl Outage {
 
 impl fmt::Display for Outages {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-let mut rows = vec![["system", "kills", "median ms", "max ms"].map(String::from)];
-for Outage { system, millis, median_ms, max_ms } in &self.systems {
-rows.push([system.system.clone(), millis.len().to_string(), format!("{median_ms:.0}"), format!("{max_ms:.0}")]);
-}
-f.write_str(&history::text::table(rows, &[1, 2, 3]).join("\n"))
+        let mut rows = vec![["system", "kills", "median ms", "max ms"].map(String::from)];
+        for Outage { system, millis, median_ms, max_ms } in &self.systems {
+            rows.push([
+                system.system.clone(),
+                millis.len().to_string(),
+                format!("{median_ms:.0}"),
+                format!("{max_ms:.0}"),
+            ]);
+        }
+        f.write_str(&history::text::table(rows, &[1, 2, 3]).join("\n"))
     }
 }
 

@@ -150,16 +150,16 @@ impl Table {
 /// Prints each row as one line per system, followed by the ratios. Discarded turns follow the table.
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-let headings = ["", "clients", "", "ops/s", "p50 µs", "p99 µs", "CPU µs/op", "MiB", "turns"];
-let mut lines = vec![headings.map(String::from).to_vec()];
-lines.extend(self.rows.iter().flat_map(|row| row.lines(&self.systems)));
-writeln!(f, "{}", history::text::table(lines, &[1, 3, 4, 5, 6, 7, 8]).join("\n"))?;
-for row in &self.rows {
-let load = format!("{} with {}", row.kind, count(row.clients, "client"));
-for DiscardedTurn { system, round, why } in &row.discarded {
-writeln!(f, "{load}, {system}: turn {round} did not count: {why}")?;
-}
-}
+        let headings = ["", "clients", "", "ops/s", "p50 µs", "p99 µs", "CPU µs/op", "MiB", "turns"];
+        let mut lines = vec![headings.map(String::from).to_vec()];
+        lines.extend(self.rows.iter().flat_map(|row| row.lines(&self.systems)));
+        writeln!(f, "{}", history::text::table(lines, &[1, 3, 4, 5, 6, 7, 8]).join("\n"))?;
+        for row in &self.rows {
+            let load = format!("{} with {}", row.kind, count(row.clients, "client"));
+            for DiscardedTurn { system, round, why } in &row.discarded {
+                writeln!(f, "{load}, {system}: turn {round} did not count: {why}")?;
+            }
+        }
 
         let turns = count(self.rounds, "turn");
         let seconds = self.turn.as_secs_f64();

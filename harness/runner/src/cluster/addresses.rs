@@ -36,8 +36,6 @@ impl ClusterMap {
 
     /// Returns the run directory, which contains the nodes' directories. Falls back to the first node's
     /// directory if the map doesn't belong to a run.
-    ///
-    /// This isn't a field, because adding one would be a breaking change to this public struct.
     pub(crate) fn run_folder(&self) -> &Path {
         let first = self.nodes.values().next().expect("a cluster has a node");
         Folder::containing(&first.folder).unwrap_or(&first.folder)

@@ -7,6 +7,7 @@ use engine::{Finding, Kind, Synopsis};
 use itertools::Itertools as _;
 use nemesis::Time;
 
+use super::stored;
 use crate::cluster::failures::NodeFailure;
 use crate::execution::findings::Check;
 use crate::execution::play::Played;
@@ -89,12 +90,7 @@ impl Timeline<'_> {
         let witness = anomaly.witness();
         let sentence = diagnosis.detail(name).unwrap_or(&witness.sentence);
         let mut finding = Finding::new(Kind::History, format!("history: {name}"), sentence);
-        finding
-            .former_signatures
-            .extend(diagnosis.former_name(name).map(|former| format!("history: {former}")));
-        if name != check.name && was_unnamed(name, check.name) {
-            finding.former_signatures.push(format!("history: {}", check.name));
-        }
+        finding.former_signatures = stored::former_signatures(diagnosis, name, check.name);
         finding.checker = Some(check.name.to_owned());
         finding.ops = witness.ops.iter().map(|op| op.invoked).collect();
         finding.nodes =
@@ -107,16 +103,5 @@ impl Timeline<'_> {
         }
         finding.synopsis = Some(synopsis);
         finding
-    }
-}
-
-/// True if earlier releases had no specific name for this anomaly, and reported it under the checker's name,
-/// as in `history: counter`.
-fn was_unnamed(anomaly: &str, checker: &str) -> bool {
-    match checker {
-        "counter" => true,
-        "watch" | "topic" | "queue" | "lock" | "lease" => anomaly != "lost write",
-        "register" | "cas-register" => false,
-        _ => anomaly == "aborted read",
     }
 }

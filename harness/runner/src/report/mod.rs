@@ -13,6 +13,7 @@ mod judgment;
 mod preconditions;
 pub(crate) mod record;
 mod startup;
+mod stored;
 mod story;
 mod suspects;
 

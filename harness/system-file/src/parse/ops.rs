@@ -208,8 +208,8 @@ impl Reader<'_> {
             weight: entry.weight.unwrap_or((!entry.is_final && !is_login).into()),
             is_final: entry.is_final,
             is_login,
-            // Treat a login as read-only by default, so that a successful login doesn't count as evidence that
-            // the application accepts writes.
+            // Treat a login as read-only by default, so that a successful login doesn't count as evidence
+            // that the application accepts writes.
             only_reads: entry.only_reads.unwrap_or(entry.is_final || is_login),
             ..OpSpec::default()
         };

@@ -32,7 +32,6 @@ use std::str::FromStr;
 use bytes::Bytes;
 use history::Key;
 
-use crate::Name;
 use crate::generator::Workload;
 pub use crate::queue::pops::pop_queue;
 use crate::registry::{Entry, Via};
@@ -58,36 +57,6 @@ impl Dialect {
             Dialect::Cache => &["bank"],
         };
         workload.offers(Via::Redis) && !unsupported.contains(&workload.name())
-    }
-
-    /// Returns the supported workloads that have a [`Name`].
-    pub fn workloads(self) -> &'static [Name] {
-        match self {
-            Dialect::Redis => &[
-                Name::Register,
-                Name::CasRegister,
-                Name::Set,
-                Name::Counter,
-                Name::UniqueIds,
-                Name::Bank,
-                Name::ListAppend,
-                Name::Lock,
-                Name::CachedReads,
-                Name::CacheTransactions,
-            ],
-            Dialect::Cache => &[
-                Name::Register,
-                Name::CasRegister,
-                Name::Set,
-                Name::Counter,
-                Name::UniqueIds,
-                Name::ListAppend,
-                Name::Lock,
-                Name::CachedReads,
-                Name::AsyncSet,
-                Name::CacheTransactions,
-            ],
-        }
     }
 }
 

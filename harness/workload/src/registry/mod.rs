@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_unique_and_include_the_released_ones() {
+    fn names_are_unique_and_include_every_variant_of_the_enum() {
         let names: BTreeSet<&str> = entries().iter().map(Entry::name).collect();
         assert_eq!(names.len(), entries().len());
         assert!(Name::EVERY.iter().all(|name| names.contains(name.as_str())));

@@ -3,11 +3,11 @@
 //! Appends use `BatchAppend`, which reports errors inside the response, so they definitely come from the
 //! server. With the other calls, a lost connection can look like a rejection.
 
+mod audit;
 mod login;
 mod probe;
 mod queue;
 mod read_models;
-mod audit;
 mod system;
 mod topic;
 
