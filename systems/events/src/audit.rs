@@ -2,8 +2,8 @@
 //! a full scan of the events.
 
 use bytes::Bytes;
-use chunks::Map;
 use raft::Wall;
+use raft::chunks::Map;
 use sha2::{Digest as _, Sha256};
 
 use crate::event::Event;

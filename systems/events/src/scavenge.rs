@@ -17,8 +17,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chunks::List;
 use raft::Wall;
+use raft::chunks::List;
 use raft::machine::{Attachment, Content};
 use rustc_hash::FxHashMap;
 

@@ -42,7 +42,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
-use chunks::Chunk;
+use raft::chunks::Chunk;
 use raft::machine::Attachment;
 use rustc_hash::FxHashMap;
 

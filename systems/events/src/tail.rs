@@ -1,8 +1,8 @@
 //! In-memory events that have not been written to an event file yet.
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use chunks::List;
 use raft::Wall;
+use raft::chunks::List;
 
 use crate::event::Event;
 

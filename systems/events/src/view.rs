@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chunks::{List, Map};
 use raft::Wall;
+use raft::chunks::{List, Map};
 use raft::machine::Attachment;
 
 use crate::access::AccessControl;

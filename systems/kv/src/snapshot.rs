@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
-use chunks::Chunk;
+use raft::chunks::Chunk;
 use raft::machine::Unreadable;
 
 use crate::auth::{self, Access};

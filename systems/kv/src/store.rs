@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chunks::{List, Map};
+use raft::chunks::{List, Map};
 use raft::machine::Unreadable;
 use raft::{Bugs, Entry, Membership, StateMachine, Term};
 

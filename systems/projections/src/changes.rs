@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chunks::Map;
 use events::append::LONGEST_NAME;
+use raft::chunks::Map;
 use serde::Serialize;
 
 use crate::fold::Record;

@@ -5,10 +5,10 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chunks::Map;
 use events::{Event, EventId, NewEvent, View};
 use history::printable;
 use raft::Wall;
+use raft::chunks::Map;
 
 use crate::changes::{Change, Changes, Emitted};
 use crate::definition::Definition;

@@ -25,9 +25,9 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
-use chunks::Map;
 use events::EventId;
 use raft::Wall;
+use raft::chunks::Map;
 use sha2::{Digest as _, Sha256};
 
 use crate::codec::{self, Malformed};

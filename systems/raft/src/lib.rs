@@ -47,6 +47,7 @@ pub mod script;
 pub mod snapshot;
 
 mod change;
+pub mod chunks;
 mod election;
 mod follower;
 mod leader;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chunks::Map;
+use raft::chunks::Map;
 
 use super::ranges::KeyRanges;
 use super::request::{AuthError, Caller, Change, Mode, Permission};

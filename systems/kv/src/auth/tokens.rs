@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chunks::Map;
+use raft::chunks::Map;
 
 /// The hash of a token.
 pub type TokenDigest = [u8; 16];

@@ -17,14 +17,14 @@ mod timers;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use chunks::Map;
 use raft::Term;
+use raft::chunks::Map;
+pub use timers::{Leadership, LeaseTimers};
 
 use crate::bug::AddedBug;
 use crate::command::{DeleteRange, Keys, LeaseId};
 use crate::reply::{Answer, Refusal};
 use crate::store::Store;
-pub use timers::{Leadership, LeaseTimers};
 
 /// The maximum lease TTL in seconds, as in etcd.
 pub const LONGEST_LEASE: u64 = 9_000_000_000;

@@ -5,7 +5,6 @@
 //! state would block the state machine for too long. These collections therefore store their items in chunks
 //! that are shared between clones. A write only copies the chunk that it changes, and only if that chunk is
 //! still shared. The first write after a clone also copies the table of chunk pointers.
-#![forbid(unsafe_code)]
 
 mod list;
 mod map;
