@@ -3,12 +3,11 @@
 //! `run` passes their names to the system's program. The model checker enables Raft bugs in the linked code,
 //! so it needs the typed values that [`of_raft`] returns.
 
-use known_bugs::{cache, cache_added, event_store, event_store_added, kv, kv_added, raft};
+pub use hooks::bugs::KnownBug;
+use hooks::bugs::{cache, cache_added, event_store, event_store_added, kv, kv_added, raft};
 
 use crate::exit::Refusal;
 use crate::flags::unknown;
-
-pub use known_bugs::KnownBug;
 
 /// The systems that have switchable bugs.
 pub const SYSTEMS: [&str; 3] = ["raft", "cache", "event-store"];

@@ -1,8 +1,8 @@
 //! The set of deliberate bugs that are enabled in the cache, to test that the checkers detect them.
 
-pub use known_bugs::UnknownBug;
-pub use known_bugs::cache::Bug;
-pub use known_bugs::cache_added::Bug as AddedBug;
+pub use hooks::bugs::UnknownBug;
+pub use hooks::bugs::cache::Bug;
+pub use hooks::bugs::cache_added::Bug as AddedBug;
 
 /// The bugs that are switched on.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]

@@ -3,11 +3,10 @@
 #[cfg(feature = "bugs")]
 use std::sync::OnceLock;
 
-use known_bugs::UnknownBug;
+use hooks::bugs::UnknownBug;
+pub use hooks::bugs::event_store::Bug;
+pub(crate) use hooks::bugs::event_store_added::Bug as AddedBug;
 use raft::Wall;
-
-pub use known_bugs::event_store::Bug;
-pub(crate) use known_bugs::event_store_added::Bug as AddedBug;
 
 use crate::view::View;
 

@@ -1,8 +1,8 @@
 //! Adds the deliberate watch and lease bugs to [`raft::Bugs`], which has a bitmask for state machine bugs.
 
-use known_bugs::UnknownBug;
-pub use known_bugs::kv::Bug;
-pub use known_bugs::kv_added::Bug as AddedBug;
+use hooks::bugs::UnknownBug;
+pub use hooks::bugs::kv::Bug;
+pub use hooks::bugs::kv_added::Bug as AddedBug;
 use raft::Bugs;
 
 /// The common interface of [`Bug`] and [`AddedBug`].

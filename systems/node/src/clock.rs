@@ -4,7 +4,7 @@
 //! `CLOCK_MONOTONIC`, which [`std::time::Instant`] reads, a leader that resumes would consider its lease
 //! valid and answer reads from its own state, although another leader may have been elected meanwhile.
 //!
-//! The harness can inject faults into a node's clocks ([`machine::clock`]). So any time that users or other
+//! The harness can inject faults into a node's clocks ([`hooks::clock`]). So any time that users or other
 //! nodes rely on comes from a [`Clock`]: elections, leases, expiry and event timestamps. Request timeouts are
 //! exempt, because they only limit how long a caller waits.
 
@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use machine::clock::{Both, NodeClocks};
+use hooks::clock::{Both, NodeClocks};
 use nix::time::{ClockId, clock_gettime};
 use raft::{Mono, Now, Wall};
 
@@ -163,7 +163,7 @@ mod tests {
     async fn wait_follows_a_clock_that_changes_its_speed() {
         let folder = tempfile::tempdir().unwrap();
         let clock = Clock::open(Some(folder.path())).unwrap();
-        let files = machine::clock::ClockFiles::open(folder.path()).unwrap();
+        let files = hooks::clock::ClockFiles::open(folder.path()).unwrap();
         // Derive the wait from the uptime. The drift below advances the clock by a fraction of the uptime,
         // which must cover the wait.
         let begin = clock.now().mono;

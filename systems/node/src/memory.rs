@@ -3,7 +3,7 @@
 use std::fs::read_to_string;
 use std::path::Path;
 
-use machine::cgroup::{MemoryCgroup, memory_cgroups};
+use hooks::cgroup::{MemoryCgroup, memory_cgroups};
 use nix::sys::resource::{Resource, getrlimit};
 
 /// Returns the memory available to this process, in bytes. This is the minimum of the machine's RAM, the

@@ -7,8 +7,8 @@
 //! A bug must have exactly the effect of the real mistake. If a node wouldn't notice the real mistake, no
 //! assertion should reveal the bug either, because the aim is to measure whether the tests detect the damage.
 
-pub use known_bugs::UnknownBug;
-pub use known_bugs::raft::Bug;
+pub use hooks::bugs::UnknownBug;
+pub use hooks::bugs::raft::Bug;
 
 /// The first bit that is reserved for state machine bugs.
 #[cfg(feature = "bugs")]

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::disk::{FaultyDisk, Request};
+use hooks::disk::{FaultyDisk, Request};
 
 use crate::directory::FolderError;
 

@@ -36,7 +36,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use machine::disk::Request;
+use hooks::disk::Request;
 
 use crate::directory::{FolderDisk, FolderError, SyncTimes};
 use crate::disk::{Change, DRAFT, Disk, Edit, FileId, Ticket};

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use machine::clock::{ClockFiles, WrongClocks};
+use hooks::clock::{ClockFiles, WrongClocks};
 
 use super::*;
 

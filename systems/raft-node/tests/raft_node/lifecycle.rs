@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::Output;
 use std::time::Duration;
 
-use machine::disk::{Control, Troubles};
+use hooks::disk::{Control, Troubles};
 use nix::sys::signal::Signal;
 use wire::etcdserverpb as pb;
 

@@ -6,11 +6,12 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use crate::common::{group, identity, options};
 use bytes::Bytes;
-use machine::disk::{Control, Counts, Troubles};
+use hooks::disk::{Control, Counts, Troubles};
 use tempfile::TempDir;
 use wal::{Completion, Disk, FolderDisk, Hardware, LossyDisk, Ticket, Wal};
+
+use crate::common::{group, identity, options};
 
 type Reports = Receiver<(Ticket, io::Result<()>)>;
 

@@ -8,9 +8,8 @@
 //!
 //! [libfaketime]: https://github.com/wolfcw/libfaketime
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use nemesis_net::Launch;
 use nix::errno::Errno;
@@ -104,7 +103,7 @@ mod tests {
     use std::process::{Command, Stdio};
     use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-    use machine::clock::ClockFiles;
+    use hooks::clock::ClockFiles;
     use nemesis::{Fault, Met, NodeId, Shift, Skew, effect_of};
 
     use super::*;

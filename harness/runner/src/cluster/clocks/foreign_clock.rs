@@ -2,7 +2,7 @@
 //!
 //! An offset is added whenever the program reads the time. [libfaketime](crate::cluster::clocks::faketime)
 //! adds it if the program uses libc, and a [vDSO patch](wrong_clock) does otherwise. A harness thread updates
-//! the offset as described in [`machine::clock`], and records the program's clock reads as evidence. The
+//! the offset as described in [`hooks::clock`], and records the program's clock reads as evidence. The
 //! bundled servers don't need this module, because they skew their own clocks.
 //!
 //! A script may start either kind of program, so it gets both mechanisms, and the patch skips programs that
@@ -17,7 +17,7 @@ use std::sync::{Arc, LazyLock};
 use std::thread;
 use std::time::Duration;
 
-use machine::clock::{Both, ClockFiles, ClockUse};
+use hooks::clock::{Both, ClockFiles, ClockUse};
 use nemesis::NodeId;
 use nemesis_net::Launch;
 use private_net::address;

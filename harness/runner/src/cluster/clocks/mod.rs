@@ -1,19 +1,18 @@
 //! Injects clock faults.
 //!
 //! Each bundled server reads its clock skew from one file and records its clock use in another (see
-//! [`machine::clock`]), so the evidence comes from the node itself. [`foreign_clock`] does this on behalf of
+//! [`hooks::clock`]), so the evidence comes from the node itself. [`foreign_clock`] does this on behalf of
 //! third-party programs.
 
 pub(crate) mod faketime;
 pub(crate) mod foreign_clock;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::PathBuf;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
-use machine::clock::{Both, ClockFiles, ClockUse, Strobe, WrongClocks};
+use hooks::clock::{Both, ClockFiles, ClockUse, Strobe, WrongClocks};
 use nemesis::fault::evidence::{ClockReading, Offsets};
 use nemesis::{NodeId, Skew};
 use nix::time::{ClockId, clock_gettime};
@@ -107,7 +106,7 @@ fn offsets(read: Both<i64>) -> Offsets {
 
 #[cfg(test)]
 mod tests {
-    use machine::clock::NodeClocks;
+    use hooks::clock::NodeClocks;
     use nemesis::{Fault, Met, Shift, effect_of};
 
     use super::*;

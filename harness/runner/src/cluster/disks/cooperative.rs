@@ -5,12 +5,11 @@
 //! an error that the disk returned to that same process.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::process::ExitStatus;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
-use machine::disk::{Control, Counts};
+use hooks::disk::{Control, Counts};
 use nemesis::{DiskCounts, NodeId, Nodes, Pace, Trouble};
 
 use super::mounted::NodeDisk;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::fs::read_to_string;
 use std::path::Path;
 
-use machine::cgroup::{MemoryCgroup, memory_cgroups};
+use hooks::cgroup::{MemoryCgroup, memory_cgroups};
 
 /// The source of a memory limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,9 +1,9 @@
 //! Deliberate bugs in the event store. Most of them look like a plausible implementation.
 //!
 //! Three of the bugs affect event files on disk. They are implemented in lower-level crates, which check for
-//! the variants with the same names in [`raft`](crate::raft).
+//! the variants with the same names in [`raft`](crate::bugs::raft).
 
-crate::bugs! {
+crate::bugs::bugs! {
     /// A deliberate bug that can be enabled in the event store.
     pub enum Bug;
 

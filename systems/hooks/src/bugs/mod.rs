@@ -1,9 +1,8 @@
 //! Lists the deliberate bugs in our systems, each with a name and a description. A bug can be switched on to
 //! check that the tests catch it.
 //!
-//! Each bug is implemented in its system's crate, next to the rule that it breaks. The lists are in this
+//! Each bug is implemented in its system's crate, next to the rule that it breaks. The lists are in a
 //! separate crate so that a program can display them without linking the systems.
-#![forbid(unsafe_code)]
 
 pub mod cache;
 pub mod cache_added;
@@ -32,7 +31,7 @@ pub struct KnownBug {
 pub struct UnknownBug(String);
 
 impl UnknownBug {
-    /// Creates the error, for bug lists that are defined outside this crate.
+    /// Creates the error, for bug lists that are defined outside this module.
     pub fn new(name: &str) -> UnknownBug {
         UnknownBug(name.to_owned())
     }
@@ -51,7 +50,7 @@ macro_rules! bugs {
         }
 
         const BUGS: [Bug; KNOWN.len()] = [$(Bug::$bug),*];
-        const KNOWN: [$crate::KnownBug; [$($name),*].len()] = [$($crate::KnownBug {
+        const KNOWN: [$crate::bugs::KnownBug; [$($name),*].len()] = [$($crate::bugs::KnownBug {
             name: $name,
             number: [$(Some($number),)? None][0],
             description: $description,
@@ -60,7 +59,7 @@ macro_rules! bugs {
 
         impl Bug {
             /// Returns the bug's names and descriptions.
-            pub fn known(self) -> &'static $crate::KnownBug {
+            pub fn known(self) -> &'static $crate::bugs::KnownBug {
                 &KNOWN[self as usize]
             }
 
@@ -87,15 +86,15 @@ macro_rules! bugs {
         }
 
         impl std::str::FromStr for Bug {
-            type Err = $crate::UnknownBug;
+            type Err = $crate::bugs::UnknownBug;
 
             /// Parses the name or number of a bug in [`Bug::ALL`], ignoring case.
-            fn from_str(text: &str) -> Result<Bug, $crate::UnknownBug> {
+            fn from_str(text: &str) -> Result<Bug, $crate::bugs::UnknownBug> {
                 let is_meant = |bug: &Bug| {
                     let known = bug.known();
                     [Some(known.name), known.number].into_iter().flatten().any(|name| name.eq_ignore_ascii_case(text))
                 };
-                Bug::ALL.iter().copied().find(is_meant).ok_or_else(|| $crate::UnknownBug::new(text))
+                Bug::ALL.iter().copied().find(is_meant).ok_or_else(|| $crate::bugs::UnknownBug::new(text))
             }
         }
 

@@ -3,7 +3,7 @@
 //! Labels such as C2 and D3 name the rule that a bug breaks. The rules are documented in `cache::map` and
 //! `cache::replication`.
 
-crate::bugs! {
+crate::bugs::bugs! {
     /// A deliberate bug that can be enabled in the cache.
     pub enum Bug;
 

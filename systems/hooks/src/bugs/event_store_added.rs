@@ -1,7 +1,7 @@
 //! Deliberate bugs in the event store's consumer groups and multi-stream appends. The workload `queue` finds
 //! them.
 
-crate::bugs! {
+crate::bugs::bugs! {
     /// A deliberate bug that can be enabled in the event store.
     pub enum Bug;
 

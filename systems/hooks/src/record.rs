@@ -2,11 +2,10 @@
 //! concurrently.
 
 use std::fs::File;
-use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 /// The maximum number of attempts to read a torn record. A write is a single system call, so a second attempt
 /// nearly always succeeds.

@@ -3,7 +3,7 @@
 //! Each bug has shipped in a real system, or is common in student implementations. Section numbers refer to
 //! the extended Raft paper, and "dissertation" means Ongaro's dissertation.
 
-crate::bugs! {
+crate::bugs::bugs! {
     /// A deliberate Raft bug. Most bugs have a short alias, such as `R7`, which also works on the command
     /// line.
     ///
@@ -199,7 +199,7 @@ impl Bug {
         self.known().number
     }
 
-    /// The crate that has the bug: `raft`, `wal` or `replica`.
+    /// The module that has the bug: `raft`, `wal` or `replica`.
     pub fn crate_name(self) -> &'static str {
         match self {
             Bug::SkipChecksum

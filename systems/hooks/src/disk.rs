@@ -4,13 +4,11 @@
 //! them before each change to its disk, and records their [effects](Counts) in `disk-counts` before acting on
 //! the result. The counts are therefore complete even if the node crashes.
 
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, io, thread};
 
 use crate::Record;
 

@@ -1,6 +1,6 @@
 //! Deliberate bugs in the cache's lists and sets.
 
-crate::bugs! {
+crate::bugs::bugs! {
     /// A deliberate bug that can be enabled in the cache's list and set commands.
     pub enum Bug;
 

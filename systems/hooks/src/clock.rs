@@ -7,11 +7,10 @@
 //! The wall clock can be set to any time. The monotonic clock can only drift, and keeps the accumulated
 //! offset afterwards. It never jumps, and [`NodeClocks`] prevents it from going backwards.
 
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+use std::{fs, io};
 
 use crate::record::Record;
 

@@ -1,9 +1,9 @@
 //! Deliberate bugs in the watches and leases of `raft-node`. The workloads `watch`, `lock` and `lease` find
 //! them.
 //!
-//! More of these bugs are in [`kv_added`](crate::kv_added).
+//! More of these bugs are in [`kv_added`](crate::bugs::kv_added).
 
-crate::bugs! {
+crate::bugs::bugs! {
     /// A deliberate bug that can be enabled in the key-value store.
     pub enum Bug;
 

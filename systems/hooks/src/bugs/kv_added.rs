@@ -1,7 +1,7 @@
 //! More deliberate bugs in the watches and leases of `raft-node`. Each bug needs a specific situation to
 //! trigger it, and the simulator counts how often those situations occur.
 
-crate::bugs! {
+crate::bugs::bugs! {
     /// A deliberate bug that can be enabled in the key-value store.
     pub enum Bug;
 
