@@ -30,6 +30,7 @@ mod invalidation;
 mod keyspace;
 mod listener;
 mod logins;
+mod lua;
 mod map_log;
 mod members;
 mod metrics;

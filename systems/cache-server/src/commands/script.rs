@@ -13,10 +13,10 @@ use cache::command::table::{self, Spec};
 use cache::command::{Refused, number, shown};
 use cache::reply;
 use cache::store::FULL;
-use cache_scripts::{Host, Script, Scripts};
 
 use super::permissions::denied_in_script;
 use super::{Done, Turn, Unit, error, has_effects, is};
+use crate::lua::{Host, Script, Scripts};
 
 /// How often a long script pauses to check for a failover, and to serve other clients.
 const PAUSE_INTERVAL: Duration = Duration::from_millis(10);

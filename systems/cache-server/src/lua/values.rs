@@ -3,7 +3,7 @@
 use cache::reply::{self, Counted, Counts, Sink as _};
 use mlua::{Error, Lua, Result, Table, Value};
 
-use crate::library::step;
+use crate::lua::library::step;
 
 /// The maximum nesting depth. A limit is needed because a table can contain itself.
 pub(crate) const MAX_DEPTH: usize = 100;

@@ -9,8 +9,8 @@ use cache::command::table;
 use mlua::{BorrowedBytes, Error, Lua, LuaString, MultiValue, Result, Table, Value, Variadic};
 use smallvec::SmallVec;
 
-use crate::hook::{INSTRUCTIONS, Pace};
-use crate::{CHUNK, Host, MEMORY, sha1, values};
+use crate::lua::hook::{INSTRUCTIONS, Pace};
+use crate::lua::{CHUNK, Host, MEMORY, sha1, values};
 
 /// An upper bound on the ratio of a Lua value's memory use to its RESP size.
 const GROWTH: usize = 64;

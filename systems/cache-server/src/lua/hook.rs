@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use mlua::{HookTriggers, Lua, Result, VmState};
 
-use crate::library;
+use crate::lua::library;
 
 /// The usual number of instructions between two calls of the hook.
 pub(crate) const INSTRUCTIONS: u32 = 32;

@@ -1,4 +1,4 @@
-//! Runs Redis Lua scripts in a sandbox. Scripts send their commands to a [`Host`], so this crate doesn't deal
+//! Runs Redis Lua scripts in a sandbox. Scripts send their commands to a [`Host`], so this module doesn't deal
 //! with keys or connections.
 //!
 //! `sandbox.lua` builds the environment that a script sees. A script can't access files or the operating
@@ -25,13 +25,12 @@ use std::sync::Arc;
 
 use cache::reply;
 use hashbrown::{HashMap, HashSet};
+use hook::INSTRUCTIONS;
 use itertools::Itertools as _;
+use library::{RUNNING, Running};
 use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, LuaOptions, RegistryKey, StdLib, Table, Value};
 use sha1::{Digest as _, Sha1};
-
-use hook::INSTRUCTIONS;
-use library::{RUNNING, Running};
 
 /// The interpreter's memory limit, including compiled scripts. It doesn't apply to a script that
 /// [must finish](Host::must_finish). It also limits the size of every script's reply.

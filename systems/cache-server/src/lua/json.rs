@@ -6,8 +6,8 @@ use std::fmt::Write as _;
 use mlua::{Error, Lua, LuaString, Result, Table, Value};
 use serde_json::Value as Json;
 
-use crate::library::{exceeds_memory_limit, step};
-use crate::values::{MAX_DEPTH, number, with_digits};
+use crate::lua::library::{exceeds_memory_limit, step};
+use crate::lua::values::{MAX_DEPTH, number, with_digits};
 
 /// The estimated ratio of the parsed values' size to the JSON's size. The parser allocates them outside the
 /// interpreter's limit.

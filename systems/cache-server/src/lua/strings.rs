@@ -1,12 +1,12 @@
-//! Interruptible versions of the Lua `string` functions that take a [pattern](crate::pattern).
+//! Interruptible versions of the Lua `string` functions that take a [pattern](crate::lua::pattern).
 //! `interruptible.lua` builds `gmatch` and `gsub` on top of them.
 
 use std::ops::Range;
 
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 
-use crate::library::{exceeds_memory_limit, may_go_on};
-use crate::pattern::{Capture, Matcher, until_zero};
+use crate::lua::library::{exceeds_memory_limit, may_go_on};
+use crate::lua::pattern::{Capture, Matcher, until_zero};
 
 /// A pattern without any of these bytes is plain text.
 const SPECIAL: &[u8] = b"^$*+?.([%-";
