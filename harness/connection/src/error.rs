@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use system_url::Host;
+use system_file::url::Host;
 
 /// An error from loading the certificates or resolving the hosts of a URL.
 #[derive(Debug, thiserror::Error)]

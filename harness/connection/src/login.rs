@@ -3,7 +3,7 @@
 use std::env;
 
 use nix::unistd::{Uid, User};
-use system_url::{Account, Environment, Password, Startup};
+use system_file::url::{Account, Environment, Password, Startup};
 
 use crate::transport::Transport;
 

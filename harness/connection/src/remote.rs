@@ -4,7 +4,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use system_url::{Host, Resolved, Url};
+use system_file::url::{Host, Resolved, Url};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 

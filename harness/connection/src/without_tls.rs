@@ -3,7 +3,7 @@
 use std::future::Ready;
 use std::io;
 
-use system_url::TlsSettings;
+use system_file::url::TlsSettings;
 
 use crate::error::Problem;
 use crate::transport::{Secured, Stream};

@@ -59,5 +59,5 @@ pub use heal::{heal, helper};
 pub use report::record::{Observed, RealRun};
 pub use settings::overrides::{Overrides, ScriptedOp};
 pub use settings::plan::{Disk, Keep, MOST_CLIENTS, MOST_NODES, NetworkKind, Plan, Reads};
+pub use system_file::url::Password;
 pub use system_file::{Timeouts, Variation};
-pub use system_url::Password;

@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use system_url::is_url;
+use system_file::url::is_url;
 
 /// Returns the path of a program. A bare name is looked up in `PATH`, as it is when the program is started.
 pub(crate) fn find_program_of(program: &Path) -> PathBuf {

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 use nemesis::{Kind, NodeId, Nodes};
 use strum::{EnumString, IntoStaticStr};
-use system_url::{Account, GivenLogin, Resolved};
 
 use crate::application::{Application, HTTP};
 use crate::files::{CommandLine, Files};
@@ -14,6 +13,7 @@ use crate::output::OutputPatterns;
 use crate::placeholders::{self, ADVERTISED_SECOND_PORT};
 use crate::templates::Template;
 use crate::timeouts::Timeouts;
+use crate::url::{Account, GivenLogin, Resolved};
 use crate::variation::Variation;
 
 /// The faults that the harness's file system can inject. They apply to any node that keeps its data across a

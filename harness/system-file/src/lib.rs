@@ -23,6 +23,7 @@ mod parse;
 mod placeholders;
 mod templates;
 mod timeouts;
+pub mod url;
 mod variation;
 
 pub use application::{Durability, HTTP, InvariantSpec, Listing, OpField, Rule, Scope, fill_arguments};

@@ -8,7 +8,8 @@ use std::net::SocketAddr;
 use history::meant_by;
 use itertools::Itertools as _;
 use nemesis::NodeId;
-use system_url::Host;
+
+use crate::url::Host;
 
 /// The placeholders that depend only on a node's identity and address. Only these are allowed in the `member`
 /// template.

@@ -19,7 +19,7 @@ use itertools::Itertools as _;
 use nemesis::NodeId;
 use nemesis_net::Launch;
 use serde::{Deserialize, Serialize};
-use system_url::{Password, UrlError, WrittenUrl};
+use system_file::url::{Password, UrlError, WrittenUrl};
 
 use crate::capture::Capture;
 use crate::classifier::Classifier;

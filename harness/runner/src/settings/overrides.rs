@@ -8,7 +8,7 @@ use nemesis::{AnySchedule, FaultEntry, Faults};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use system_file::Timeouts;
-use system_url::Password;
+use system_file::url::Password;
 use workload::registry::Choice;
 
 use crate::settings::plan::Plan;

@@ -4,8 +4,8 @@ use std::fmt::Display;
 use std::path::Path;
 
 use connection::process_environment;
+use system_file::url::{GivenLogin, Password, WrittenUrl};
 use system_file::{Description, Files, ParseContext, ParseError, Runs};
-use system_url::{GivenLogin, Password, WrittenUrl};
 
 use super::compose;
 use crate::containers::Project;

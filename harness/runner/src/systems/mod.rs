@@ -13,8 +13,8 @@ pub(crate) mod supplied_secrets;
 use std::path::Path;
 use std::sync::Arc;
 
-use system_url::is_url;
-pub use system_url::take_password;
+use system_file::url::is_url;
+pub use system_file::url::take_password;
 
 pub use self::compose::draft_system_file;
 use self::file_defined::Described;

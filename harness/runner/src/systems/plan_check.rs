@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use nemesis::Roles;
-use system_url::take_password;
+use system_file::url::take_password;
 use workload::registry::Choice;
 
 use crate::cluster::interface::system::System;

@@ -19,7 +19,6 @@ use std::collections::BTreeMap;
 use itertools::Itertools as _;
 use nemesis::{Kind, NodeId, Roles, ids};
 use serde::Deserialize;
-use system_url::{Account, Environment, GivenLogin, Password};
 use toml::Spanned;
 use workload::registry::{Flag, Form};
 
@@ -35,6 +34,7 @@ use crate::files::Files;
 use crate::node_limits::MAX_NODES;
 use crate::placeholders::Known;
 use crate::timeouts::Timeouts;
+use crate::url::{Account, Environment, GivenLogin, Password};
 use crate::variation::Variation;
 
 /// The keys that describe the whole system.

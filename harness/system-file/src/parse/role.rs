@@ -8,7 +8,6 @@ use itertools::Itertools as _;
 use nemesis::Kind;
 use regex_lite::Regex;
 use serde::Deserialize;
-use system_url::{GivenLogin, is_url};
 use toml::Spanned;
 
 use super::reader::{CheckEntry, Names, NeedEntry, Reader, Scalar};
@@ -19,6 +18,7 @@ use crate::node_limits::{MAX_NODES, NodeLimits};
 use crate::output::OutputPatterns;
 use crate::placeholders::Known;
 use crate::templates::Template;
+use crate::url::{GivenLogin, is_url};
 
 /// The keys that describe nodes. A file without roles has them at its top level.
 pub(super) const NODE_KEYS: [&str; 27] = [

@@ -5,7 +5,6 @@ use std::ops::Range;
 
 use nemesis::Kind;
 use serde::Deserialize;
-use system_url::{GivenLogin, Resolved, WrittenUrl, is_url};
 use toml::Spanned;
 
 use super::reader::{Keys, Names, Reader};
@@ -13,6 +12,7 @@ use super::role::{FileFacts, NODE_KEYS, ROLE_KEYS};
 use crate::description::{FaultCommands, FaultSpec};
 use crate::error::ParseError;
 use crate::placeholders::Known;
+use crate::url::{GivenLogin, Resolved, WrittenUrl, is_url};
 
 /// The keys allowed in a role whose nodes are external, meaning that the harness doesn't start them.
 const EXTERNAL_KEYS: [&str; 10] = [

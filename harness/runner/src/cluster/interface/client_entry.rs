@@ -8,7 +8,7 @@ use std::sync::Arc;
 use connection::Login;
 use futures_util::future::BoxFuture;
 use nemesis::NodeId;
-use system_url::Account;
+use system_file::url::Account;
 
 use super::invariant::Query;
 use super::protocol::{Probe, Protocol};

@@ -12,7 +12,7 @@ use connection::Remote;
 use nemesis::{ConnectionCounts, Kind, Link, LinkConditions, LinkCounts, NodeId, Sever};
 use nemesis_net::process::Settings;
 use nemesis_net::{Launch, LaunchError, Network, Port, Process, Supervisor};
-use system_url::Host;
+use system_file::url::Host;
 
 use super::{Opening, Place, PlaceEntry};
 use crate::cluster::addresses::{ClusterMap, Endpoints};

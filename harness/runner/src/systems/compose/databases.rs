@@ -3,7 +3,7 @@
 use std::fs;
 
 use itertools::Itertools as _;
-use system_url::Account;
+use system_file::url::Account;
 
 use crate::containers::databases::{DATABASES, Database, base_name, lists};
 use crate::containers::{Engine, Image, Service, Source};

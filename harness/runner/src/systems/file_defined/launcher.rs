@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use itertools::Itertools as _;
 use nemesis::{Link, NodeId};
 use nemesis_net::Launch;
+use system_file::url::Host;
 use system_file::{CommandLine, Placeholders};
-use system_url::Host;
 use workload::registry::Choice;
 
 use super::installed::SearchPath;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use history::meant_by;
 use itertools::Itertools as _;
 use nemesis::{Capability, Kind, NodeId, Nodes};
+use system_file::url::Account;
 use system_file::{CommandLine, Description, Files, Need, OptionSpec, RoleSpec, Runs, Timeouts};
-use system_url::Account;
 
 use super::error::ConfigError;
 use super::installed::SearchPath;

@@ -7,8 +7,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use connection::{Login, Remote};
 use nemesis::{Capability, Kind, Link, NodeId, Nodes};
+use system_file::url::Host;
 use system_file::{Description, RoleSpec};
-use system_url::Host;
 use workload::application::Ops;
 
 use super::error::ConfigError;

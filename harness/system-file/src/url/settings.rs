@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::environment::Environment;
-use crate::error::{BadValue, Problem};
-use crate::login::{GivenLogin, Password};
+use crate::url::environment::Environment;
+use crate::url::error::{BadValue, Problem};
+use crate::url::login::{GivenLogin, Password};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Key {

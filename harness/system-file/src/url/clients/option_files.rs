@@ -12,8 +12,8 @@ use std::{fs, io};
 
 use itertools::Itertools as _;
 
-use crate::environment::Environment;
-use crate::error::{LineError, Problem};
+use crate::url::environment::Environment;
+use crate::url::error::{LineError, Problem};
 
 /// The maximum nesting depth of `!include` directives, as in the `mysql` client.
 const MAX_DEPTH: usize = 10;

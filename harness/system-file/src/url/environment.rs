@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
-use crate::error::{BadValue, Problem};
+use crate::url::error::{BadValue, Problem};
 
 /// A process's environment variables, user name and directories. The default is empty.
 ///

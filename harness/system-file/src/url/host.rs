@@ -4,9 +4,9 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use crate::error::Problem;
-use crate::scheme::Scheme;
-use crate::settings::{Key, Settings};
+use crate::url::error::Problem;
+use crate::url::scheme::Scheme;
+use crate::url::settings::{Key, Settings};
 
 /// The maximum cluster size. Each host is one node.
 const MAX_HOSTS: usize = 15;

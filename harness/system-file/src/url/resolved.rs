@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use itertools::Itertools as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::environment::Environment;
-use crate::error::{Problem, UrlError};
-use crate::host::Host;
-use crate::login::{Account, GivenLogin, Password, Startup};
-use crate::scheme::Scheme;
-use crate::settings::{Key, Settings};
-use crate::written::WrittenUrl;
+use crate::url::environment::Environment;
+use crate::url::error::{Problem, UrlError};
+use crate::url::host::Host;
+use crate::url::login::{Account, GivenLogin, Password, Startup};
+use crate::url::scheme::Scheme;
+use crate::url::settings::{Key, Settings};
+use crate::url::written::WrittenUrl;
 
 /// The characters to percent-encode in a URL component.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');

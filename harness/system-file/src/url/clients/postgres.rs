@@ -8,10 +8,10 @@ use std::{fs, io};
 use itertools::Itertools as _;
 
 use super::Client;
-use crate::environment::Environment;
-use crate::error::{LineError, Problem};
-use crate::settings::Meaning::{Chooses, Harmless, Only, Sets, Unsupported};
-use crate::settings::{Key, MODE, Parameter, SWITCH, Settings, parameter, variable};
+use crate::url::environment::Environment;
+use crate::url::error::{LineError, Problem};
+use crate::url::settings::Meaning::{Chooses, Harmless, Only, Sets, Unsupported};
+use crate::url::settings::{Key, MODE, Parameter, SWITCH, Settings, parameter, variable};
 
 pub(crate) static POSTGRES: Client =
     Client { parameters: PARAMETERS, complete, complete_tls, password_sources: "PGPASSWORD or ~/.pgpass" };

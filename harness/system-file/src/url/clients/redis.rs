@@ -2,10 +2,10 @@
 //! parameters of the registered `redis` URI scheme and of `redis-py`.
 
 use super::{Client, nothing};
-use crate::environment::Environment;
-use crate::error::Problem;
-use crate::settings::Meaning::{Harmless, Only, Sets};
-use crate::settings::{Key, Parameter, Settings, parameter, variable};
+use crate::url::environment::Environment;
+use crate::url::error::Problem;
+use crate::url::settings::Meaning::{Harmless, Only, Sets};
+use crate::url::settings::{Key, Parameter, Settings, parameter, variable};
 
 pub(crate) static REDIS: Client =
     Client { parameters: PARAMETERS, complete, complete_tls: nothing, password_sources: "REDISCLI_AUTH" };

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use super::option_files::{self, FileOption};
 use super::{Client, nothing};
-use crate::environment::Environment;
-use crate::error::{BadValue, Problem};
-use crate::settings::Meaning::{Chooses, Harmless, Sets, Unsupported};
-use crate::settings::{Key, Meaning, Parameter, SWITCH, Settings, parameter, variable};
+use crate::url::environment::Environment;
+use crate::url::error::{BadValue, Problem};
+use crate::url::settings::Meaning::{Chooses, Harmless, Sets, Unsupported};
+use crate::url::settings::{Key, Meaning, Parameter, SWITCH, Settings, parameter, variable};
 
 pub(crate) static MYSQL: Client = Client {
     parameters: PARAMETERS,

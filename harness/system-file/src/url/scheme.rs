@@ -2,8 +2,8 @@
 
 use itertools::Itertools as _;
 
-use crate::clients::{Client, ETCD, MYSQL, POSTGRES, REDIS, SERVICE};
-use crate::error::Problem;
+use crate::url::clients::{Client, ETCD, MYSQL, POSTGRES, REDIS, SERVICE};
+use crate::url::error::Problem;
 
 pub(crate) struct Scheme {
     pub(crate) name: &'static str,

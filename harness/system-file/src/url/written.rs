@@ -8,11 +8,11 @@ use std::path::Path;
 use history::meant_by;
 use percent_encoding::percent_decode_str;
 
-use crate::error::{Problem, UrlError};
-use crate::host::{is_name, parse_port};
-use crate::login::Password;
-use crate::scheme::Scheme;
-use crate::settings::{Key, Meaning, Settings};
+use crate::url::error::{Problem, UrlError};
+use crate::url::host::{is_name, parse_port};
+use crate::url::login::Password;
+use crate::url::scheme::Scheme;
+use crate::url::settings::{Key, Meaning, Settings};
 
 const EMPTY_PASSWORD: &str = "password=";
 

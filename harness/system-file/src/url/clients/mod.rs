@@ -11,10 +11,10 @@ pub(crate) use self::etcd::ETCD;
 pub(crate) use self::mysql::MYSQL;
 pub(crate) use self::postgres::POSTGRES;
 pub(crate) use self::redis::REDIS;
-use crate::environment::Environment;
-use crate::error::Problem;
-use crate::settings::Meaning::Sets;
-use crate::settings::{Key, MODE, Meaning, Parameter, Settings, is_same_word, parameter};
+use crate::url::environment::Environment;
+use crate::url::error::Problem;
+use crate::url::settings::Meaning::Sets;
+use crate::url::settings::{Key, MODE, Meaning, Parameter, Settings, is_same_word, parameter};
 
 type Complete = fn(&mut Settings, &Environment) -> Result<(), Problem>;
 

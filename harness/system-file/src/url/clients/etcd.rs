@@ -2,10 +2,10 @@
 //! hosts correspond to `--endpoints`.
 
 use super::Client;
-use crate::environment::Environment;
-use crate::error::Problem;
-use crate::settings::Meaning::{Chooses, Harmless, Only, Sets, Unsupported};
-use crate::settings::{Key, Parameter, Settings, parameter, variable};
+use crate::url::environment::Environment;
+use crate::url::error::Problem;
+use crate::url::settings::Meaning::{Chooses, Harmless, Only, Sets, Unsupported};
+use crate::url::settings::{Key, Parameter, Settings, parameter, variable};
 
 pub(crate) static ETCD: Client = Client {
     parameters: PARAMETERS,
