@@ -1,9 +1,10 @@
 //! The gRPC methods that clients call with a single request and response.
 
-use connection::{Method, PROBE_TIMEOUT};
 use tokio::time::timeout;
 use tonic::Status;
 use wire::{etcdserverpb as etcd, read_models};
+
+use crate::connection::{Method, PROBE_TIMEOUT};
 
 macro_rules! methods {
     ($($name:ident: $request:ty => $response:ty, $path:literal;)*) => {

@@ -13,7 +13,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use connection::{Remote, process_environment};
 use engine::words::{program, quote};
 use itertools::Itertools as _;
 use nemesis::NodeId;
@@ -26,6 +25,7 @@ use crate::classifier::Classifier;
 use crate::cluster::foreign_data::{ForeignData, is_prefix};
 use crate::cluster::interface::client_entry::FindClient;
 use crate::cluster::programs::Programs;
+use crate::connection::{Remote, process_environment};
 use crate::containers::{Engine, removal};
 use crate::error::Error;
 use crate::folder::{Folder, create_private};

@@ -9,12 +9,12 @@ use std::fmt;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
 
-use connection::Remote;
 use history::printable;
 use itertools::Itertools as _;
 
 use super::interface::client_entry::{ClientEntry, ForRunning, Survey, Surveyed};
 use super::interface::protocol::Protocol;
+use crate::connection::Remote;
 use crate::error::Error;
 
 /// The tables or keys that one run creates in an external cluster.

@@ -9,7 +9,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connection::{PROBE_TIMEOUT, Transport};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use nemesis::{NodeId, Nodes};
@@ -20,6 +19,7 @@ use tokio::time::timeout;
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::protocol::{NodeStatus, Probe};
 use crate::cluster::interface::system::System;
+use crate::connection::{PROBE_TIMEOUT, Transport};
 
 /// The default interval between polls of all nodes.
 pub(crate) const ROUND: Duration = Duration::from_millis(100);

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use checker::Names;
-use connection::Remote;
 use nemesis::{NodeId, Nodes, Roles, ids};
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
@@ -14,6 +13,7 @@ use system_file::{Files, OutputPatterns, Timeouts};
 use workload::application::Ops;
 
 use crate::capture::Capture;
+use crate::connection::Remote;
 use crate::containers::Deployment;
 use crate::settings::secrets::Secrets;
 

@@ -3,11 +3,11 @@
 use std::fmt::Display;
 use std::path::Path;
 
-use connection::process_environment;
 use system_file::url::{GivenLogin, Password, WrittenUrl};
 use system_file::{Description, Files, ParseContext, ParseError, Runs};
 
 use super::compose;
+use crate::connection::process_environment;
 use crate::containers::Project;
 use crate::error::Error;
 use crate::paths::is_compose_file;

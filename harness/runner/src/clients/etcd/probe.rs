@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 
-use connection::PROBE_TIMEOUT;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
@@ -11,6 +10,7 @@ use wire::etcdserverpb::{RangeRequest, StatusRequest, StatusResponse};
 
 use crate::clients::grpc::{RANGE, STATUS, describe, probe_call};
 use crate::cluster::interface::protocol::{self, NodeStatus};
+use crate::connection::PROBE_TIMEOUT;
 
 /// Checks the status and readiness of one etcd node.
 pub(super) struct Probe(Channel);

@@ -6,8 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{env, mem};
 
-use connection::Transport;
-use connection::http::Connection;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use history::{Answered, Asked, printable};
@@ -25,6 +23,8 @@ use super::request::{self, Request};
 use super::response::{self, Response, header_text};
 use super::{AnyError, Service};
 use crate::cluster::interface::protocol::{self, ClientError, PendingOp};
+use crate::connection::Transport;
+use crate::connection::http::Connection;
 use crate::settings::secrets::for_each_scalar;
 
 /// The maximum size of a response body, in bytes.

@@ -16,7 +16,6 @@ mod tests;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use connection::Transport;
 use nemesis::NodeId;
 use system_file::{HttpApi, Placeholders};
 use workload::application;
@@ -27,6 +26,7 @@ use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::pagination::LatestPages;
 use crate::cluster::interface::protocol::{self, Protocol};
 use crate::cluster::probe::Listening;
+use crate::connection::Transport;
 use crate::settings::layout::Ports;
 use crate::settings::plan::Reads;
 use crate::settings::secrets::Secrets;

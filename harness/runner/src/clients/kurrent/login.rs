@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use connection::Login;
 use nemesis::NodeId;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
@@ -18,6 +17,7 @@ use super::probe::Probe;
 use super::{Client, Kurrent};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::protocol::{self, Protocol};
+use crate::connection::Login;
 use crate::settings::layout::Ports;
 use crate::settings::plan::Reads;
 

@@ -3,7 +3,6 @@
 use std::io;
 use std::net::SocketAddr;
 
-use connection::PROBE_TIMEOUT;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use history::Key;
@@ -23,6 +22,7 @@ use crate::clients::etcd::channel;
 use crate::clients::grpc::{STATUS, describe, probe_call};
 use crate::cluster::interface::client_entry::Identity;
 use crate::cluster::interface::protocol::{self, NodeStatus};
+use crate::connection::PROBE_TIMEOUT;
 
 /// Checks the status and readiness of one event store node.
 pub(super) struct Probe {

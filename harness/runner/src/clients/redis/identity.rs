@@ -3,11 +3,11 @@
 use std::io;
 use std::net::SocketAddr;
 
-use connection::Login;
 use workload::redis::Reply;
 
 use super::probe::{Fields, ask_as, text};
 use crate::cluster::interface::client_entry::{Identity, MarkerRequest};
+use crate::connection::Login;
 
 /// Finds out which cluster a server belongs to. Tries several commands, because a hardened server or a proxy
 /// may lack any of them.

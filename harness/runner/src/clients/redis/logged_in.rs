@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use connection::Login;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::NodeId;
@@ -14,6 +13,7 @@ use workload::registry::Entry;
 use super::{Client, PORTS, Redis, obstacle, probe, replicas};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::protocol::{self, NoAgreement, Protocol};
+use crate::connection::Login;
 use crate::settings::layout::Ports;
 use crate::settings::plan::{Plan, Reads};
 

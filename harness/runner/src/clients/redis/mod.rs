@@ -24,7 +24,6 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use client_cache::ClientCache;
-use connection::{Login, Stream};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::NodeId;
@@ -37,6 +36,7 @@ use workload::store::InvalidResponse;
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::{ClientEntry, ForRunning};
 use crate::cluster::interface::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol};
+use crate::connection::{Login, Stream};
 use crate::settings::layout::Ports;
 use crate::settings::plan::{Plan, Reads};
 

@@ -11,7 +11,6 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use connection::Login;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::NodeId;
@@ -21,6 +20,7 @@ use workload::redis::{Answer, Reply, moved};
 
 use super::Connection;
 use crate::cluster::interface::protocol::{self, NodeStatus};
+use crate::connection::Login;
 
 /// Checks the status and readiness of one Redis node.
 pub(super) struct Probe {

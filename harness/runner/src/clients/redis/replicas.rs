@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 
-use connection::Login;
 use futures_util::future::join_all;
 use itertools::Itertools as _;
 use nemesis::NodeId;
@@ -12,6 +11,7 @@ use workload::redis::Reply;
 
 use super::probe::{Fields, ask_as, primaries, text};
 use crate::cluster::interface::protocol::NoAgreement;
+use crate::connection::Login;
 
 /// The offset that replicas must reach, by replication ID. This is the first offset that the check saw on the
 /// primary, which covers all of the run's writes. The current offset wouldn't work, because unrelated clients

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connection::Login;
 use futures_util::future::BoxFuture;
 use history::{Answered, Asked};
 use nemesis::NodeId;
@@ -23,6 +22,7 @@ use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::Statements;
 use crate::cluster::interface::invariant::{Query, QueryError, QuerySession, Row};
 use crate::cluster::interface::protocol::{self, Protocol};
+use crate::connection::Login;
 use crate::settings::layout::Ports;
 use crate::settings::plan::Reads;
 

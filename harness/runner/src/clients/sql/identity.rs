@@ -3,8 +3,6 @@
 use std::io;
 use std::net::SocketAddr;
 
-use connection::Login;
-
 use super::dialect::Dialect;
 use super::open;
 use super::probe::value;
@@ -12,6 +10,7 @@ use super::session::{Failure, Session};
 use super::setup::{QUERY_TIMEOUT, within};
 use super::survey::{is_on, is_replica};
 use crate::cluster::interface::client_entry::Identity;
+use crate::connection::Login;
 
 /// A label for a cluster or server ID, and the query that returns the ID. Queries that a server rejects are
 /// skipped.

@@ -34,7 +34,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use checker::{Standing, WitnessOp};
-use connection::Login;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, try_join_all};
 use history::{Asked, Operation as _, Txn};
@@ -55,6 +54,7 @@ use self::transaction::{Stop, Transaction};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::{ClientEntry, ForRunning, ForSql, Statements};
 use crate::cluster::interface::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol, WeakerLevel};
+use crate::connection::Login;
 use crate::settings::layout::Ports;
 use crate::settings::plan::{Plan, Reads};
 

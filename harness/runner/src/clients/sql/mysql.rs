@@ -2,13 +2,13 @@
 
 use std::net::SocketAddr;
 
-use connection::Login;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, Error, IoError, OptsBuilder, Row, Value};
 
 use super::session::{Answer, Failure, Session};
+use crate::connection::Login;
 
 impl Session for Conn {
     fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Answer, Failure>> {

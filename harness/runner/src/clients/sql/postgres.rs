@@ -9,7 +9,6 @@ use std::net::SocketAddr;
 use std::ops::Range;
 
 use bytes::BytesMut;
-use connection::{Login, Secured, Stream, Transport};
 use fallible_iterator::FallibleIterator as _;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -23,6 +22,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::channel_binding;
 use super::session::{Answer, Failure, Session};
+use crate::connection::{Login, Secured, Stream, Transport};
 
 /// The maximum size of an incoming message, in bytes.
 const MAX_MESSAGE_SIZE: i32 = 64 << 20;

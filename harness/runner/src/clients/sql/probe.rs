@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 
-use connection::Login;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::NodeId;
@@ -13,6 +12,7 @@ use super::postgres::Connection;
 use super::session::{Failure, Session};
 use super::setup::within;
 use crate::cluster::interface::protocol::{self, NodeStatus};
+use crate::connection::Login;
 
 /// The query for a primary's timeline ID, in hexadecimal. Promoting a replica starts a new timeline.
 const TIMELINE: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN 'replica' ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END";

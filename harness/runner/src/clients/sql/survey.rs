@@ -1,13 +1,12 @@
 //! Checks whether it is safe to create test tables in an external database. The risks are publications,
 //! change data capture and triggers that would pick up the tables.
 
-use connection::Login;
-
 use super::dialect::Dialect;
 use super::open;
 use super::session::{Answer, Failure, Session};
 use super::setup::{QUERY_TIMEOUT, within};
 use crate::cluster::interface::client_entry::{Survey, Surveyed};
+use crate::connection::Login;
 
 /// A kind of PostgreSQL object that makes a test unsafe. `query` lists such objects from a system catalog
 /// that every user may read.

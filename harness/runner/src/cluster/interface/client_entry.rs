@@ -5,7 +5,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use connection::Login;
 use futures_util::future::BoxFuture;
 use nemesis::NodeId;
 use system_file::url::Account;
@@ -13,6 +12,7 @@ use system_file::url::Account;
 use super::invariant::Query;
 use super::protocol::{Probe, Protocol};
 use crate::cluster::addresses::Endpoints;
+use crate::connection::Login;
 
 type CreateProbe = fn(Login, NodeId, &Endpoints) -> Arc<dyn Probe>;
 

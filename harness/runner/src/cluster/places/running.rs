@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-use connection::Remote;
 use nemesis::{ConnectionCounts, Kind, Link, LinkConditions, LinkCounts, NodeId, Sever};
 use nemesis_net::process::Settings;
 use nemesis_net::{Launch, LaunchError, Network, Port, Process, Supervisor};
@@ -16,6 +15,7 @@ use system_file::url::Host;
 
 use super::{Opening, Place, PlaceEntry};
 use crate::cluster::addresses::{ClusterMap, Endpoints};
+use crate::connection::Remote;
 use crate::error::Error;
 
 /// The interval between probes of an external node. Each probe may log in, which shows up in the server's

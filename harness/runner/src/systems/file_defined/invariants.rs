@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use connection::Login;
 use itertools::Itertools as _;
 use nemesis_net::Launch;
 use system_file::{CommandLine, Description, Durability, InvariantSpec, Listing, Rule};
@@ -16,6 +15,7 @@ use crate::cluster::interface::client_entry::ForSql;
 use crate::cluster::interface::invariant::{
     BoundQuery, Invariant, MAX_LISTED_ROWS, MAX_ROWS, Source, Subject,
 };
+use crate::connection::Login;
 use crate::registry;
 
 /// Binds the system file's invariants to the nodes of a cluster. Their commands use the placeholders of

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use connection::PROBE_TIMEOUT;
 use nemesis_net::Launch;
 use system_file::Check;
 use tokio::net::TcpStream;
@@ -16,6 +15,7 @@ use crate::capture::Capture;
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::probe::listens;
 use crate::cluster::programs::Programs;
+use crate::connection::PROBE_TIMEOUT;
 
 /// The timeout for a check command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
@@ -105,7 +105,7 @@ async fn get(address: &str, path: &str, needs_body: bool) -> io::Result<(u16, St
     let stream =
         TcpStream::connect(if has_port { address.to_owned() } else { format!("{address}:80") }).await?;
     let max_bytes = if needs_body { MAX_RESPONSE_BYTES } else { 0 };
-    let (status, body) = connection::http::get(Box::new(stream), address, path, max_bytes).await?;
+    let (status, body) = crate::connection::http::get(Box::new(stream), address, path, max_bytes).await?;
     Ok((status.as_u16(), body))
 }
 

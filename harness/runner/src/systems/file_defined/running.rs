@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use connection::{Login, Remote};
 use nemesis::{Capability, Kind, Link, NodeId, Nodes};
 use system_file::url::Host;
 use system_file::{Description, RoleSpec};
@@ -15,6 +14,7 @@ use super::error::ConfigError;
 use super::roster::{Role, Roster};
 use crate::cluster::foreign_data::{ForeignData, new_prefix};
 use crate::cluster::interface::protocol::Protocol;
+use crate::connection::{Login, Remote};
 use crate::error::Error;
 use crate::registry;
 use crate::settings::overrides::Overrides;

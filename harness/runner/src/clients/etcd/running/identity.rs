@@ -5,12 +5,12 @@ use std::io;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use connection::Login;
 use wire::etcdserverpb::{DeleteRangeRequest, MemberListRequest, PutRequest, RangeRequest};
 
 use super::Namespace;
 use crate::clients::grpc::{DELETE_RANGE, MEMBER_LIST, PUT, RANGE};
 use crate::cluster::interface::client_entry::{Identity, MarkerRequest};
+use crate::connection::Login;
 
 pub(in crate::clients::etcd) async fn identify(login: &Login, address: SocketAddr) -> io::Result<Identity> {
     let namespace = Namespace::new(login.clone(), "");

@@ -14,7 +14,6 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use connection::Login;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use itertools::Itertools as _;
@@ -30,6 +29,7 @@ use super::{Client, Etcd};
 use crate::clients::grpc::STATUS;
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::protocol::{self, Protocol};
+use crate::connection::Login;
 use crate::settings::layout::Ports;
 use crate::settings::plan::{Plan, Reads};
 

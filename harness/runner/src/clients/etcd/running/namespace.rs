@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use connection::{Login, Method};
 use hyper_util::rt::TokioIo;
 use prost::Message;
 use tokio::time::timeout;
@@ -15,6 +14,7 @@ use tonic::{Code, Status};
 use workload::store::{Answer, Keys, Lease, Put, Request, Step};
 
 use crate::clients::etcd::root;
+use crate::connection::{Login, Method};
 
 const AUTHENTICATE: Method<AuthenticateRequest, AuthenticateResponse> =
     Method::new("/etcdserverpb.Auth/Authenticate");

@@ -4,10 +4,10 @@
 use std::io;
 use std::net::SocketAddr;
 
-use connection::{Login, Transport};
 use tokio::time::timeout;
 
 use crate::cluster::interface::client_entry::{MIN_FREE_BYTES, Survey, Surveyed};
+use crate::connection::{Login, Transport};
 
 /// The maximum number of bytes to read from `/metrics`.
 const MAX_PAGE: usize = 16 << 20;
@@ -44,7 +44,7 @@ fn of_metrics(page: &str) -> Survey {
 /// Fetches `/metrics`.
 async fn metrics(transport: &Transport, address: SocketAddr) -> io::Result<String> {
     let stream = transport.connect(address).await?;
-    let (_, page) = connection::http::get(stream, &address.to_string(), "/metrics", MAX_PAGE).await?;
+    let (_, page) = crate::connection::http::get(stream, &address.to_string(), "/metrics", MAX_PAGE).await?;
     Ok(page)
 }
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use connection::Login;
 use nemesis::NodeId;
 use workload::redis::{Reply, moved};
 
 use super::session::Session;
+use crate::connection::Login;
 
 /// Deletes the keys with this prefix on every primary, because Redis Cluster spreads them across primaries.
 pub(super) async fn delete_keys(

@@ -12,7 +12,6 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use connection::Login;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::NodeId;
@@ -25,6 +24,7 @@ use super::{Client, PORTS, replicas};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::claims::Claims;
 use crate::cluster::interface::protocol::{self, NoAgreement, Protocol};
+use crate::connection::Login;
 use crate::settings::layout::Ports;
 use crate::settings::plan::Reads;
 

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use connection::Login;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::NodeId;
@@ -13,6 +12,7 @@ use workload::redis::moved;
 use super::session::Session;
 use crate::cluster::claims::Claims;
 use crate::cluster::interface::protocol::{self, NodeStatus};
+use crate::connection::Login;
 
 /// A probe of one node. The Sentinels' addresses are unknown, so the node that most recently became a primary
 /// counts as the leader.

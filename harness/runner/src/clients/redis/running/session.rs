@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use connection::Login;
 use tokio::time::timeout;
 use workload::redis::{Answer, Reply};
 
 use crate::clients::redis::probe::{Fields, text};
 use crate::clients::redis::{Connection, late, resp};
+use crate::connection::Login;
 
 /// A connection for probes and cleanup. Its errors are messages for the user.
 pub(super) struct Session<'a> {

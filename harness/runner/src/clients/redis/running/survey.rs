@@ -2,12 +2,12 @@
 //! notifications and modules that react to new keys.
 
 use bytes::Bytes;
-use connection::Login;
 use workload::redis::Reply;
 
 use super::session::Session;
 use crate::clients::redis::probe::{Fields, text};
 use crate::cluster::interface::client_entry::{MIN_FREE_BYTES, Survey, Surveyed};
+use crate::connection::Login;
 
 /// The start of the prefix of every test key.
 const KEY_PREFIX: &str = "harness_";

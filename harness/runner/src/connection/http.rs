@@ -15,7 +15,7 @@ use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::transport::{PROBE_TIMEOUT, Stream};
+use crate::connection::transport::{PROBE_TIMEOUT, Stream};
 
 /// A connection that can be reused across requests. Dropping it closes the stream.
 pub struct Connection {

@@ -15,8 +15,8 @@ use tokio_rustls::rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
-use crate::error::Problem;
-use crate::transport::{Secured, Stream};
+use crate::connection::error::Problem;
+use crate::connection::transport::{Secured, Stream};
 
 /// A TLS client configuration, built from the certificate files that a URL names.
 pub(crate) struct Tls {

@@ -8,9 +8,9 @@ use system_file::url::{Host, Resolved, Url};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
-use crate::error::{OpenError, Problem};
-use crate::login::Login;
-use crate::transport::Transport;
+use crate::connection::error::{OpenError, Problem};
+use crate::connection::login::Login;
+use crate::connection::transport::Transport;
 
 /// The timeout for resolving a host name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -5,8 +5,8 @@ use std::io;
 
 use system_file::url::TlsSettings;
 
-use crate::error::Problem;
-use crate::transport::{Secured, Stream};
+use crate::connection::error::Problem;
+use crate::connection::transport::{Secured, Stream};
 
 pub(crate) enum Tls {}
 

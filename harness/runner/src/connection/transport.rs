@@ -15,8 +15,8 @@ use system_file::url::{Host, TlsSettings};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 
-use crate::error::Problem;
-use crate::tls::Tls;
+use crate::connection::error::Problem;
+use crate::connection::tls::Tls;
 
 /// How long a node that the harness started has to respond to a status probe.
 pub const PROBE_TIMEOUT: Duration = Duration::from_millis(500);

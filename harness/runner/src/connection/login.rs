@@ -5,7 +5,7 @@ use std::env;
 use nix::unistd::{Uid, User};
 use system_file::url::{Account, Environment, Password, Startup};
 
-use crate::transport::Transport;
+use crate::connection::transport::Transport;
 
 /// A client's credentials, database and transport. The default is plain TCP without authentication.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -5,8 +5,7 @@
 //! cluster ([`Remote`]), the transport also handles host names, certificates and any proxies in front of the
 //! hosts.
 //!
-//! This crate doesn't implement the client protocols. URLs are parsed by the `system-url` crate.
-#![forbid(unsafe_code)]
+//! This module doesn't implement the client protocols. URLs are parsed by the `system-url` crate.
 
 mod error;
 mod grpc;
