@@ -10,13 +10,13 @@ use frontend::exit::Refusal;
 use frontend::{Board, Output, flags};
 use history::NodeId;
 use itertools::Itertools as _;
-use maelstrom_core::{Choice, Distribution, FaultKind, MILLISECOND, SECOND, Settings, Topology, Workload};
 use serde::{Deserialize, Serialize};
 use strum::VariantNames;
 use transactions::Level;
 
 use crate::case::{NodeCase, lossy_path};
 use crate::course::ExampleArgs;
+use crate::driver::{Choice, Distribution, FaultKind, MILLISECOND, SECOND, Settings, Topology, Workload};
 use crate::program::Program;
 use crate::seeds::SeedArgs;
 use crate::serve::ServeArgs;

@@ -175,10 +175,10 @@ pub(crate) fn lossy_path<S: Serializer>(path: &Option<PathBuf>, serializer: S) -
 
 #[cfg(test)]
 mod tests {
-    use maelstrom_core::{Topology, Workload};
     use strum::VariantNames as _;
 
     use super::*;
+    use crate::driver::{Topology, Workload};
 
     fn case(invoked_as: &str, flags: &str) -> NodeCase {
         NodeCase::new(Flags::Test(Box::new(challenges::parse(flags))), &[invoked_as.to_owned()])

@@ -4,11 +4,11 @@
 use clap::{Args, Parser};
 use frontend::exit::{Exit, Refusal};
 use frontend::{flags, render};
-use maelstrom_core::{Record, Results};
 use serde::{Deserialize, Serialize};
 
 use crate::args::{CommonArgs, TestArgs};
 use crate::case::NodeCase;
+use crate::driver::{Record, Results};
 use crate::test;
 
 /// Grade a solution of a Gossip Glomers challenge.
@@ -174,7 +174,7 @@ pub(crate) fn tests(args: &ChallengeArgs, origin: &NodeCase) -> Result<Vec<test:
         let title = Some(format!("challenge {}: {} ({flags})", challenge.name, challenge.title));
         let mut test = test::Test { title, targets: challenge.targets, ..test_args.into_test(origin)? };
         // Let seeds vary only the fault interval, because the challenge's targets assume its prescribed load.
-        test.settings.choices.retain(|choice| *choice == maelstrom_core::Choice::Interval);
+        test.settings.choices.retain(|choice| *choice == crate::driver::Choice::Interval);
         // Don't require faults to take effect. The best solution to some challenges sends no messages between
         // nodes, so a partition has nothing to drop.
         test.seeds.iter_mut().for_each(|seeds| seeds.rule.requires_faults = false);

@@ -2,10 +2,10 @@
 
 use engine::{Coverage, Fact};
 use itertools::Itertools as _;
-use maelstrom_core::{
+
+use crate::driver::{
     Fate, Fault, FaultKind, PlannedFault, Record, Results, Script, Settings, Verdict, Workload, is_write,
 };
-
 use crate::test::Test;
 
 /// The kinds of fault that need a second node.

@@ -2,13 +2,14 @@
 
 use engine::{Finding, Kind, Synopsis};
 use itertools::Itertools as _;
-use maelstrom_core::{MILLISECOND, Record};
+
+use crate::driver::{MILLISECOND, Record};
 
 /// The maximum numbers of log lines and faults in a finding's synopsis. The most recent are shown.
 const MAX_LOG_LINES: usize = 4;
 const MAX_FAULTS: usize = 4;
 
-pub(crate) fn convert(broken: &maelstrom_core::Finding, record: &Record) -> Finding {
+pub(crate) fn convert(broken: &crate::driver::Finding, record: &Record) -> Finding {
     let mut finding = Finding::new(kind(broken.rule), broken.signature(), &broken.sentence);
     finding.former_signatures.extend(broken.former_signature());
     finding.evidence = broken.output.join("\n");
@@ -35,7 +36,7 @@ pub(crate) fn convert(broken: &maelstrom_core::Finding, record: &Record) -> Find
     finding
 }
 
-fn synopsis(broken: &maelstrom_core::Finding, faults: &[String]) -> Synopsis {
+fn synopsis(broken: &crate::driver::Finding, faults: &[String]) -> Synopsis {
     let mut synopsis = Synopsis::new(headline(broken));
     synopsis.add_sentence(&broken.sentence);
     let earlier = faults.len().saturating_sub(MAX_FAULTS);
@@ -56,7 +57,7 @@ fn synopsis(broken: &maelstrom_core::Finding, faults: &[String]) -> Synopsis {
     synopsis
 }
 
-fn headline(broken: &maelstrom_core::Finding) -> String {
+fn headline(broken: &crate::driver::Finding) -> String {
     let meaning = match broken.rule {
         "crash" => return broken.signature(),
         "dead-thread" => "an uncaught error in a thread",

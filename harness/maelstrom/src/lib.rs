@@ -7,20 +7,24 @@
 //!   writes the node logs.
 //! - `seeds` runs the program in virtual time instead, with many seeds. `course` uses it to grade the
 //!   exercises in the course, where learners write their own node.
-//! - `finding` explains a violation. `report` writes a run's summary and output files, and `serve` shows them
+//! - `finding` explains a violation. `output` writes a run's summary and output files, and `serve` shows them
 //!   in a browser.
 #![forbid(unsafe_code)]
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "only `driver` is pure")]
 
 mod args;
 mod case;
 mod challenges;
 mod course;
 mod coverage;
+#[warn(clippy::disallowed_methods, clippy::disallowed_types)]
+mod driver;
 mod finding;
 mod live;
+mod output;
 mod pipes;
 mod program;
-mod report;
+mod search;
 mod seeds;
 mod serve;
 mod test;

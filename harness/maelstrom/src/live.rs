@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use frontend::Board;
 use history::NodeId;
-use maelstrom_core::{MILLISECOND, Notice, Observer};
 
-use crate::report::seconds;
+use crate::driver::{MILLISECOND, Notice, Observer};
+use crate::output::seconds;
 use crate::test::Logging;
 
 /// The maximum size of a node's log, in bytes, so that a node that logs in a loop can't fill the disk.

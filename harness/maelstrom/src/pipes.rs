@@ -13,13 +13,13 @@ use std::path::Path;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
-use maelstrom_core::{Event, MILLISECOND, Place};
 use nemesis_net::{Launch, Process, Supervisor};
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::signal::Signal;
 
+use crate::driver::{Event, MILLISECOND, Place};
 use crate::program::Program;
 
 /// The interval for checking whether a node has exited. It also limits each wait, so that the run notices

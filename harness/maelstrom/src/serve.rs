@@ -1,9 +1,8 @@
 //! Implements `harness maelstrom serve`, which serves the saved runs over HTTP on localhost.
 
-use std::fs;
-use std::io;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
@@ -17,7 +16,7 @@ use itertools::Itertools as _;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use tokio::net::TcpListener;
 
-use crate::report::NODE_FILES;
+use crate::output::NODE_FILES;
 
 const TITLE: &str = "harness maelstrom serve";
 const STYLE: &str = "a { color: var(--ok); } .card { padding: 10px 20px; }";

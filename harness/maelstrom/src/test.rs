@@ -12,18 +12,18 @@ use engine::{Folder, Verdict, stamp};
 use frontend::exit::{Exit, Refusal};
 use frontend::formats::TestCase;
 use frontend::{Output, render, signals};
-use maelstrom_core::{Choice, FaultKind, MILLISECOND, Record, Script, Settings};
-use maelstrom_search::Case;
 use serde::{Deserialize, Serialize};
 
 use crate::case::NodeCase;
 use crate::challenges::Targets;
 use crate::course::{RequiredProgress, Rule};
 use crate::coverage;
+use crate::driver::{Choice, FaultKind, MILLISECOND, Record, Script, Settings};
 use crate::live::Live;
+use crate::output::{self, Report};
 use crate::pipes::Pipes;
 use crate::program::Program;
-use crate::report::{self, Report};
+use crate::search::Case;
 use crate::seeds::{self, CaseFile, Seeds};
 
 /// A test, as the command line describes it.
@@ -193,37 +193,37 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refus
         if !json {
             let gap = if last.is_some() { "\n" } else { "" };
             let seed = format!("seed {}", test.settings.seed);
-            render::text(&format!("{gap}{}", report::announcement(&test, &seed)))?;
+            render::text(&format!("{gap}{}", output::announcement(&test, &seed)))?;
         }
         let began = Instant::now();
         let folder = test.create_run_directory()?;
         test.log(RunKind::Real)?;
         let planned = case.script;
         let record = run(&test, &planned, &folder)?;
-        let mut results = maelstrom_core::check(&test.settings, &record, &Budget::default());
-        report::grade(&test, &record, &mut results);
+        let mut results = crate::driver::check(&test.settings, &record, &Budget::default());
+        output::grade(&test, &record, &mut results);
         if test.majority.is_some_and(|duty| !duty.suspects(&record).is_empty()) {
             let why =
                 "a majority did nothing during a partition; only a run in virtual time tells slow from stuck";
-            results.verdict = results.verdict.and(maelstrom_core::Verdict::Unknown(why.to_owned()));
+            results.verdict = results.verdict.and(crate::driver::Verdict::Unknown(why.to_owned()));
         }
         coverage::require_faults(&test, &planned, &record, &mut results);
         let case = Case::replaying(&case.settings, &record);
         results.remarks.extend(of_seed.drawn_settings(&case));
-        if matches!(results.verdict, maelstrom_core::Verdict::Invalid(_)) && !case.ops().is_empty() {
+        if matches!(results.verdict, crate::driver::Verdict::Invalid(_)) && !case.ops().is_empty() {
             let path = CaseFile::of(&of_seed, &case).write(&folder)?;
             results.remarks.push(format!(
                 "to reduce this run, add `--replay {path} --shrink`; that is much faster without --real-time"
             ));
         }
-        let report = last.insert(report::conclude(&test, &folder, &planned, &record, results)?);
+        let report = last.insert(output::conclude(&test, &folder, &planned, &record, results)?);
         if let Some(signature) = &report.signature {
             seeds::save_finding(&of_seed, signature, &report.record.coverage, &folder, true)?;
         }
         cases.push(TestCase::from_record(&report.record, began.elapsed()));
         if !json {
             report.print_edn(&test)?;
-            report::print(
+            output::print(
                 &test,
                 report.record.verdict,
                 &report.details(),
@@ -245,14 +245,14 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refus
 fn run(test: &Test, script: &Script, folder: &Folder) -> Result<Record, Refusal> {
     let Test { settings, program, logging, .. } = test;
     let logs = folder.file("node-logs");
-    let files = folder.file(report::NODE_FILES);
+    let files = folder.file(output::NODE_FILES);
     let unwritable = |error| Refusal::broken(format_args!("{}: {error}", folder.path().display()));
     fs::create_dir(&files).map_err(unwritable)?;
     let mut live =
         Live::new(&logs, &settings.nodes, *logging, signals::stop_on_signal()).map_err(unwritable)?;
 
     let record = Pipes::open(program, &files, settings.nodes.len())
-        .and_then(|mut pipes| maelstrom_core::run(settings, script, &mut pipes, &mut live));
+        .and_then(|mut pipes| crate::driver::run(settings, script, &mut pipes, &mut live));
 
     // Remove the nodes' working directory if it is empty.
     let _ = fs::remove_dir(&files);

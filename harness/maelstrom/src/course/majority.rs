@@ -6,9 +6,9 @@
 //! within [`MAJORITY_TIME`].
 
 use history::NodeId;
-use maelstrom_core::{Fault, Finding, MILLISECOND, PlannedFault, Record, SECOND, Sent};
 
 use super::rules::of_type;
+use crate::driver::{Fault, Finding, MILLISECOND, PlannedFault, Record, SECOND, Sent};
 
 /// The time within which a partitioned majority must make progress.
 pub(crate) const MAJORITY_TIME: u64 = 60 * SECOND;

@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maelstrom_core::{Fate, Finding, MILLISECOND, Record, SECOND, Sent};
 use serde_json::Value;
+
+use crate::driver::{Fate, Finding, MILLISECOND, Record, SECOND, Sent};
 
 /// The minimum number of reads that a replica must receive while no fault is active, before it can be
 /// reported for serving none.

@@ -9,12 +9,12 @@ use frontend::exit::Refusal;
 use frontend::flags::quote;
 use frontend::series::{self, Part, PartArgs};
 use frontend::threads;
-use maelstrom_core::{MILLISECOND, SECOND, Script, Settings, Variation};
-use maelstrom_search::Case;
 use serde::{Deserialize, Serialize};
 
 use crate::case::lossy_path;
 use crate::course::MAJORITY_TIME;
+use crate::driver::{MILLISECOND, SECOND, Script, Settings, Variation};
+use crate::search::Case;
 use crate::test::Test;
 
 #[derive(Args, Clone, Debug, Default, Serialize, Deserialize)]

@@ -24,14 +24,14 @@ use frontend::formats::TestCase;
 use frontend::render::{self, Lines};
 use frontend::series::{Definition, Inputs, Series, Summary};
 use history::text::count;
-use maelstrom_core::Verdict;
 use serde_json::{Value, json};
 
 pub(crate) use self::args::{CaseFile, SeedArgs, Seeds};
 use self::save::Saved;
 use self::trials::{Trial, Trials};
 pub(crate) use self::variations::{save_finding, variations};
-use crate::report;
+use crate::driver::Verdict;
+use crate::output;
 use crate::test::Test;
 
 const DIVERGED: &str = "this is not the recorded run, which failed, so it proves no fix; use `harness recheck` on the case's directory";
@@ -198,5 +198,5 @@ fn print(
         let how_often = format!("{} in {}", count(tally.times, "time"), count(tally.runs, "run"));
         terminal.field("note", format_args!("{situation} ({how_often})"));
     }
-    report::print(trials.test, summary.verdict(), &format!("{details}{more_details}"), &terminal)
+    output::print(trials.test, summary.verdict(), &format!("{details}{more_details}"), &terminal)
 }

@@ -3,11 +3,11 @@
 //! These look the same in one short run, so the case is run again, either for longer or without faults.
 
 use frontend::exit::Refusal;
-use maelstrom_core::{Ending, Finding, PlannedFault, Record, SECOND, Stall, Verdict, Workload};
-use maelstrom_search::{Case, Run};
 
 use super::trials::Trials;
 use crate::course::{self, MAJORITY_TIME, RequiredProgress};
+use crate::driver::{Ending, Finding, PlannedFault, Record, SECOND, Stall, Verdict, Workload};
+use crate::search::{Case, Run};
 
 /// If the majority side of a partition stalls, the first rerun extends the partition by this much.
 const SHORT_EXTENSION: u64 = 5 * SECOND;

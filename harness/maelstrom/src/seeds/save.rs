@@ -10,15 +10,15 @@ use frontend::signals::stop_on_signal;
 use frontend::{Board, TerminalSummary};
 use history::text::count;
 use itertools::Itertools as _;
-use maelstrom_core::{Entry, Fate, Finding, Notice, Observer as _, Record};
-use maelstrom_search::{Case, Run, Shrunk};
 use serde_json::{Value, json};
 
 use super::args::CaseFile;
 use super::trials::{Repetition, Trial, Trials};
 use super::variations::save_finding;
+use crate::driver::{Entry, Fate, Finding, Notice, Observer as _, Record};
 use crate::live::Live;
-use crate::report::{self, Report, seconds};
+use crate::output::{self, Report, seconds};
+use crate::search::{Case, Run, Shrunk};
 use crate::test::Test;
 
 /// The summary lists the steps of a reduced case only if there are at most this many. Longer lists need
@@ -143,7 +143,7 @@ pub(super) fn save(
 
     write_logs(&test, &folder, &run.record).map_err(Refusal::broken)?;
     run.results.remarks.extend(remarks);
-    let report = report::conclude(&test, &folder, &planned, &run.record, run.results)?;
+    let report = output::conclude(&test, &folder, &planned, &run.record, run.results)?;
     if let Some(finding) = finding {
         save_finding(&of_seed, &finding.signature(), &report.record.coverage, &folder, !trials.is_virtual)?;
     }
@@ -235,7 +235,7 @@ fn shrink(trials: &Trials<'_>, trial: &Trial, finding: &Finding) -> Result<Optio
         });
     };
     let shrunk = trials.with_subject(|subject| {
-        maelstrom_search::shrink(subject, &trial.case, &trial.run, finding, &mut progress)
+        crate::search::shrink(subject, &trial.case, &trial.run, finding, &mut progress)
     });
     board.end();
     shrunk

@@ -12,14 +12,14 @@ use frontend::exit::Refusal;
 use frontend::series::Engine;
 use frontend::signals::{is_interrupted, stop_on_signal};
 use frontend::{Board, Scratch};
-use maelstrom_core::{Ending, Entry, Record, Results, Settings, Verdict};
-use maelstrom_search::{Case, Program, Run, Subject};
 
 use super::{Seeds, save};
 use crate::coverage::{coverage, require_faults};
+use crate::driver::{Ending, Entry, Record, Results, Settings, Verdict};
 use crate::pipes::Pipes;
+use crate::search::{Case, Program, Run, Subject};
 use crate::test::Test;
-use crate::{finding, report};
+use crate::{finding, output};
 
 /// The label for an inconclusive run, in which the faults kept some kind of op from ever succeeding.
 const OVERWHELMED: &str = "some kind of op never succeeded under the faults, but does without them";
@@ -74,7 +74,7 @@ impl<'a> Trials<'a> {
         seeds.use_threads()?;
         fs::create_dir_all(&test.out).map_err(frontend::flags::of("--out"))?;
         let scratch = Scratch::create(&test.out, "running-").map_err(frontend::flags::of("--out"))?;
-        let tracing = if seeds.is_real_time { Ok(()) } else { maelstrom_search::check_machine() };
+        let tracing = if seeds.is_real_time { Ok(()) } else { crate::search::check_machine() };
         if let Err(why) = &tracing {
             Board::new().line(&format!("note: runs are in real time, and do not repeat exactly: {why}"));
         }
@@ -89,9 +89,9 @@ impl<'a> Trials<'a> {
         let time = if self.is_virtual { "virtual" } else { "real" };
         let title = format!("{seeds} in {time} time");
         if self.seeds.is_search() {
-            return report::announcement(self.test, &title);
+            return output::announcement(self.test, &title);
         }
-        report::announcement(&self.test.for_case(&self.seeds.case(self.test, start)), &title)
+        output::announcement(&self.test.for_case(&self.seeds.case(self.test, start)), &title)
     }
 
     /// Builds the [`Subject`] for this test, and passes it to `work`.
@@ -105,7 +105,7 @@ impl<'a> Trials<'a> {
             let directory = subject.working_directory()?;
             let mut pipes = Pipes::open(&self.test.program, directory.path(), settings.nodes.len())?;
             let mut observer = subject;
-            maelstrom_core::run(settings, script, &mut pipes, &mut observer)
+            crate::driver::run(settings, script, &mut pipes, &mut observer)
         };
         let subject = if !self.is_virtual {
             subject.in_real_time(&real_run)
@@ -118,8 +118,8 @@ impl<'a> Trials<'a> {
     }
 
     fn check(&self, settings: &Settings, record: &Record) -> Results {
-        let mut results = maelstrom_core::check(settings, record, &Budget::default());
-        report::grade(self.test, record, &mut results);
+        let mut results = crate::driver::check(settings, record, &Budget::default());
+        output::grade(self.test, record, &mut results);
         results
     }
 
@@ -212,7 +212,7 @@ impl Engine for Trials<'_> {
         for (signature, sentence) in &results.stack_traces {
             outcome.notes.insert(format!("stack trace: {signature}"), sentence.clone());
         }
-        if let Some(sentence) = report::stall_note(results) {
+        if let Some(sentence) = output::stall_note(results) {
             outcome.notes.insert("no progress".to_owned(), sentence);
         }
         if let (Verdict::Valid, Some(finding)) = (&results.verdict, results.stricter.first()) {
