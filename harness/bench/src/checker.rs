@@ -11,31 +11,31 @@ mod ablation;
 mod child;
 mod corpus;
 mod measure;
+mod output;
 mod peer;
-mod report;
 mod rows;
 mod typed_history;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use ablation::{Ablated, Cell, Table};
 use checker::{Budget, Setup};
 use clap::Args;
+use corpus::HistoryDir;
 use engine::Verdict;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, in_seconds, seconds, unknown};
 use frontend::render;
-use runner::report::figures::median;
+use measure::Options;
+use output::RowReport;
+use peer::{Compared, Files, Peer};
+use rows::{Checks, MAX_COMPARED_OPS, Measurement, Row};
+use runner::results::figures::median;
 use serde_json::json;
+use typed_history::TypedHistory;
 
 use super::progress;
-use ablation::{Ablated, Cell, Table};
-use corpus::HistoryDir;
-use measure::Options;
-use peer::{Compared, Files, Peer};
-use report::RowReport;
-use rows::{Checks, MAX_COMPARED_OPS, Measurement, Row};
-use typed_history::TypedHistory;
 
 /// Benchmark the checker's time and memory use on generated and recorded histories.
 ///

@@ -5,8 +5,8 @@ mod guesses;
 mod initial_hint;
 mod nil_reads;
 mod online;
+mod output;
 mod packed;
-mod report;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
@@ -22,12 +22,13 @@ use checker::{
     Budget, Checker, Linearizable, Model as DataType, RetOf, bank, cached, counter, kv, log, mutex, register,
     set,
 };
+use found::{DEFAULT_TIME_LIMIT, Findings, Loaded, check_online, check_whole, load, load_untimed};
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, quote, seconds, writable_file};
 use frontend::formats::TestCase;
-use frontend::render;
-use frontend::threads;
+use frontend::{render, threads};
 use history::{Answered, Operation, Plain, Seen, printable, show_value, value_number};
+use output::Checked;
 use serde_json::{Value, json};
 use terminal::memory::Mark;
 use terminal::source::{Model, RunRecord, Source};
@@ -36,8 +37,6 @@ use workload::registry::{self, Choice, Definition, Entry, Flag, Visitor};
 use workload::{Workload, application};
 
 use crate::args::CheckArgs;
-use found::{DEFAULT_TIME_LIMIT, Findings, Loaded, check_online, check_whole, load, load_untimed};
-use report::Checked;
 
 /// Runs `harness check`: checks every history, prints the results, and returns the most severe exit code.
 pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
@@ -67,10 +66,10 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
             Ok(checked) => {
                 // The object includes the whole linearization, so build it only if it will be printed.
                 if args.output.json {
-                    objects.push(report::object(&name, &checked));
+                    objects.push(output::object(&name, &checked));
                 }
                 args.output
-                    .print_summary(&report::details(&checked), &report::terminal_summary(&name, &checked))?;
+                    .print_summary(&output::details(&checked), &output::terminal_summary(&name, &checked))?;
                 let reason = checked.reason().filter(|_| checked.verdict() != engine::Verdict::Valid);
                 let case = TestCase {
                     page: args.html.clone(),

@@ -8,8 +8,7 @@ use std::time::Duration;
 use engine::{Finding, Folder, Synopsis, Verdict};
 use frontend::TerminalSummary;
 use history::text::count;
-use runner::report::Counts;
-use runner::report::{Untested, VirtualTime};
+use runner::results::{Counts, Untested, VirtualTime};
 use runner::{Observed, RealRun};
 
 /// The maximum number of secondary findings to describe. If there are more, only their headlines are listed,

@@ -5,10 +5,10 @@ mod arguments;
 mod describe;
 mod failure;
 mod findings;
+mod output;
 mod page;
 mod record;
 mod replay;
-mod report;
 mod series;
 mod settings;
 mod synopsis;
@@ -80,7 +80,7 @@ fn sweep(
         Ok(swept.add(seed, run.result))
     })?;
 
-    let report = report::Report::of(arguments, &swept, started.elapsed(), &series.summary());
+    let report = output::Report::of(arguments, &swept, started.elapsed(), &series.summary());
     let mut failure = None;
     if let Some((seed, run, first)) = &failed {
         let found = failure.insert(failure::investigate(arguments, &arguments.out, *seed, run, first)?);

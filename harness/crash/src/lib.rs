@@ -8,7 +8,7 @@
 //! 2. `explore` uses `check` to run the user's command on each state, and groups the failures by message.
 //! 3. `shrink` takes one failing state from each group, and reduces it until as little data as possible is
 //!    lost. `fixes` then finds the syncs that would prevent the failure.
-//! 4. `report` produces the verdict, the summary, the HTML report and the run directory.
+//! 4. `output` produces the verdict, the summary, the HTML report and the run directory.
 //! 5. After a failure, `variations` runs the program a few more times to measure how often the failure
 //!    recurs. `harness recheck` uses this failure rate, and `work` tells it whether a program still does its
 //!    job.
@@ -27,9 +27,9 @@ mod crash_points;
 mod explore;
 mod fixes;
 mod orphans;
+mod output;
 mod record;
 mod recording;
-mod report;
 mod shrink;
 mod states;
 mod steps;
@@ -55,8 +55,8 @@ use crate::check::{CheckResult, Checker};
 use crate::commands::Commands;
 use crate::explore::{Example, Explorer, Group, Purpose};
 use crate::fixes::SuggestedFix;
+use crate::output::{Finding, Findings, Report};
 use crate::record::Recorded;
-use crate::report::{Finding, Findings, Report};
 use crate::work::Work;
 
 /// The maximum number of failure kinds to reduce and report. A check that quotes corrupt data produces a new

@@ -14,7 +14,7 @@ use crate::args::Settings;
 use crate::case::CrashCase;
 use crate::examine;
 use crate::explore::Purpose;
-use crate::report::Report;
+use crate::output::Report;
 use crate::work::Work;
 
 /// The signature that all `harness crash` findings share. A check's message can't serve as one, because its

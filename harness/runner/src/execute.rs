@@ -46,7 +46,7 @@ use crate::folder::{Folder, PrivacyGuard, protect_files};
 use crate::logs::Growth;
 use crate::paths::is_file;
 use crate::registry;
-use crate::report::{RealRun, commands, conclude, write_for_startup_crash};
+use crate::results::{RealRun, commands, conclude, write_for_startup_crash};
 use crate::settings::Settings;
 use crate::settings::layout::Layout;
 use crate::settings::overrides::Overrides;

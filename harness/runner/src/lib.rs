@@ -16,7 +16,7 @@
 //!   history, and `play` injects the faults. Code that is generic over the workload is confined to `ops.rs`
 //!   and `open_op.rs`, because it is compiled once per workload.
 //! * [`clients`] implements each protocol, and the [`registry`] finds clients by name.
-//! * [`report`] derives a verdict from what was observed during the run.
+//! * [`results`] derives a verdict from what was observed during the run.
 //! * [`systems`] finds a system by its name, file or URL, and validates a plan against it.
 //! * [`execute()`] ties these parts together, and [`heal()`] cleans up after a run that was
 //!   killed.
@@ -41,7 +41,7 @@ mod heal;
 mod logs;
 mod paths;
 pub mod registry;
-pub mod report;
+pub mod results;
 mod settings;
 pub mod systems;
 #[cfg(test)]
@@ -57,7 +57,7 @@ pub use execute::execute;
 pub use execution::progress::{Live, Phase, Progress, Silent};
 pub use execution::{ModelError, model_of, time_for_faults};
 pub use heal::{heal, helper};
-pub use report::record::{Observed, RealRun};
+pub use results::record::{Observed, RealRun};
 pub use settings::overrides::{Overrides, ScriptedOp};
 pub use settings::plan::{Disk, Keep, MOST_CLIENTS, MOST_NODES, NetworkKind, Plan, Reads};
 pub use system_file::url::Password;

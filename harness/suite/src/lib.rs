@@ -7,14 +7,14 @@
 //! `bugs-kv`, `bugs-event-store` and `bugs-cache` do the same in the simulator. `bugs-kv` covers watches and
 //! leases, and the other two cover the event store and the cache.
 //!
-//! Each method has a module that runs its searches and returns `Results`. `report` prints the results, and
+//! Each method has a module that runs its searches and returns `Results`. `output` prints the results, and
 //! `markdown` saves them for the manual.
 #![forbid(unsafe_code)]
 
 mod markdown;
 mod model_checker;
+mod output;
 mod processes;
-mod report;
 mod results;
 mod servers;
 mod simulator;
@@ -32,7 +32,7 @@ use raft::Bug;
 use sim::bug_search::{self, Visibility};
 
 use self::markdown::Page;
-use self::report::Report;
+use self::output::Report;
 use self::simulator::Suite;
 
 /// Search for known bugs, and print a table of the results.

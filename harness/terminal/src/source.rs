@@ -15,20 +15,19 @@ use std::path::{Path, PathBuf};
 
 use checker::draw::html::{RunDetails, RunSummary};
 use checker::{Diagnosis, Leadership, Names};
-use engine::{RecordError, SavedEngine, Verdict};
-use history::{Flaw, Format, History, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
-use runner::folder::RunSetup;
-use runner::{Observed, RealRun};
-use serde::Deserialize;
-use workload::registry::{self, Choice, Entry};
-use workload::{Isolation, Name};
-
 use compressed::{COMPRESSIONS, Compression};
+use engine::{RecordError, SavedEngine, Verdict};
 use frontend::exit::Refusal;
+use history::{Flaw, Format, History, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
 use infer::Inference;
 pub use options::{FormatArg, Model, SemanticsArg, UnitArg};
 pub use remarks::{Remarks, notes, remarks};
+use runner::folder::RunSetup;
+use runner::{Observed, RealRun};
+use serde::Deserialize;
 use stored::SimulatedFailure;
+use workload::registry::{self, Choice, Entry};
+use workload::{Isolation, Name};
 
 /// A history that was opened, and read far enough to know its format and data type.
 pub struct Source {
@@ -190,13 +189,13 @@ impl RunRecord {
 
     /// Returns a coverage note about the nodes at which no read succeeded, if there are any.
     pub fn note_on_service(&self) -> Option<String> {
-        runner::report::note_on_service(&self.record.details.nodes_without_service)
+        runner::results::note_on_service(&self.record.details.nodes_without_service)
     }
 
     /// Returns the details for the HTML report. `diagnosis` selects the log lines to include.
     pub fn details(&self, diagnosis: Option<&Diagnosis>) -> RunDetails {
         let Observed { leadership, logs, .. } = &self.record.details;
-        runner::report::page_details(&self.folder, &self.record.coverage, leadership, logs, diagnosis)
+        runner::results::page_details(&self.folder, &self.record.coverage, leadership, logs, diagnosis)
     }
 
     /// Whether the clients ran the workload `bank`, whose initial balances are known.
@@ -433,8 +432,8 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
         reason =
             failure.as_ref().map(|failure| format!("{}: {}", failure.kind(), failure.sentence)).or(reason);
     }
-    let is_contradiction = |check: &runner::report::Check| {
-        Verdict::from(&check.verdict) == Verdict::Invalid && check.name != runner::report::Check::DURABILITY
+    let is_contradiction = |check: &runner::results::Check| {
+        Verdict::from(&check.verdict) == Verdict::Invalid && check.name != runner::results::Check::DURABILITY
     };
     let has_contradiction = record.details.checks.iter().any(is_contradiction)
         || failure.is_some_and(|failure| failure.kind() == "history");
@@ -462,7 +461,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
         model: workload.and_then(|name| name.parse().ok()).and_then(model_of),
         isolation: isolation.or((workload == Some("list-append")).then_some(Isolation::StrictSerializable)),
         names_folder,
-        summary: runner::report::html_summary(&record),
+        summary: runner::results::html_summary(&record),
         folder,
         clients: setup.concurrency,
         record,

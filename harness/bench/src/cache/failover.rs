@@ -19,7 +19,7 @@ use history::text::count;
 use nemesis::{NodeId, Target as _};
 use runner::clients::redis::{Connection, cache};
 use runner::cluster::Cluster;
-use runner::report::figures::median;
+use runner::results::figures::median;
 use runner::{Error, Plan};
 use serde::Serialize;
 use tokio::task::block_in_place;

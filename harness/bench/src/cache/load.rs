@@ -15,7 +15,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use nemesis_net::Cores;
 use runner::clients::redis::resp;
-use runner::report::Latencies;
+use runner::results::Latencies;
 use serde::Serialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

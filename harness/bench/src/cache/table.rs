@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use history::text::count;
-use runner::report::figures::median;
+use runner::results::figures::median;
 use serde::Serialize;
 
 use super::{Command, System};

@@ -6,7 +6,7 @@ use std::fmt;
 use checker::{Choice, Reductions, Setup};
 use serde::Serialize;
 
-use super::report::number;
+use super::output::number;
 
 /// A named checker configuration.
 #[derive(Clone, Copy, Debug)]

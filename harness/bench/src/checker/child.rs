@@ -4,7 +4,7 @@ use std::io::{self, Read as _};
 use std::process::{Command, Stdio};
 use std::thread;
 
-use super::report::RowReport;
+use super::output::RowReport;
 
 /// Runs `harness bench checker` with `arguments` in a child process, and parses the report that it prints.
 pub(super) fn measure(arguments: &[String]) -> Result<RowReport, String> {

@@ -11,11 +11,11 @@ use std::path::Path;
 use engine::Verdict;
 use frontend::exit::Refusal;
 use history::text::count;
-use runner::report::figures::median;
+use runner::results::figures::median;
 use terminal::source;
 
 use super::measure::{Options, TimedCheck, add_engines, float};
-use super::report::{RowReport, maximum};
+use super::output::{RowReport, maximum};
 use super::typed_history::TypedHistory;
 
 /// The histories in one directory.

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use checker::{Budget, By, Choice, Setup, Verdict};
-use runner::report::figures::median;
+use runner::results::figures::median;
 use terminal::memory::{self, Mark};
 
-use super::report::{RowReport, maximum};
+use super::output::{RowReport, maximum};
 use super::rows::{self, Checks, Measurement, Row, Targets};
 use super::typed_history::TypedHistory;
 

@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 
 use engine::Verdict;
 use frontend::exit::Refusal;
-use runner::report::figures::median;
+use runner::results::figures::median;
 use serde::Deserialize;
 
 use super::measure::{Options, TimedCheck};

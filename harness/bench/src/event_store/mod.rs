@@ -17,7 +17,7 @@ use runner::clients::etcd::channel;
 use runner::clients::kurrent;
 use runner::clients::redis::resp;
 use runner::cluster::Cluster;
-use runner::report::figures::median;
+use runner::results::figures::median;
 use runner::{Error, Overrides, Plan};
 use serde::Serialize;
 use tokio::io::AsyncWriteExt as _;

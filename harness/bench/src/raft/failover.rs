@@ -19,7 +19,7 @@ use nemesis::Target as _;
 use runner::clients::etcd;
 use runner::clients::grpc::PUT;
 use runner::cluster::Cluster;
-use runner::report::figures::median;
+use runner::results::figures::median;
 use runner::{Error, Plan};
 use serde::Serialize;
 use tokio::task::block_in_place;

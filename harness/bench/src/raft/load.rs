@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::try_join_all;
 use runner::clients::etcd;
 use runner::clients::grpc::{PUT, RANGE};
-use runner::report::Latencies;
+use runner::results::Latencies;
 use serde::Serialize;
 use tonic::Status;
 use wire::etcdserverpb::{PutRequest, RangeRequest};

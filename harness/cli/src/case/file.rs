@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::identity::{SNAPSHOT, declared_name};
-use super::{Case, Environment, report, stored};
+use super::{Case, Environment, bug_report, stored};
 use crate::args::RunFlags;
 
 /// The name of the file in a run directory.
@@ -221,6 +221,6 @@ fn find_in_project(system: &Path, copy: &Path) -> Option<PathBuf> {
     let copy = copy.canonicalize().ok()?;
     let parts: Vec<_> = system.strip_prefix("/").ok()?.iter().collect();
     let suffixes = (0..parts.len()).map(|start| parts[start..].iter().collect::<PathBuf>());
-    let mut files = suffixes.filter_map(|suffix| report::find(suffix.to_str()?, copy.parent()?));
+    let mut files = suffixes.filter_map(|suffix| bug_report::find(suffix.to_str()?, copy.parent()?));
     files.find(|file| declared_name(file) == declared_name(&copy))
 }

@@ -9,7 +9,7 @@ use frontend::exit::Refusal;
 use runner::ComposeVariables;
 use runner::systems::FROM_ENVIRONMENT;
 
-use super::report::ReportFiles;
+use super::bug_report::ReportFiles;
 use super::{Case, variables};
 use crate::args::Setting;
 

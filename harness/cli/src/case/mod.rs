@@ -8,10 +8,10 @@
 //! Every run saves its case as `case.json`. Child processes, `search`, `reduce` and `--replay` pass the value
 //! around, and the commands that we print are rendered from it.
 
+pub(crate) mod bug_report;
 mod environment;
 mod file;
 mod identity;
-pub(crate) mod report;
 mod roles;
 mod secrets;
 mod stored;
@@ -26,10 +26,10 @@ use itertools::Itertools as _;
 use runner::{ComposeVariables, ScriptedOp};
 use serde::{Deserialize, Serialize};
 
+use self::bug_report::Unpacked;
 pub(crate) use self::environment::{Environment, Variables, variables_for_run};
 pub(crate) use self::file::FILE;
 pub(crate) use self::identity::Identity;
-use self::report::Unpacked;
 pub(crate) use self::roles::schedule_of_run;
 pub(crate) use self::secrets::{PASSWORD_VARIABLE, resolved_value, variable_for};
 use crate::args::{RunArgs, RunFlags};

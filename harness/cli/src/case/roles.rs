@@ -14,7 +14,7 @@ use nemesis::{AnySchedule, NodeId, Nodes, Roles};
 use runner::systems::Layout;
 use runner::{Observed, Overrides, RealRun};
 
-use super::report::ReportFiles;
+use super::bug_report::ReportFiles;
 use super::{Case, resolved_value};
 use crate::args::parse_schedule;
 

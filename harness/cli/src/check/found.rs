@@ -13,12 +13,12 @@ use frontend::{overwrite, threads};
 use history::{
     Asked, Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn, Untyped,
 };
-use runner::report::html_of_stored_run;
+use runner::results::html_of_stored_run;
 use terminal::source::{self, Remarks, RunRecord, Source};
 
 use super::initial_hint::initial_value_hint;
 use super::online::{self, Lag};
-use super::{guesses, nil_reads, report, ties};
+use super::{guesses, nil_reads, output, ties};
 use crate::args::CheckArgs;
 
 /// The default for `--time-limit`.
@@ -357,7 +357,7 @@ fn write_page(
     assessment: &Assessment,
     run: Option<&RunRecord>,
 ) -> Result<(), Refusal> {
-    let (verdict, reason) = report::summary(found, run);
+    let (verdict, reason) = output::summary(found, run);
     let said = run.map_or_default(|run| run.summary.clone());
     let reason = reason.map(str::to_owned);
     let summary = RunSummary { verdict: verdict.to_string(), reason, remarks, ..said };

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use checker::Budget;
 
-use super::{check_files, report};
+use super::{check_files, output};
 use crate::command_line::{Command, Harness};
 
 /// Checks files with these contents as one history. Returns the output, or the error message.
@@ -28,7 +28,7 @@ pub(super) fn check_paths(paths: &[PathBuf], flags: &str) -> String {
     words.extend(flags.split_whitespace().map(OsString::from));
     let Command::Check(args) = Harness::parse_from_words(&words).unwrap().command else { unreachable!() };
     match check_files(&args.files, &args, &Budget::default()) {
-        Ok(checked) => report::details(&checked) + &report::terminal_summary("history", &checked).to_string(),
+        Ok(checked) => output::details(&checked) + &output::terminal_summary("history", &checked).to_string(),
         Err(error) => error.why().to_owned(),
     }
 }

@@ -9,7 +9,7 @@ use engine::{Finding, Folder, Kind, Outcome, Verdict};
 use frontend::exit::{Exit, Refusal};
 use frontend::formats::TestCase;
 use frontend::render::{self, Lines};
-use runner::report::VirtualTime;
+use runner::results::VirtualTime;
 use runner::{Error, Observed, Plan, RealRun};
 use serde::{Deserialize, Serialize};
 

@@ -139,7 +139,7 @@ pub(super) fn outcome(settings: &Settings, plan: &Plan, record: &RealRun) -> Out
     if has_takeover(record) {
         outcome.situations.insert(Totals::TAKEOVER.to_owned(), 1);
     }
-    let note = runner::report::note_on_service(&observed.nodes_without_service);
+    let note = runner::results::note_on_service(&observed.nodes_without_service);
     outcome.notes.extend(note.map(|note| (note.clone(), note)));
     // Key each error by the name of its maintenance command, so that errors from different runs are merged.
     // The message can't be the key, because it may contain a port that differs in each run.

@@ -25,7 +25,7 @@ use frontend::exit::{Exit, Refusal};
 use frontend::render::{self, Lines};
 use itertools::{EitherOrBoth, Itertools as _};
 use runner::Plan;
-use runner::report::VirtualTime;
+use runner::results::VirtualTime;
 use runner::virtual_time::{FILES, Machine, programs, start_afresh};
 use serde::{Deserialize, Serialize};
 use terminal::live::Screen;

@@ -276,7 +276,7 @@ pub(super) fn lacks_successes(ended: &Ended) -> bool {
 }
 
 /// Describes a kind of operation that never succeeded, if there is one.
-fn operation_that_always_fails(figures: &runner::report::Figures) -> Option<String> {
+fn operation_that_always_fails(figures: &runner::results::Figures) -> Option<String> {
     /// An operation must have failed this often before we conclude that it always does.
     const MIN_FAILURES: u64 = 5;
 

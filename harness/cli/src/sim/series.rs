@@ -13,7 +13,7 @@ use terminal::simulated::{self, only};
 use super::arguments::{Arguments, possible_faults};
 use super::failure::investigate;
 use super::findings::findings;
-use super::report::applies_to;
+use super::output::applies_to;
 
 pub(super) fn definition(arguments: &Arguments) -> Definition {
     let Arguments { plan, schedule, seeds, strict, has_named_kinds, .. } = arguments;

@@ -14,7 +14,7 @@ use runner::Classifier;
 
 use super::secrets::Secrets;
 use super::{OWN_FILES, sql};
-use crate::case::report::{DIRECTORY_PLACEHOLDER, ReportFiles, checksum, placeholder};
+use crate::case::bug_report::{DIRECTORY_PLACEHOLDER, ReportFiles, checksum, placeholder};
 
 const MAX_FILES: usize = 200;
 /// A directory that a Compose file mounts is copied if it has at most this many entries.

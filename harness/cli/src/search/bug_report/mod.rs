@@ -28,7 +28,7 @@ use self::files::SystemFiles;
 use self::redactions::Redactions;
 use self::secrets::Secrets;
 use super::candidate::SCHEDULE;
-use crate::case::report::{ReportFiles, portable};
+use crate::case::bug_report::{ReportFiles, portable};
 use crate::case::{Case, variable_for};
 use crate::plan::Settings;
 

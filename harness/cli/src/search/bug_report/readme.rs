@@ -23,7 +23,7 @@ use super::redactions::Redactions;
 use super::secrets::Secrets;
 use super::{ATTACHMENTS, BugReport, HISTORY, LOG, logs, requests};
 use crate::case::Case;
-use crate::case::report::ReportFiles;
+use crate::case::bug_report::ReportFiles;
 use crate::fault_sentences::and_list;
 
 /// The number of seconds of node logs to quote after the time of the failure.

@@ -11,7 +11,7 @@ use runner::systems::FROM_ENVIRONMENT;
 use runner::{Classifier, Password};
 
 use super::files::SystemFiles;
-use crate::case::report::{escaped, placeholder};
+use crate::case::bug_report::{escaped, placeholder};
 use crate::case::{Case, PASSWORD_VARIABLE, variable_for};
 
 /// Secrets shorter than this are replaced only as whole words.

@@ -7,7 +7,7 @@ use engine::Finding;
 use nemesis::{Fault, Time};
 
 use crate::cluster::disks::PowerLoss;
-use crate::report::findings::Timeline;
+use crate::results::findings::Timeline;
 
 impl Timeline<'_> {
     /// Returns messages about the data loss and corruption that may have caused `finding`. `from` and `to`

@@ -21,7 +21,7 @@ use crate::execution::invariants::{FinalState, QueryRecord};
 use crate::execution::outcome::Ending;
 use crate::execution::recorder::{Counts, Recorder, Tally};
 use crate::execution::required_faults::Injection;
-use crate::report::judgment::never_acknowledged;
+use crate::results::judgment::never_acknowledged;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 

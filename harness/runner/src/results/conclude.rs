@@ -18,9 +18,9 @@ use crate::execution::outcome::Outcome;
 use crate::execution::play::Played;
 use crate::folder::{Folder, KeptData};
 use crate::logs::{self, Growth};
-use crate::report::details::write_logs;
-use crate::report::judgment::{Facts, Judgment};
-use crate::report::{Figures, Observed, RealRun, faults, html, note_on_service, suspects};
+use crate::results::details::write_logs;
+use crate::results::judgment::{Facts, Judgment};
+use crate::results::{Figures, Observed, RealRun, faults, html, note_on_service, suspects};
 use crate::settings::Settings;
 use crate::settings::layout::{Layout, LeaderSource};
 

@@ -16,8 +16,8 @@ use workload::application::{self, Ruling};
 
 use crate::execution::invariants::{FinalState, QueryRecord};
 use crate::logs::{Growth, Output};
-use crate::report::findings::{CheckFinding, Timeline};
-use crate::report::story::{Explanation, Sources, outcome_and_result};
+use crate::results::findings::{CheckFinding, Timeline};
+use crate::results::story::{Explanation, Sources, outcome_and_result};
 use crate::settings::layout::Layout;
 
 /// The maximum number of operations that the summary lists for a violation.
