@@ -23,6 +23,7 @@ use ablation::{Ablated, Cell, Table};
 use checker::{Budget, Setup};
 use clap::Args;
 use corpus::HistoryDir;
+pub use corpus::ReadHistory;
 use engine::Verdict;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, in_seconds, seconds, unknown};
@@ -33,7 +34,7 @@ use peer::{Compared, Files, Peer};
 use rows::{Checks, MAX_COMPARED_OPS, Measurement, Row};
 use runner::results::figures::median;
 use serde_json::json;
-use typed_history::TypedHistory;
+pub use typed_history::TypedHistory;
 
 use super::progress;
 
@@ -104,7 +105,7 @@ struct Bench {
 }
 
 /// Runs `harness bench checker`.
-pub(super) fn bench(args: CheckerArgs) -> Result<Exit, Refusal> {
+pub(super) fn bench(args: CheckerArgs, read_history: ReadHistory) -> Result<Exit, Refusal> {
     if args.runs == 0 || args.threads == 0 {
         return Err(Refusal::wrong("--runs and --threads must be at least 1"));
     }
@@ -117,7 +118,7 @@ pub(super) fn bench(args: CheckerArgs) -> Result<Exit, Refusal> {
     if let Some(name) = &args.row {
         return one_row(name, args.variant.as_deref(), &options, args.quick);
     }
-    let dirs = args.histories.as_deref().map_or(Ok(Vec::new()), corpus::read)?;
+    let dirs = args.histories.as_deref().map_or(Ok(Vec::new()), |root| corpus::read(root, read_history))?;
     let (rows, dirs) = chosen(rows::rows(args.quick), dirs, &args.only)?;
     let bench = Bench { rows, dirs, options, threads: args.threads, quick: args.quick };
     match args.against {

@@ -14,6 +14,8 @@ mod usage;
 use clap::{Args, Subcommand};
 use frontend::exit::{Exit, Refusal};
 
+pub use crate::checker::{ReadHistory, TypedHistory};
+
 /// Benchmark a system or the checker, optionally against another one.
 #[derive(Args, Debug)]
 #[command(
@@ -33,13 +35,13 @@ enum Subject {
     Checker(checker::CheckerArgs),
 }
 
-/// Runs `harness bench`.
-pub fn bench(args: BenchArgs) -> Result<Exit, Refusal> {
+/// Runs `harness bench`. `read_history` loads the files of `bench checker --histories`.
+pub fn bench(args: BenchArgs, read_history: ReadHistory) -> Result<Exit, Refusal> {
     match args.subject {
         Subject::Raft(args) => raft::flags::raft(args),
         Subject::EventStore(args) => event_store::flags::events(args),
         Subject::Cache(args) => cache::flags::cache(args),
-        Subject::Checker(args) => checker::bench(args),
+        Subject::Checker(args) => checker::bench(args, read_history),
     }
 }
 

@@ -26,17 +26,17 @@ use found::{DEFAULT_TIME_LIMIT, Findings, Loaded, check_online, check_whole, loa
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, quote, seconds, writable_file};
 use frontend::formats::TestCase;
+use frontend::memory::Mark;
 use frontend::{render, threads};
 use history::{Answered, Operation, Plain, Seen, printable, show_value, value_number};
 use output::Checked;
 use serde_json::{Value, json};
-use terminal::memory::Mark;
-use terminal::source::{Model, RunRecord, Source};
 use transactions::{Check, Isolation};
 use workload::registry::{self, Choice, Definition, Entry, Flag, Visitor};
 use workload::{Workload, application};
 
 use crate::args::CheckArgs;
+use crate::source::{Model, RunRecord, Source};
 
 /// Runs `harness check`: checks every history, prints the results, and returns the most severe exit code.
 pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
@@ -362,7 +362,7 @@ impl Context<'_> {
             if let Some(why) = check.unfit(&loaded.history) {
                 let hint =
                     if args.initial.is_some() { "; --initial counts as a use of every key" } else { "" };
-                return Err(terminal::source::refuse(&loaded.path, format_args!("{why}{hint}")));
+                return Err(crate::source::refuse(&loaded.path, format_args!("{why}{hint}")));
             }
             // Don't suggest `--initial` for a run of the harness, which always starts with an empty database.
             let may_have_initial = args.initial.is_none() && run.is_none();

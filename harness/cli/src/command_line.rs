@@ -15,8 +15,6 @@ use crash::CrashArgs;
 use frontend::series::MergeArgs;
 #[cfg(feature = "full")]
 use maelstrom::{ChallengeArgs, CourseArgs, MaelstromArgs};
-#[cfg(feature = "full")]
-use suite::SuiteArgs;
 
 pub(crate) use self::shorthands::expand_shorthands;
 use crate::args::{
@@ -30,6 +28,8 @@ use crate::list::ListArgs;
 use crate::quick_build::Threshold;
 use crate::runs::{self, CleanArgs, OpenArgs, RunsArgs, ShowArgs};
 use crate::script::ScriptArgs;
+#[cfg(feature = "full")]
+use crate::suite::SuiteArgs;
 use crate::toxiproxy::ToxiproxyArgs;
 
 /// Test distributed systems under faults, and check what their clients observed.

@@ -8,9 +8,9 @@ use std::io::{self, BufWriter, Write};
 use frontend::exit::{Exit, Refusal};
 use frontend::overwrite;
 use history::{History, Pairing, Plain, Reader, WriteError, Writer, printable, write_porcupine};
-use terminal::source::{self, Source};
 
 use crate::args::{ConvertArgs, Target};
+use crate::source::{self, Source};
 
 /// Writes the history to standard output.
 pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, Refusal> {

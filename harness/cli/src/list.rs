@@ -13,7 +13,8 @@ use runner::systems::catalogue;
 use runner::{Plan, registry};
 use serde_json::{Map, Value, json};
 use strum::IntoStaticStr;
-use terminal::source::{Model, workloads_without_model};
+
+use crate::source::{Model, workloads_without_model};
 
 /// The maximum line width of the overview that `harness list` prints without a topic.
 const WIDTH: usize = 80;

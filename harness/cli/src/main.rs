@@ -46,6 +46,9 @@ mod script;
 mod search;
 #[cfg(feature = "full")]
 mod sim;
+mod source;
+#[cfg(feature = "full")]
+mod suite;
 mod toxiproxy;
 
 use std::ffi::{OsStr, OsString};
@@ -156,7 +159,7 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         Command::Merge(args) => frontend::series::merge(args),
         Command::Convert(args) => convert::convert(&args),
         #[cfg(feature = "full")]
-        Command::Bench(args) => bench::bench(args),
+        Command::Bench(args) => bench::bench(args, source::read_for_benchmark),
         #[cfg(feature = "full")]
         Command::Sim(args) => sim::sim(&args),
         #[cfg(not(feature = "full"))]

@@ -11,13 +11,11 @@ use engine::Synopsis;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, did_you_mean, program, quote, seconds};
 use frontend::formats::TestCase;
-use frontend::render;
 use frontend::signals::stop_on_signal;
-use frontend::{Board, Output, TerminalSummary, threads};
+use frontend::{Board, Output, TerminalSummary, memory, render, threads};
 use history::text::count;
 use model::{Figures, Limit, Limits, Unknown, Verdict};
 use serde_json::{Value, json};
-use terminal::memory;
 
 use crate::args::ModelArgs;
 

@@ -5,6 +5,7 @@ mod executor;
 mod finished;
 mod full_disk;
 mod interval;
+mod live;
 pub(crate) mod series;
 mod trial;
 pub(crate) mod virtual_time;
@@ -14,9 +15,8 @@ use std::path::Path;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{program, quote};
 use frontend::formats::TestCase;
-use frontend::render;
 use frontend::series::seeds;
-use frontend::{Board, Output};
+use frontend::{Board, Output, render};
 use runner::{Password, Plan, RealRun};
 
 pub(crate) use self::executor::{Executor, Job};

@@ -9,6 +9,7 @@ mod output;
 mod page;
 mod record;
 mod replay;
+pub(crate) mod sentences;
 mod series;
 mod settings;
 mod synopsis;

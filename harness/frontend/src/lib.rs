@@ -19,6 +19,7 @@ pub mod crash_model;
 pub mod exit;
 pub mod flag_words;
 pub mod flags;
+pub mod memory;
 mod output;
 pub mod past_runs;
 pub mod recheck;

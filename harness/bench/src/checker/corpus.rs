@@ -5,18 +5,21 @@
 //! compared). More columns may follow. The files in each directory form one row of the benchmark results.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fmt::Display;
 use std::path::Path;
 
 use engine::Verdict;
 use frontend::exit::Refusal;
+use history::printable;
 use history::text::count;
 use runner::results::figures::median;
-use terminal::source;
 
 use super::measure::{Options, TimedCheck, add_engines, float};
 use super::output::{RowReport, maximum};
 use super::typed_history::TypedHistory;
+
+/// A function that reads a history file. It returns `None` if the data type has no benchmark.
+pub type ReadHistory = fn(&Path) -> Result<Option<TypedHistory>, Refusal>;
 
 /// The histories in one directory.
 #[derive(Debug)]
@@ -44,15 +47,16 @@ impl RecordedHistory {
 }
 
 /// Reads `INDEX.tsv` in `root` and loads the histories that it lists, grouped by directory.
-pub(super) fn read(root: &Path) -> Result<Vec<HistoryDir>, Refusal> {
+pub(super) fn read(root: &Path, read_history: ReadHistory) -> Result<Vec<HistoryDir>, Refusal> {
     let index = root.join("INDEX.tsv");
-    let text = fs::read_to_string(&index).map_err(|error| source::refuse(&index, error))?;
+    let wrong = |why: &dyn Display| Refusal::wrong(printable(&format!("{}: {why}", index.display())));
+    let text = history::read_text(&index).map_err(|error| wrong(&error))?;
     let mut dirs: BTreeMap<String, HistoryDir> = BTreeMap::new();
     for (number, line) in text.lines().enumerate().skip(1) {
         let columns: Vec<&str> = line.split('\t').collect();
         let [file, _format, _model, _ops, verdict, ..] = columns[..] else {
             let why = format_args!("line {}: expected at least five columns, separated by tabs", number + 1);
-            return Err(source::refuse(&index, why));
+            return Err(wrong(&why));
         };
         let name = file.rsplit_once('/').map_or(".", |(dir, _)| dir);
         let dir = dirs.entry(name.to_owned()).or_insert_with(|| HistoryDir {
@@ -60,7 +64,7 @@ pub(super) fn read(root: &Path) -> Result<Vec<HistoryDir>, Refusal> {
             files: Vec::new(),
             skipped: 0,
         });
-        let Some(history) = TypedHistory::read(&root.join(file))? else {
+        let Some(history) = read_history(&root.join(file))? else {
             dir.skipped += 1;
             continue;
         };

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use checker::{Budget, By, Choice, Setup, Verdict};
+use frontend::memory::{self, Mark};
 use runner::results::figures::median;
-use terminal::memory::{self, Mark};
 
 use super::output::{RowReport, maximum};
 use super::rows::{self, Checks, Measurement, Row, Targets};

@@ -1,13 +1,10 @@
 //! A history with its data type, generated or read from a file.
 
 use std::io::{self, BufWriter, Write};
-use std::path::Path;
 
 use checker::generate::Plan;
 use checker::{Budget, Checker, Setup, Verdict, kv, log, mutex, register};
-use frontend::exit::Refusal;
 use history::{History, MutexDone, MutexOp, Operation, Process, WriteError, Writer, write_porcupine};
-use terminal::source::{FormatArg, Model, SemanticsArg, Source};
 
 /// The data type of a generated history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,26 +29,20 @@ impl DataType {
 
 /// A history of one of the data types that the checker benchmark supports.
 #[derive(Debug)]
-pub(super) enum TypedHistory {
+pub enum TypedHistory {
+    /// Reads and writes of a register.
     Register(History<register::Op, register::Ret>),
+    /// Reads, writes and compare-and-sets of a register.
     CasRegister(History<register::Op, register::Ret>),
+    /// Acquisitions and releases of a lock.
     Mutex(History<MutexOp, MutexDone>),
+    /// Gets, puts and appends in a key-value store.
     Kv(History<kv::Op, kv::Ret>),
+    /// Appends and reads of a log.
     Log(History<log::Op, log::Ret>),
 }
 
 impl TypedHistory {
-    /// Reads a history file. Returns `None` if its data type has no benchmark.
-    pub(super) fn read(path: &Path) -> Result<Option<TypedHistory>, Refusal> {
-        let source = Source::open(path, FormatArg::Auto, SemanticsArg::Auto)?;
-        Ok(match source.ops(Model::Auto)? {
-            Model::Kv => Some(TypedHistory::Kv(source.read(Model::Auto)?)),
-            Model::Lock | Model::Mutex => Some(TypedHistory::Mutex(source.read(Model::Auto)?)),
-            Model::Transactions | Model::Set | Model::Counter | Model::UniqueIds | Model::Bank => None,
-            _ => Some(TypedHistory::CasRegister(source.read(Model::Auto)?)),
-        })
-    }
-
     /// Returns the name of the data type, which an external checker receives as its `MODEL` argument.
     pub(super) fn model(&self) -> &'static str {
         match self {

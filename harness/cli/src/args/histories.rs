@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use frontend::Output;
 use frontend::flags::in_seconds;
-use terminal::source::{FormatArg, Model, SemanticsArg, UnitArg};
 use transactions::Level;
 use workload::registry::Flag;
 
 use super::registered::{Expected, WorkloadFlags};
+use crate::source::{FormatArg, Model, SemanticsArg, UnitArg};
 
 /// Check recorded histories.
 ///

@@ -13,11 +13,11 @@ use runner::registry;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value, json};
-use terminal::source::{Model, workloads_without_model};
 use transactions::Isolation;
 use workload::registry::{Flag, Form, flags};
 
 use super::values::Network;
+use crate::source::{Model, workloads_without_model};
 
 /// The workload-specific flags that the user gave.
 ///

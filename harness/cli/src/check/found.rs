@@ -14,12 +14,12 @@ use history::{
     Asked, Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn, Untyped,
 };
 use runner::results::html_of_stored_run;
-use terminal::source::{self, Remarks, RunRecord, Source};
 
 use super::initial_hint::initial_value_hint;
 use super::online::{self, Lag};
 use super::{guesses, nil_reads, output, ties};
 use crate::args::CheckArgs;
+use crate::source::{self, Remarks, RunRecord, Source};
 
 /// The default for `--time-limit`.
 pub(super) const DEFAULT_TIME_LIMIT: Duration = Duration::from_mins(1);

@@ -6,11 +6,11 @@ use std::path::Path;
 use checker::{Assessment, TimeUse, Verdict};
 use frontend::exit::Refusal;
 use history::{FINAL_READ, History, Operation, TimeUnit, printable};
-use terminal::source::{self, Model, Remarks};
 use transactions::Level;
 
 use super::found::the_model;
 use crate::args::CheckArgs;
+use crate::source::{self, Model, Remarks};
 
 /// True if the model was inferred and has an eventually consistent variant with the same ops.
 pub(super) fn may_be_eventual(model: &str, args: &CheckArgs) -> bool {

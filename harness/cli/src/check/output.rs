@@ -9,11 +9,11 @@ use frontend::render::Lines;
 use history::text::count;
 use history::{Format, Reading};
 use serde_json::{Value, json};
-use terminal::source::RunRecord;
 use transactions::Level;
 
 use super::found::Findings;
 use crate::run_summary::explain_problems;
+use crate::source::RunRecord;
 
 /// The internal name of the general search engine, which is used when no faster algorithm applies. The text
 /// output describes it instead of printing this name.

@@ -8,11 +8,11 @@ use checker::proof::Excerpt;
 use checker::{Budget, Checker as _};
 use frontend::exit::Refusal;
 use history::{History, Txn};
-use terminal::source::Source;
 use transactions::{Check, Packed};
 
 use super::found::{Findings, Loaded, doubt_about_valid, notes_with_unused_flags, read_lines};
 use crate::args::CheckArgs;
+use crate::source::Source;
 
 /// Returns `Break` with the findings if the packed history can be proven valid, and otherwise `Continue` with
 /// the unpacked history.

@@ -10,7 +10,6 @@ use frontend::exit::Refusal;
 use frontend::signals::on_signal;
 use runner::{Overrides, Password, Plan, Progress};
 use serde::{Deserialize, Serialize};
-use terminal::live::Screen;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
@@ -19,6 +18,7 @@ use crate::args::KeepArg;
 use crate::case::Case;
 use crate::logging::log_warnings;
 use crate::plan::{self, Settings};
+use crate::run::live::Screen;
 
 /// A test case, together with options for running it and storing its results. It is serializable, so that a
 /// child process can execute it.

@@ -28,11 +28,11 @@ use runner::Plan;
 use runner::results::VirtualTime;
 use runner::virtual_time::{FILES, Machine, programs, start_afresh};
 use serde::{Deserialize, Serialize};
-use terminal::live::Screen;
 
 use super::{Executor, Failure, Finished, Job, executor};
 use crate::args::KeepArg;
 use crate::case::{self, Case, Environment, Variables, variables_for_run};
+use crate::run::live::Screen;
 
 const MACHINE: &str = "harness-machine";
 const TRACED: &str = "harness-traced";

@@ -11,9 +11,9 @@ use frontend::series::seeds;
 use history::text::count;
 use nemesis::{Kind, Kinds, LinkConditions, Schedule};
 use sim::{AnyPlan, Plan, System};
-use terminal::simulated;
 
 use crate::args::{Common, SimArgs, left_out_of_all};
+use crate::sim::sentences;
 
 /// The maximum number of nodes in a simulated cluster.
 const MAX_NODES: u16 = 9;
@@ -185,7 +185,7 @@ impl Arguments {
 
     /// Returns the `harness sim` command that runs only `seeds`, with the same flags.
     pub(super) fn command_for(&self, seeds: Range<u64>) -> String {
-        let mut words = simulated::command(&self.plan, self.schedule.as_deref(), seeds);
+        let mut words = sentences::command(&self.plan, self.schedule.as_deref(), seeds);
         if self.out != Path::new("histories/runs") {
             let _ = write!(words, " --out {}", quote(&self.out.to_string_lossy()));
         }

@@ -12,13 +12,13 @@ use history::text::count;
 use nemesis::{Schedule, Step};
 use serde_json::{Value, json};
 use sim::{NotShrunk, RecordedRun, RunOptions, RunOutcome, RunResult, Shrunk};
-use terminal::simulated::faults_flag;
 
 use super::arguments::Arguments;
 use super::page::{Context, page};
 use super::synopsis::synopsis;
 use super::variations::save_finding;
 use super::{describe, record, series};
+use crate::sim::sentences::faults_flag;
 
 /// The name of the file that stores the reduced run.
 pub(super) const REPLAY_FILE: &str = "replay.json";

@@ -5,10 +5,10 @@ use engine::{RecordedFault, RunRecord, SavedEngine, Targets, Verdict};
 use nemesis::{AppliedFault, Time};
 use serde_json::{Value, json};
 use sim::{Failure, RunResult};
-use terminal::simulated::only;
 
 use super::arguments::Arguments;
 use super::{findings, series};
+use crate::sim::sentences::only;
 
 /// Returns the record of a failed run, with `failure` as its only finding.
 pub(super) fn of_failure(

@@ -8,12 +8,12 @@ use frontend::exit::Refusal;
 use frontend::series::{Definition, Engine};
 use frontend::signals::stop_on_signal;
 use sim::{CheckedRun, RunOutcome, RunResult, System};
-use terminal::simulated::{self, only};
 
 use super::arguments::{Arguments, possible_faults};
 use super::failure::investigate;
 use super::findings::findings;
 use super::output::applies_to;
+use crate::sim::sentences::{self, only};
 
 pub(super) fn definition(arguments: &Arguments) -> Definition {
     let Arguments { plan, schedule, seeds, strict, has_named_kinds, .. } = arguments;
@@ -21,7 +21,7 @@ pub(super) fn definition(arguments: &Arguments) -> Definition {
     let name = schedule.as_deref().and_then(|path| Some(path.file_name()?.as_ref()));
     let files =
         plan.base().schedule.as_ref().map_or(0, |schedule| crc32c::crc32c(schedule.to_toml().as_bytes()));
-    let mut command = format!("sim {}", simulated::flags(plan, name));
+    let mut command = format!("sim {}", sentences::flags(plan, name));
     let mut rule = Rule::default();
     if *strict {
         command.push_str(" --strict");
@@ -55,7 +55,7 @@ impl Engine for Arguments {
         };
         outcome.set_findings(findings(checked));
         if outcome.finding.is_some() {
-            outcome.repeat = simulated::command(&self.plan, self.schedule.as_deref(), only(seed));
+            outcome.repeat = sentences::command(&self.plan, self.schedule.as_deref(), only(seed));
         }
         Some(outcome)
     }

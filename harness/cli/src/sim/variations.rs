@@ -19,12 +19,12 @@ use frontend::signals::stop_on_signal;
 use nemesis::{Kind, Kinds, Schedule};
 use serde::{Deserialize, Serialize};
 use sim::{AnyPlan, Plan, ReplayFile, RunOptions, System};
-use terminal::simulated::faults_flag;
 
 use super::arguments::Arguments;
 use super::failure::{REPLAY_FILE, SMALL_SCHEDULE_FILE, investigate};
 use crate::args::Changes;
 use crate::long_faults::{LongFaults, postpone};
+use crate::sim::sentences::faults_flag;
 
 /// The maximum number of runs for measuring a failure rate, within `MEASURING_TIME`.
 const MAX_MEASURED_RUNS: u64 = 1000;

@@ -4,12 +4,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use clap::ValueEnum as _;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
-use terminal::source::{Model, workloads_without_model};
-use workload::registry::Entry;
 
 use super::{assert_rejected, harness, words};
 
@@ -199,11 +196,12 @@ fn write(dir: &Path, name: String, text: &str) -> String {
 
 #[test]
 fn every_model_has_a_sample() {
-    let models = Model::value_variants().iter().map(|model| model.name());
-    let all: BTreeSet<&str> = models.chain(workloads_without_model().map(Entry::name)).collect();
+    let listed: Value = serde_json::from_str(&words(&harness(&["list", "models", "--json"]))).unwrap();
+    let models = listed["models"].as_array().unwrap().iter();
+    let all: BTreeSet<&str> = models.map(|model| model["name"].as_str().unwrap()).collect();
     // `application` needs no sample, because its invariant results are recorded as nemesis lines rather than
     // ops.
-    let sampled = SAMPLES.iter().map(|(model, _)| *model).chain(["auto", "application"]);
+    let sampled = SAMPLES.iter().map(|(model, _)| *model).chain(["application"]);
     assert_eq!(all, sampled.collect());
 }
 

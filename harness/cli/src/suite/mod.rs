@@ -9,7 +9,6 @@
 //!
 //! Each method has a module that runs its searches and returns `Results`. `output` prints the results, and
 //! `markdown` saves them for the manual.
-#![forbid(unsafe_code)]
 
 mod markdown;
 mod model_checker;
@@ -53,7 +52,7 @@ Example:   harness suite bugs-raft --method simulator --only forget-vote
            harness suite bugs-raft --method model-checker,simulator \\
              --table docs/learning/bugs-raft.md
            harness suite bugs-event-store --only seal-drops-last")]
-pub struct SuiteArgs {
+pub(crate) struct SuiteArgs {
     /// Suite to run [see: harness list suites]
     #[arg(value_name = "NAME")]
     name: String,
@@ -144,7 +143,7 @@ impl Method {
 const MAX_BUDGET: Duration = Duration::from_hours(30 * 365 * 24);
 
 /// Runs the suite, and prints the results.
-pub fn suite(args: &SuiteArgs) -> Result<Exit, Refusal> {
+pub(crate) fn suite(args: &SuiteArgs) -> Result<Exit, Refusal> {
     let known: Vec<&str> = bugs::suites().into_iter().map(|(name, _)| name).collect();
     if !known.contains(&args.name.as_str()) {
         let known = known.join(", ");

@@ -8,7 +8,7 @@ use frontend::Board;
 use runner::{Live, Phase, Progress};
 
 /// Shows the progress of a run.
-pub struct Screen {
+pub(crate) struct Screen {
     board: Board,
     limit: Duration,
     overtime: Mutex<Duration>,
@@ -19,12 +19,12 @@ pub struct Screen {
 
 impl Screen {
     /// Creates the display for a run whose time limit is `limit`.
-    pub fn new(limit: Duration) -> Screen {
+    pub(crate) fn new(limit: Duration) -> Screen {
         Screen { board: Board::new(), limit, overtime: Mutex::default(), activity: Mutex::default() }
     }
 
     /// Removes the status line.
-    pub fn end(&self) {
+    pub(crate) fn end(&self) {
         self.board.end();
     }
 

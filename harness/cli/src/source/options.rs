@@ -6,7 +6,7 @@ use strum::{IntoStaticStr, VariantArray};
 
 /// How to interpret a line where its format is ambiguous.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SemanticsArg {
+pub(crate) enum SemanticsArg {
     /// `literal` for Jepsen's logs of 2014; otherwise `knossos`, but unknown if a read of nil decides
     Auto,
     /// A failed compare-and-set found another value, and a read of nil found no value
@@ -17,7 +17,7 @@ pub enum SemanticsArg {
 
 impl SemanticsArg {
     /// The chosen interpretation; `None` for `auto`.
-    pub fn chosen(self) -> Option<Reading> {
+    pub(crate) fn chosen(self) -> Option<Reading> {
         match self {
             SemanticsArg::Auto => None,
             SemanticsArg::Literal => Some(Reading::Literal),
@@ -29,7 +29,7 @@ impl SemanticsArg {
 /// The data types that a history can be checked against.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "kebab-case")]
-pub enum Model {
+pub(crate) enum Model {
     /// Detect the model from the ops in the history
     Auto,
     /// Reads and writes
@@ -68,15 +68,15 @@ pub enum Model {
 
 impl Model {
     /// All variants except `Auto`. This relies on `Auto` being declared first.
-    pub const ALL: [Model; 16] = *Model::VARIANTS.last_chunk().unwrap();
+    pub(crate) const ALL: [Model; 16] = *Model::VARIANTS.last_chunk().unwrap();
 
     /// The name on the command line.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         self.into()
     }
 
     /// A description for `harness list`.
-    pub fn description(self) -> &'static str {
+    pub(crate) fn description(self) -> &'static str {
         match self {
             Model::Auto => "detected from the ops",
             Model::Register => "one value per key, with reads and writes; initially unset",
@@ -110,7 +110,7 @@ impl Model {
 
 /// The unit of the times in a file.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-pub enum UnitArg {
+pub(crate) enum UnitArg {
     /// Nanoseconds
     Ns,
     /// Microseconds
@@ -134,7 +134,7 @@ impl From<UnitArg> for TimeUnit {
 
 /// The formats that can be read.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FormatArg {
+pub(crate) enum FormatArg {
     /// Detect the format from the first line
     Auto,
     /// JSON Lines, the format that `harness run` records
@@ -149,7 +149,7 @@ pub enum FormatArg {
 
 impl FormatArg {
     /// The chosen format; `None` for `auto`.
-    pub fn chosen(self) -> Option<Format> {
+    pub(crate) fn chosen(self) -> Option<Format> {
         match self {
             FormatArg::Auto => None,
             FormatArg::Jsonl => Some(Format::JsonLines),
@@ -160,7 +160,7 @@ impl FormatArg {
     }
 
     /// The names of all formats, for messages.
-    pub fn names() -> String {
+    pub(crate) fn names() -> String {
         let formats = FormatArg::value_variants().iter().filter_map(|format| format.chosen());
         formats.map(|format| format.to_string()).collect::<Vec<_>>().join(", ")
     }

@@ -5,10 +5,9 @@
 //! detections can't be trusted.
 
 use std::ffi::OsString;
-use std::fs;
 use std::path::PathBuf;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use engine::{Example, Kind, Totals};
 use frontend::Board;

@@ -20,8 +20,8 @@ use engine::{RecordError, SavedEngine, Verdict};
 use frontend::exit::Refusal;
 use history::{Flaw, Format, History, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
 use infer::Inference;
-pub use options::{FormatArg, Model, SemanticsArg, UnitArg};
-pub use remarks::{Remarks, notes, remarks};
+pub(crate) use options::{FormatArg, Model, SemanticsArg, UnitArg};
+pub(crate) use remarks::{Remarks, notes, remarks};
 use runner::folder::RunSetup;
 use runner::{Observed, RealRun};
 use serde::Deserialize;
@@ -30,23 +30,23 @@ use workload::registry::{self, Choice, Entry};
 use workload::{Isolation, Name};
 
 /// A history that was opened, and read far enough to know its format and data type.
-pub struct Source {
+pub(crate) struct Source {
     /// The file; `-` is standard input.
-    pub path: PathBuf,
+    pub(crate) path: PathBuf,
     opening: Opening<Box<dyn BufRead>>,
     inference: Inference,
     /// The file format, as specified by the user or detected.
-    pub format: Format,
+    pub(crate) format: Format,
     /// How ambiguous lines are interpreted.
-    pub reading: Reading,
+    pub(crate) reading: Reading,
     /// The interpretation that the user asked for, if any.
     chosen_reading: Option<Reading>,
     /// True if a reader [keeps](Reader::keeping_nil_reads) the reads of `nil` that `reading` ignores.
     keeps_nil_reads: bool,
     /// The run that recorded the history, if any.
-    pub run: Option<RunRecord>,
+    pub(crate) run: Option<RunRecord>,
     /// True if the history was [merged](Source::together) from several files.
-    pub is_joined: bool,
+    pub(crate) is_joined: bool,
     /// The unit of the timestamps, if the user specified it.
     unit: Option<TimeUnit>,
     /// Remarks collected while opening the files.
@@ -129,11 +129,11 @@ fn is_for_porcupine(start: &[u8]) -> bool {
 }
 
 /// A view of [`engine::RunRecord`] for checking a history again, with the settings of the original check.
-pub struct RunRecord {
+pub(crate) struct RunRecord {
     /// `valid`, `invalid` or `unknown`.
-    pub verdict: String,
+    pub(crate) verdict: String,
     /// The reason for an invalid or unknown verdict.
-    pub reason: Option<String>,
+    pub(crate) reason: Option<String>,
     /// True if the run found no violation in the history and its checker didn't give up. An invalid or
     /// unknown verdict then has a cause that checking the history again can't reveal.
     beyond_history: bool,
@@ -143,12 +143,12 @@ pub struct RunRecord {
     /// The model for the run's workload, or `None` if the model must be inferred from the ops.
     model: Option<Model>,
     /// The isolation level that the run has checked, for transactions.
-    pub isolation: Option<Isolation>,
+    pub(crate) isolation: Option<Isolation>,
     /// True if the user passed the run directory rather than the history file. The run's recorded verdict
     /// then affects the result too.
-    pub names_folder: bool,
+    pub(crate) names_folder: bool,
     /// The summary for the HTML report.
-    pub summary: RunSummary,
+    pub(crate) summary: RunSummary,
     folder: PathBuf,
     /// The number of clients, or 0 if it is not known.
     clients: u64,
@@ -164,22 +164,22 @@ struct OtherEngine {
 
 impl RunRecord {
     /// Returns the record of the run.
-    pub fn record(&self) -> &RealRun {
+    pub(crate) fn record(&self) -> &RealRun {
         &self.record
     }
 
     /// Returns the observed leaders over time.
-    pub fn leadership(&self) -> &Leadership {
+    pub(crate) fn leadership(&self) -> &Leadership {
         &self.record.details.leadership
     }
 
     /// The directory of the run.
-    pub fn directory(&self) -> &Path {
+    pub(crate) fn directory(&self) -> &Path {
         &self.folder
     }
 
     /// The names of the run's clients and nodes.
-    pub fn names(&self) -> Names {
+    pub(crate) fn names(&self) -> Names {
         let nodes = &self.record.nodes;
         if nodes.iter().all(|node| node.role == nodes[0].role) {
             return Names::new(self.clients, []);
@@ -188,24 +188,24 @@ impl RunRecord {
     }
 
     /// Returns a coverage note about the nodes at which no read succeeded, if there are any.
-    pub fn note_on_service(&self) -> Option<String> {
+    pub(crate) fn note_on_service(&self) -> Option<String> {
         runner::results::note_on_service(&self.record.details.nodes_without_service)
     }
 
     /// Returns the details for the HTML report. `diagnosis` selects the log lines to include.
-    pub fn details(&self, diagnosis: Option<&Diagnosis>) -> RunDetails {
+    pub(crate) fn details(&self, diagnosis: Option<&Diagnosis>) -> RunDetails {
         let Observed { leadership, logs, .. } = &self.record.details;
         runner::results::page_details(&self.folder, &self.record.coverage, leadership, logs, diagnosis)
     }
 
     /// Whether the clients ran the workload `bank`, whose initial balances are known.
-    pub fn ran_bank(&self) -> bool {
+    pub(crate) fn ran_bank(&self) -> bool {
         self.model == Some(Model::Bank)
     }
 
     /// Returns the run's verdict if it is invalid or unknown for a reason that checking the history can't
     /// reveal, such as a node crash.
-    pub fn own_verdict(&self) -> Option<&str> {
+    pub(crate) fn own_verdict(&self) -> Option<&str> {
         (self.beyond_history && Verdict::of_word(&self.verdict) != Verdict::Valid)
             .then_some(self.verdict.as_str())
     }
@@ -213,7 +213,7 @@ impl RunRecord {
 
 impl Source {
     /// Opens a file, the history in a directory, or standard input for `-`.
-    pub fn open(path: &Path, format: FormatArg, reading: SemanticsArg) -> Result<Source, Refusal> {
+    pub(crate) fn open(path: &Path, format: FormatArg, reading: SemanticsArg) -> Result<Source, Refusal> {
         let folder = path.is_dir();
         let path = if folder { history_in(path)? } else { path.to_owned() };
         let recorded = plain_or_compressed(HISTORY).any(|name| path.ends_with(name)) || path.ends_with(SMALL);
@@ -276,25 +276,25 @@ impl Source {
 
     /// Sets the unit of the file's timestamps. `None` lets the reader determine it.
     #[must_use]
-    pub fn in_unit(self, unit: Option<TimeUnit>) -> Source {
+    pub(crate) fn in_unit(self, unit: Option<TimeUnit>) -> Source {
         Source { unit, ..self }
     }
 
     /// Keeps every read of `nil`, even if the user asked to ignore such reads.
     #[must_use]
-    pub fn keeping_nil_reads(self) -> Source {
+    pub(crate) fn keeping_nil_reads(self) -> Source {
         Source { keeps_nil_reads: true, ..self }
     }
 
     /// True if a read of `nil` is ambiguous in this format, and the user hasn't said what it means.
-    pub fn has_ambiguous_nil(&self) -> bool {
+    pub(crate) fn has_ambiguous_nil(&self) -> bool {
         self.chosen_reading.is_none() && self.reading == Reading::Knossos
     }
 
     /// Selects an eventually consistent model for a set or counter history that has final reads, or that
     /// comes from an eventually consistent Maelstrom workload. This may read the whole file. Does nothing if
     /// the history has a run record.
-    pub fn look_for_final_reads(&mut self) -> Result<(), Refusal> {
+    pub(crate) fn look_for_final_reads(&mut self) -> Result<(), Refusal> {
         if self.run.is_some() {
             return Ok(());
         }
@@ -320,7 +320,7 @@ impl Source {
 
     /// Returns the model to check the history against. If `chosen` is `Auto`, the model comes from the run's
     /// workload, or is inferred from the ops.
-    pub fn ops(&self, chosen: Model) -> Result<Model, Refusal> {
+    pub(crate) fn ops(&self, chosen: Model) -> Result<Model, Refusal> {
         if self.is_untimed() {
             if !matches!(chosen, Model::Auto | Model::Transactions) {
                 self.require_real_time(&format!("checked as {}", chosen.name()))?;
@@ -342,7 +342,7 @@ impl Source {
     ///
     /// `model_name` is the value of `--model`. If it is `auto`, uses the recorded or detected workload. If
     /// there is neither, looks for a workload that has the history's first unrecognized op.
-    pub fn workload(&self, model_name: &str) -> Result<Option<&'static Entry>, Refusal> {
+    pub(crate) fn workload(&self, model_name: &str) -> Result<Option<&'static Entry>, Refusal> {
         let recorded = self.run.as_ref().and_then(|run| run.workload.as_deref());
         let name =
             if model_name == Model::Auto.name() { recorded.or(self.eventual) } else { Some(model_name) };
@@ -357,7 +357,7 @@ impl Source {
     }
 
     /// Returns `workload` configured with the flags of the run that recorded the history.
-    pub fn as_recorded(&self, workload: &'static Entry) -> Choice {
+    pub(crate) fn as_recorded(&self, workload: &'static Entry) -> Choice {
         let names = self.run.as_ref().map_or(&[][..], |run| &run.workload_flags);
         let flags =
             workload.flags().iter().filter_map(|flag| names.iter().find_map(|name| flag.recorded(name)));
@@ -365,13 +365,13 @@ impl Source {
     }
 
     /// Returns the remarks collected while opening the files.
-    pub fn remarks(&self) -> Remarks {
+    pub(crate) fn remarks(&self) -> Remarks {
         self.remarks.clone()
     }
 
     /// Reads the whole history with ops of type `O`, as the format's own checker would. In EDN, that ignores
     /// reads of `nil`, so use the result only to compare checkers.
-    pub fn read<O: Operation>(mut self, chosen: Model) -> Result<History<O, O::Ret>, Refusal> {
+    pub(crate) fn read<O: Operation>(mut self, chosen: Model) -> Result<History<O, O::Ret>, Refusal> {
         self.keeps_nil_reads = false;
         let (path, format) = (self.path.clone(), self.format);
         self.reader()
@@ -381,7 +381,7 @@ impl Source {
     }
 
     /// Returns a reader that parses the history line by line, with ops of type `O`.
-    pub fn reader<O: Operation>(self) -> Reader<impl BufRead, O> {
+    pub(crate) fn reader<O: Operation>(self) -> Reader<impl BufRead, O> {
         let mut reader = self.opening.into_reader(self.format);
         if let Some(reading) = self.chosen_reading {
             reader = reader.by(reading);
@@ -469,7 +469,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
 }
 
 /// Returns the workloads that have no [`Model`] variant. Their names are accepted as model names.
-pub fn workloads_without_model() -> impl Iterator<Item = &'static Entry> {
+pub(crate) fn workloads_without_model() -> impl Iterator<Item = &'static Entry> {
     registry::entries().iter().filter(|entry| entry.name().parse::<Name>().is_err())
 }
 
@@ -493,12 +493,18 @@ fn model_of(workload: Name) -> Option<Model> {
 }
 
 /// The error for a history that cannot be parsed.
-pub fn unreadable(path: &Path, format: Format, error: &ReadError) -> Refusal {
+pub(crate) fn unreadable(path: &Path, format: Format, error: &ReadError) -> Refusal {
     refuse(path, format_args!("as {format}: {error}"))
 }
 
 /// Builds the error for ops that don't fit the model, and says how the model was chosen.
-pub fn unfit_ops(path: &Path, format: Format, model: &str, chosen: Model, error: &ReadError) -> Refusal {
+pub(crate) fn unfit_ops(
+    path: &Path,
+    format: Format,
+    model: &str,
+    chosen: Model,
+    error: &ReadError,
+) -> Refusal {
     match error.what {
         Flaw::Unreadable(_) if chosen != Model::Auto => {
             refuse(path, format_args!("as {format} for the model {}: {error}", chosen.name()))
@@ -514,6 +520,20 @@ pub fn unfit_ops(path: &Path, format: Format, model: &str, chosen: Model, error:
 }
 
 /// Builds an error about a file. Escapes control characters, because file names and contents are untrusted.
-pub fn refuse(path: &Path, why: impl Display) -> Refusal {
+pub(crate) fn refuse(path: &Path, why: impl Display) -> Refusal {
     Refusal::wrong(printable(&format!("{}: {why}", path.display())))
+}
+
+/// Reads a history file for `harness bench checker`. Returns `None` if its data type has no benchmark.
+#[cfg(feature = "full")]
+pub(crate) fn read_for_benchmark(path: &Path) -> Result<Option<bench::TypedHistory>, Refusal> {
+    use bench::TypedHistory;
+
+    let source = Source::open(path, FormatArg::Auto, SemanticsArg::Auto)?;
+    Ok(match source.ops(Model::Auto)? {
+        Model::Kv => Some(TypedHistory::Kv(source.read(Model::Auto)?)),
+        Model::Lock | Model::Mutex => Some(TypedHistory::Mutex(source.read(Model::Auto)?)),
+        Model::Transactions | Model::Set | Model::Counter | Model::UniqueIds | Model::Bank => None,
+        _ => Some(TypedHistory::CasRegister(source.read(Model::Auto)?)),
+    })
 }

@@ -4,21 +4,20 @@ use std::fmt::Write as _;
 use std::ops::Range;
 use std::path::Path;
 
+use frontend::flags::{program, quote};
 use nemesis::{Kind, Kinds};
 use sim::{AnyPlan, NoVerdict, Plan, SweepResult};
-
-use frontend::flags::{program, quote};
 
 /// The maximum number of example seeds to list for each cause of an unknown verdict.
 const SHOWN: usize = 3;
 
 /// Returns the command that runs `plan` with these seeds. `schedule` is the fault schedule file, if any.
-pub fn command(plan: &AnyPlan, schedule: Option<&Path>, seeds: Range<u64>) -> String {
+pub(crate) fn command(plan: &AnyPlan, schedule: Option<&Path>, seeds: Range<u64>) -> String {
     format!("{} sim {} --seeds {seeds:?}", program(), flags(plan, schedule))
 }
 
 /// Returns the `sim` flags for a plan, without the seeds.
-pub fn flags(plan: &AnyPlan, schedule: Option<&Path>) -> String {
+pub(crate) fn flags(plan: &AnyPlan, schedule: Option<&Path>) -> String {
     let workload = plan.workload();
     let options = plan.options();
     let plan = plan.base();
@@ -46,17 +45,17 @@ pub fn flags(plan: &AnyPlan, schedule: Option<&Path>) -> String {
 }
 
 /// Formats a set of fault kinds as the value of `--nemesis`.
-pub fn faults_flag(kinds: &Kinds) -> String {
+pub(crate) fn faults_flag(kinds: &Kinds) -> String {
     if *kinds == Kinds::of(Kind::SIMULATED) { "all".to_owned() } else { kinds.to_string() }
 }
 
 /// Returns the range that contains only `seed`.
-pub fn only(seed: u64) -> Range<u64> {
+pub(crate) fn only(seed: u64) -> Range<u64> {
     seed..seed.saturating_add(1)
 }
 
 /// Describes the `runs` consecutive seeds that begin at `start`.
-pub fn seeds_run(start: u64, runs: u64) -> String {
+pub(crate) fn seeds_run(start: u64, runs: u64) -> String {
     match runs {
         0 => "none".to_owned(),
         1 => format!("seed {start}"),
@@ -66,7 +65,7 @@ pub fn seeds_run(start: u64, runs: u64) -> String {
 
 /// Explains why some runs have no verdict. Returns one line per reason, with the number of runs and the first
 /// few seeds.
-pub fn no_verdicts(swept: &SweepResult) -> Vec<String> {
+pub(crate) fn no_verdicts(swept: &SweepResult) -> Vec<String> {
     let line = |NoVerdict { why, runs, seeds }: &NoVerdict| {
         let first: Vec<String> = seeds.iter().take(SHOWN).map(u64::to_string).collect();
         let more = if *runs > first.len() as u64 { ", …" } else { "" };

@@ -11,10 +11,10 @@ use raft::{Bug, Bugs};
 use rayon::prelude::*;
 use sim::bug_search::{self, Found, SearchResult, Visibility};
 use sim::{Plan, ReplayFile, RunOptions, SweepResult};
-use terminal::simulated;
 
 use super::results::{Detection, Reduction, Results, Row, Search, Undetectable};
 use super::{Method, SuiteArgs};
+use crate::sim::sentences;
 
 /// The default limit for each Raft bug's search, in virtual time.
 const RAFT_BUDGET: Duration = Duration::from_mins(1_000);
@@ -146,10 +146,10 @@ impl Suite {
     fn doubts(&self, searches: &[SearchResult], control: &SweepResult) -> Vec<String> {
         let mut doubts = Vec::new();
         if control.stopped || searches.iter().any(|result| result.stopped) {
-            let seeds = simulated::seeds_run(self.first_control_seed, control.table.runs);
+            let seeds = sentences::seeds_run(self.first_control_seed, control.table.runs);
             doubts.push(format!("stopped early: the control finished {seeds}"));
         }
-        doubts.extend(simulated::no_verdicts(control).iter().map(|line| format!("control: {line}")));
+        doubts.extend(sentences::no_verdicts(control).iter().map(|line| format!("control: {line}")));
         doubts
     }
 
@@ -158,7 +158,7 @@ impl Suite {
             // Rerun the search, because `harness sim` would also apply the white-box checks.
             (Visibility::BlackBox, Some(bug)) => args.command(Method::BlackBox, bug, "--control 0"),
             _ => {
-                simulated::command(&found.plan.clone().into(), None, simulated::only(found.seed))
+                sentences::command(&found.plan.clone().into(), None, sentences::only(found.seed))
                     + &args.out_flag()
             }
         };

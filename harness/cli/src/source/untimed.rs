@@ -1,9 +1,9 @@
 //! Reads transaction histories that have no real-time order. These files can't be streamed line by line.
 
+use frontend::exit::Refusal;
 use history::{History, Txn, TxnRead, Untimed};
 
 use super::{Remarks, Source, refuse, unreadable};
-use frontend::exit::Refusal;
 
 /// The name of the text format that has one line per transaction step.
 const STEPS: &str = "polysi-text";
@@ -11,17 +11,17 @@ const STEPS: &str = "polysi-text";
 impl Source {
     /// True if the file contains transactions but doesn't record when they began. Only
     /// [`Source::read_untimed`] can read such a file.
-    pub fn is_untimed(&self) -> bool {
+    pub(crate) fn is_untimed(&self) -> bool {
         self.opening.untimed().is_some()
     }
 
     /// True if the file is in the `polysi-text` format, in which every register's initial value is 0.
-    pub fn begins_with_zero(&self) -> bool {
+    pub(crate) fn begins_with_zero(&self) -> bool {
         self.opening.untimed() == Some(Untimed::Steps)
     }
 
     /// Returns the format's name. Some formats have no variant in [`history::Format`].
-    pub fn format_name(&self) -> String {
+    pub(crate) fn format_name(&self) -> String {
         if self.opening.untimed() == Some(Untimed::Steps) {
             STEPS.to_owned()
         } else {
@@ -30,7 +30,7 @@ impl Source {
     }
 
     /// Rejects a file that has no real-time order. `purpose` completes the error message.
-    pub fn require_real_time(&self, purpose: &str) -> Result<(), Refusal> {
+    pub(crate) fn require_real_time(&self, purpose: &str) -> Result<(), Refusal> {
         if !self.is_untimed() {
             return Ok(());
         }
@@ -41,7 +41,7 @@ impl Source {
 
     /// Reads the whole history, treating all transactions as concurrent. Returns the history, its number of
     /// lines, and remarks for the user.
-    pub fn read_untimed(self) -> Result<(History<Txn, TxnRead>, u64, Remarks), Refusal> {
+    pub(crate) fn read_untimed(self) -> Result<(History<Txn, TxnRead>, u64, Remarks), Refusal> {
         let path = self.path.clone();
         let format = self.format;
         let mut remarks = Remarks::default();

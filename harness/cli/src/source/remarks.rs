@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::io::BufRead;
 use std::path::Path;
 
+use frontend::exit::Refusal;
 use history::{Answered, Attempt, FINAL_READ, Operation, Plain, Reader, TimeUnit, printable};
 
 use super::refuse;
-use frontend::exit::Refusal;
 
 /// The maximum number of unknown fields to list.
 const MAX_LISTED_FIELDS: usize = 8;
@@ -15,39 +15,39 @@ const MAX_LISTED_FIELDS: usize = 8;
 /// Caveats about a history's verdict, and the options that affected how its files were read.
 #[derive(Clone, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts about a file")]
-pub struct Remarks {
+pub(crate) struct Remarks {
     /// Notes to show to the user.
-    pub notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
     /// True if the meaning of any line depends on the `--semantics` flag.
-    pub has_ambiguous_lines: bool,
+    pub(crate) has_ambiguous_lines: bool,
     /// The indexes of the lines at which a read returned `nil` that may mean either no value or no response,
     /// in ascending order. The history has these reads as successful.
-    pub ambiguous_reads: Vec<u64>,
+    pub(crate) ambiguous_reads: Vec<u64>,
     /// True if a file ends in the middle of a line, which was skipped.
-    pub is_truncated: bool,
+    pub(crate) is_truncated: bool,
     /// True if the last line was used although it [may be incomplete](Reader::unended).
-    pub is_unended: bool,
+    pub(crate) is_unended: bool,
     /// True if any timestamp in the history was used.
-    pub has_times: bool,
+    pub(crate) has_times: bool,
     /// True if some lines have a timestamp and others don't.
-    pub lacks_some_times: bool,
+    pub(crate) lacks_some_times: bool,
     /// The reason why the timestamps may not measure elapsed time, if any.
-    pub doubt: Option<&'static str>,
+    pub(crate) doubt: Option<&'static str>,
     /// The guessed time unit and a plausible alternative, if the guess is ambiguous.
-    pub units: Option<(TimeUnit, TimeUnit)>,
+    pub(crate) units: Option<(TimeUnit, TimeUnit)>,
     /// The modifier fields, such as `final?`, that were ignored because the model doesn't support them. Each
     /// comes with the index of the first op that has it.
-    pub unread_modifiers: Vec<(String, u64)>,
+    pub(crate) unread_modifiers: Vec<(String, u64)>,
     /// A value on a lock op that the model ignored, although it [may name a
     /// lock](Reader::possible_lock_name).
-    pub possible_lock_name: Option<String>,
+    pub(crate) possible_lock_name: Option<String>,
     /// The first read with a result that [no correct system returns](Reader::with_impossible_answers).
-    pub impossible_answer: Option<Attempt<Plain, Answered>>,
+    pub(crate) impossible_answer: Option<Attempt<Plain, Answered>>,
 }
 
 impl Remarks {
     /// Adds the notes and caveats that `reader` collected. Fails if some ops have a key and others don't.
-    pub fn add<R: BufRead, O: Operation>(
+    pub(crate) fn add<R: BufRead, O: Operation>(
         &mut self,
         path: &Path,
         reader: &Reader<R, O>,
@@ -69,7 +69,10 @@ impl Remarks {
 }
 
 /// Returns the reader's [`notes`]. Fails if some ops have a key and others don't.
-pub fn remarks<R: BufRead, O: Operation>(path: &Path, reader: &Reader<R, O>) -> Result<Vec<String>, Refusal> {
+pub(crate) fn remarks<R: BufRead, O: Operation>(
+    path: &Path,
+    reader: &Reader<R, O>,
+) -> Result<Vec<String>, Refusal> {
     if let Some(mixed) = reader.mixed_keys() {
         return Err(refuse(
             path,
@@ -84,7 +87,7 @@ pub fn remarks<R: BufRead, O: Operation>(path: &Path, reader: &Reader<R, O>) -> 
 }
 
 /// Returns notes on what a reader skipped or guessed.
-pub fn notes<R: BufRead, O: Operation>(reader: &Reader<R, O>) -> Vec<String> {
+pub(crate) fn notes<R: BufRead, O: Operation>(reader: &Reader<R, O>) -> Vec<String> {
     let mut notes = reader.remarks();
     // Don't report the final-read marker as unknown. A model that checks every read can safely ignore it.
     let modifiers = reader.unread_modifiers().map(|(name, _)| name).filter(|name| *name != FINAL_READ);

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::io::Cursor;
 use std::path::PathBuf;
 
+use frontend::exit::Refusal;
 use history::{Kind, Line, Plain, Process, TimeUnit, Writer, printable};
 
 use super::{FormatArg, Remarks, SemanticsArg, Source, refuse, unreadable};
-use frontend::exit::Refusal;
 
 /// A client, identified by its file index and process number.
 type Client = (usize, Process);
@@ -39,7 +39,7 @@ impl Entry {
 impl Source {
     /// Opens several clients' files as one history. Renumbers the clients if two files use the same process
     /// number.
-    pub fn together(
+    pub(crate) fn together(
         paths: &[PathBuf],
         format: FormatArg,
         semantics: SemanticsArg,
