@@ -34,5 +34,5 @@ fn only_one_module_opens_the_results() {
         let manifest = Path::new(package["manifest_path"].as_str().unwrap());
         collect_users(&manifest.with_file_name("src"), &mut users);
     }
-    assert!(matches!(&users[..], [only] if only.ends_with("engine/src/record/file.rs")), "{users:?}");
+    assert!(matches!(&users[..], [only] if only.ends_with("report/src/results/record/file.rs")), "{users:?}");
 }

@@ -12,7 +12,7 @@ mod turns;
 mod usage;
 
 use clap::{Args, Subcommand};
-use frontend::exit::{Exit, Refusal};
+use report::exit::{Exit, Refusal};
 
 pub use crate::checker::{ReadHistory, TypedHistory};
 

@@ -23,13 +23,13 @@ use checker::{
     set,
 };
 use found::{DEFAULT_TIME_LIMIT, Findings, Loaded, check_online, check_whole, load, load_untimed};
-use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, quote, seconds, writable_file};
-use frontend::formats::TestCase;
-use frontend::memory::Mark;
-use frontend::{render, threads};
 use history::{Answered, Operation, Plain, Seen, printable, show_value, value_number};
 use output::Checked;
+use report::exit::{Exit, Refusal};
+use report::flags::{LONGEST, quote, seconds, writable_file};
+use report::formats::TestCase;
+use report::memory::Mark;
+use report::{render, threads};
 use serde_json::{Value, json};
 use transactions::{Check, Isolation};
 use workload::registry::{self, Choice, Definition, Entry, Flag, Visitor};
@@ -70,7 +70,7 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
                 }
                 args.output
                     .print_summary(&output::details(&checked), &output::terminal_summary(&name, &checked))?;
-                let reason = checked.reason().filter(|_| checked.verdict() != engine::Verdict::Valid);
+                let reason = checked.reason().filter(|_| checked.verdict() != report::Verdict::Valid);
                 let case = TestCase {
                     page: args.html.clone(),
                     ..TestCase::new(&name, checked.verdict(), &reason.unwrap_or_default())
@@ -90,7 +90,7 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
         let error = objects.iter().find_map(|file| file.get("error")).cloned();
         // The overall verdict is unknown if any file could not be checked.
         let verdict = if error.is_some() {
-            Some(engine::Verdict::Unknown)
+            Some(report::Verdict::Unknown)
         } else {
             cases.iter().map(|case| case.verdict).max()
         };
@@ -192,7 +192,7 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
             let check = Check::new(level).starting_from(initial.of_transactions()?);
             let is_untimed = source.is_untimed();
             let mut checked = context.check_transactions(&check, source)?;
-            if is_untimed && checked.found.effective_verdict() == engine::Verdict::Valid {
+            if is_untimed && checked.found.effective_verdict() == report::Verdict::Valid {
                 checked.found.unproven = guesses::missing_real_time(level);
             }
             Ok(Checked { level: Some(level), ..checked })

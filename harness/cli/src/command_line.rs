@@ -12,9 +12,9 @@ use bench::BenchArgs;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 #[cfg(feature = "full")]
 use crash::CrashArgs;
-use frontend::series::MergeArgs;
 #[cfg(feature = "full")]
 use maelstrom::{ChallengeArgs, CourseArgs, MaelstromArgs};
+use report::series::MergeArgs;
 
 pub(crate) use self::shorthands::expand_shorthands;
 use crate::args::{

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use clap_complete::Shell;
-use frontend::exit::{Exit, Refusal};
-use frontend::render;
+use report::exit::{Exit, Refusal};
+use report::render;
 
 /// Print a shell completion script.
 #[derive(Args, Debug)]

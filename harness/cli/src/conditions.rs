@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 
-use engine::{RecordedFault, RunRecord, SavedEngine, Targets};
-use frontend::recheck::SavedFinding;
 use itertools::Itertools as _;
 use nemesis::{Kind, Link, NodeId};
+use report::recheck::SavedFinding;
+use report::{RecordedFault, RunRecord, SavedEngine, Targets};
 use runner::RealRun;
 use serde_json::Value;
 use workload::application::RETRY_OF;
@@ -210,8 +210,8 @@ pub(crate) fn link_target(link: Link, run: &RealRun) -> String {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use engine::Verdict;
-    use frontend::recheck::FailureRate;
+    use report::Verdict;
+    use report::recheck::FailureRate;
 
     use super::*;
 

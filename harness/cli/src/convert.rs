@@ -5,9 +5,9 @@
 
 use std::io::{self, BufWriter, Write};
 
-use frontend::exit::{Exit, Refusal};
-use frontend::overwrite;
 use history::{History, Pairing, Plain, Reader, WriteError, Writer, printable, write_porcupine};
+use report::exit::{Exit, Refusal};
+use report::overwrite;
 
 use crate::args::{ConvertArgs, Target};
 use crate::source::{self, Source};

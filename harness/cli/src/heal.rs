@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use frontend::exit::{Exit, Refusal};
-use frontend::render;
+use report::exit::{Exit, Refusal};
+use report::render;
 
 use crate::logging::log_warnings;
 use crate::run::refusal;

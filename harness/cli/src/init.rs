@@ -10,10 +10,10 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use engine::words::program;
-use frontend::exit::{Exit, Refusal};
-use frontend::flags::{quote, unknown};
-use frontend::render;
+use report::exit::{Exit, Refusal};
+use report::flags::{quote, unknown};
+use report::render;
+use report::words::program;
 use runner::systems::catalogue::{self, Entry};
 
 use self::examples::{EXAMPLES, Example};

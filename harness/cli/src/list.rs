@@ -3,12 +3,12 @@
 use std::fmt::Write as _;
 
 use clap::{Args, ValueEnum};
-use frontend::bugs::{self, KnownBug};
-use frontend::exit::{Exit, Refusal};
-use frontend::render;
 use itertools::Itertools as _;
 use nemesis::{Kind, KindSpec};
 use rayon::prelude::*;
+use report::bugs::{self, KnownBug};
+use report::exit::{Exit, Refusal};
+use report::render;
 use runner::systems::catalogue;
 use runner::{Plan, registry};
 use serde_json::{Map, Value, json};

@@ -55,7 +55,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::ExitCode;
 
-use frontend::exit::{self, Exit};
+use report::exit::{self, Exit};
 
 use command_line::{Command, Harness};
 
@@ -156,7 +156,7 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         Command::Challenge(args) => maelstrom::challenge(&args, &words),
         #[cfg(feature = "full")]
         Command::Course(args) => maelstrom::course(&args, &words),
-        Command::Merge(args) => frontend::series::merge(args),
+        Command::Merge(args) => report::series::merge(args),
         Command::Convert(args) => convert::convert(&args),
         #[cfg(feature = "full")]
         Command::Bench(args) => bench::bench(args, source::read_for_benchmark),

@@ -7,14 +7,13 @@ mod table;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-use engine::Synopsis;
-use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, did_you_mean, program, quote, seconds};
-use frontend::formats::TestCase;
-use frontend::signals::stop_on_signal;
-use frontend::{Board, Output, TerminalSummary, memory, render, threads};
 use history::text::count;
 use model::{Figures, Limit, Limits, Unknown, Verdict};
+use report::exit::{Exit, Refusal};
+use report::flags::{LONGEST, did_you_mean, program, quote, seconds};
+use report::formats::TestCase;
+use report::signals::stop_on_signal;
+use report::{Board, Output, Synopsis, TerminalSummary, memory, render, threads};
 use serde_json::{Value, json};
 
 use crate::args::ModelArgs;
@@ -53,7 +52,7 @@ struct Searched {
 
 /// A verdict with its reason.
 struct SearchResult {
-    verdict: engine::Verdict,
+    verdict: report::Verdict,
     /// The reason why a search without a violation is inconclusive.
     reason: Option<String>,
     /// Whether to skip the remaining profiles.
@@ -63,14 +62,14 @@ struct SearchResult {
 impl SearchResult {
     fn new<E, A, M>(verdict: &Verdict<E, A, M>, name: impl Fn(&M) -> &'static str) -> SearchResult {
         let unknown = |why: &str, is_last| SearchResult {
-            verdict: engine::Verdict::Unknown,
+            verdict: report::Verdict::Unknown,
             reason: Some(why.to_owned()),
             is_last,
         };
         match verdict {
-            Verdict::Valid => SearchResult { verdict: engine::Verdict::Valid, reason: None, is_last: false },
+            Verdict::Valid => SearchResult { verdict: report::Verdict::Valid, reason: None, is_last: false },
             Verdict::Invalid { .. } => {
-                SearchResult { verdict: engine::Verdict::Invalid, reason: None, is_last: true }
+                SearchResult { verdict: report::Verdict::Invalid, reason: None, is_last: true }
             }
             Verdict::Unknown(Unknown::Stopped(Limit::Time)) => unknown("the time limit was reached", true),
             Verdict::Unknown(Unknown::Stopped(Limit::Interrupted)) => {
@@ -198,7 +197,7 @@ impl Search<'_> {
         }
 
         let states = table::grouped(searched.iter().map(|row| row.figures.unique).sum());
-        if verdict == engine::Verdict::Valid {
+        if verdict == report::Verdict::Valid {
             summary.section(verdict, format_args!("no violation in {states} states"));
             summary.field(
                 "tested",
@@ -254,9 +253,9 @@ impl Search<'_> {
     }
 
     /// Returns the worst verdict of the requested profiles. A skipped profile counts as unknown.
-    fn verdict(&self, searched: &[Searched]) -> engine::Verdict {
+    fn verdict(&self, searched: &[Searched]) -> report::Verdict {
         let is_complete = searched.len() == self.core.profiles().len();
-        let at_best = if is_complete { engine::Verdict::Valid } else { engine::Verdict::Unknown };
+        let at_best = if is_complete { report::Verdict::Valid } else { report::Verdict::Unknown };
         searched.iter().map(|row| row.result.verdict).fold(at_best, Ord::max)
     }
 

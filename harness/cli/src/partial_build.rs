@@ -4,16 +4,14 @@
 //! user asks for a missing command or server, this module builds the full program with Cargo, and then
 //! executes it in place of the current process. An installed binary never builds anything.
 
-use std::env;
 use std::ffi::OsStr;
-use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, ExitStatus};
-use std::thread;
 use std::time::Duration;
+use std::{env, io, thread};
 
-use frontend::exit::Refusal;
+use report::exit::Refusal;
 use runner::Plan;
 
 use crate::quick_build::IS_QUICK_BUILD;

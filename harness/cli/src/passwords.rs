@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use frontend::exit::Refusal;
+use report::exit::Refusal;
 use runner::systems::FROM_ENVIRONMENT;
 use runner::{Classifier, Password};
 

@@ -9,12 +9,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use frontend::exit::Refusal;
-use frontend::flags::{LONGEST, did_you_mean, in_seconds, of, seconds};
 use itertools::Itertools as _;
 use nemesis::{
     AnySchedule, BadFaults, ChainStyle, FaultEntry, FaultList, Faults, Kind, Kinds, Rhythm, UnknownFault,
 };
+use report::exit::Refusal;
+use report::flags::{LONGEST, did_you_mean, in_seconds, of, seconds};
 use runner::systems::{Layout, System, catalogue};
 use runner::{Capabilities, Disk, MOST_CLIENTS, MOST_NODES, Overrides, Plan, Timeouts};
 use workload::registry::{Choice, Flag};

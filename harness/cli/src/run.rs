@@ -12,11 +12,11 @@ pub(crate) mod virtual_time;
 
 use std::path::Path;
 
-use frontend::exit::{Exit, Refusal};
-use frontend::flags::{program, quote};
-use frontend::formats::TestCase;
-use frontend::series::seeds;
-use frontend::{Board, Output, render};
+use report::exit::{Exit, Refusal};
+use report::flags::{program, quote};
+use report::formats::TestCase;
+use report::series::seeds;
+use report::{Board, Output, render};
 use runner::{Password, Plan, RealRun};
 
 pub(crate) use self::executor::{Executor, Job};

@@ -5,9 +5,8 @@
 
 use std::time::Duration;
 
-use engine::{Finding, Folder, Synopsis, Verdict};
-use frontend::TerminalSummary;
 use history::text::count;
+use report::{Finding, Folder, Synopsis, TerminalSummary, Verdict};
 use runner::results::{Counts, Untested, VirtualTime};
 use runner::{Observed, RealRun};
 

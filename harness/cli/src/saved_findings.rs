@@ -7,10 +7,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use engine::{Coverage, Folder, RunRecord, SavedEngine, Verdict};
-use frontend::exit::Refusal;
-use frontend::recheck::SavedFinding;
 use itertools::Itertools as _;
+use report::exit::Refusal;
+use report::recheck::SavedFinding;
+use report::{Coverage, Folder, RunRecord, SavedEngine, Verdict};
 use runner::Observed;
 
 use crate::conditions;
@@ -158,7 +158,7 @@ fn without_file(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
 /// Allows the maximum number of concurrent runs when this finding is rechecked. Real runs mostly wait, so
 /// there can be more of them than cores.
 fn with_any_threads(mut saved: SavedFinding) -> SavedFinding {
-    saved.threads = frontend::threads::MOST;
+    saved.threads = report::threads::MOST;
     saved
 }
 

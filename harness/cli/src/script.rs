@@ -3,10 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use engine::Verdict;
-use frontend::exit::{Exit, Refusal};
-use frontend::{TerminalSummary, render};
 use raft::script::play;
+use report::exit::{Exit, Refusal};
+use report::{TerminalSummary, Verdict, render};
 
 /// Run a test script against the Raft core, and print the output of each command.
 ///

@@ -18,11 +18,10 @@ mod variations;
 use std::ops::ControlFlow;
 use std::time::Instant;
 
-use engine::Verdict;
-use frontend::exit::{Exit, Refusal};
-use frontend::formats::TestCase;
-use frontend::series::{Inputs, Series};
-use frontend::{Output, render, threads};
+use report::exit::{Exit, Refusal};
+use report::formats::TestCase;
+use report::series::{Inputs, Series};
+use report::{Output, Verdict, render, threads};
 use serde_json::json;
 use sim::SweepResult;
 

@@ -16,12 +16,12 @@ use std::path::{Path, PathBuf};
 use checker::draw::html::{RunDetails, RunSummary};
 use checker::{Diagnosis, Leadership, Names};
 use compressed::{COMPRESSIONS, Compression};
-use engine::{RecordError, SavedEngine, Verdict};
-use frontend::exit::Refusal;
 use history::{Flaw, Format, History, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
 use infer::Inference;
 pub(crate) use options::{FormatArg, Model, SemanticsArg, UnitArg};
 pub(crate) use remarks::{Remarks, notes, remarks};
+use report::exit::Refusal;
+use report::{RecordError, SavedEngine, Verdict};
 use runner::folder::RunSetup;
 use runner::{Observed, RealRun};
 use serde::Deserialize;
@@ -128,7 +128,7 @@ fn is_for_porcupine(start: &[u8]) -> bool {
     first_op.is_some_and(|op| op.trim_start().starts_with(r#""ClientId""#) && !op.contains(r#""process""#))
 }
 
-/// A view of [`engine::RunRecord`] for checking a history again, with the settings of the original check.
+/// A view of [`report::RunRecord`] for checking a history again, with the settings of the original check.
 pub(crate) struct RunRecord {
     /// `valid`, `invalid` or `unknown`.
     pub(crate) verdict: String,
@@ -409,8 +409,8 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(refuse(&folder.join(RunSetup::FILE), error)),
     };
-    let empty = |verdict| engine::RunRecord::new(SavedEngine::Run, 0, verdict);
-    let stored = match engine::RunRecord::read(&folder) {
+    let empty = |verdict| report::RunRecord::new(SavedEngine::Run, 0, verdict);
+    let stored = match report::RunRecord::read(&folder) {
         Err(RecordError::Missing(_)) if setup.is_none() || !names_folder => return Ok(None),
         Err(RecordError::Missing(_)) => {
             let mut record = empty(Verdict::Unknown);

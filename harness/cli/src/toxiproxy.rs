@@ -4,8 +4,8 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use frontend::exit::{Exit, Refusal};
-use frontend::signals::on_signal;
+use report::exit::{Exit, Refusal};
+use report::signals::on_signal;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use toxiproxy::Server;

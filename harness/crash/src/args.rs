@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use clap::Args;
 use faulty_disk::model::Rules;
-use frontend::Output;
-use frontend::exit::Refusal;
-use frontend::flag_words::changed_flags;
-use frontend::flags::{LONGEST, did_you_mean, program, quote, seconds, writable_folder};
 use itertools::Itertools;
+use report::Output;
+use report::exit::Refusal;
+use report::flag_words::changed_flags;
+use report::flags::{LONGEST, did_you_mean, program, quote, seconds, writable_folder};
 
 use crate::case::CrashCase;
 use crate::work::Work;

@@ -4,7 +4,7 @@
 //! nothing if the acknowledgements are missing or arrive late, or if it accepts their loss. This module looks
 //! for evidence of that by running the check on states that no power failure would leave.
 
-use frontend::exit::Refusal;
+use report::exit::Refusal;
 
 use crate::args::Settings;
 use crate::check::{CheckResult, Checker};

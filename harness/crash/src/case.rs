@@ -6,8 +6,8 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::Args;
-use frontend::crash_model::CrashModelArgs;
-use frontend::flags::in_seconds;
+use report::crash_model::CrashModelArgs;
+use report::flags::in_seconds;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// The flags that decide a run of `harness crash`.

@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use engine::Crash;
 use faulty_disk::model::Image;
 use foldhash::quality::FixedState;
-use frontend::exit::Refusal;
+use report::Crash;
+use report::exit::Refusal;
 
 use crate::args::{DATA, OUTPUT, Settings};
 use crate::commands::{Commands, Ending, cannot, end_of, last_lines};

@@ -10,12 +10,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{env, fmt, thread};
 
-use frontend::Scratch;
-use frontend::exit::Refusal;
-use frontend::flags::quote;
-use frontend::signals::stop_on_signal;
 use nemesis_net::process::describe;
 use nemesis_net::{Launch, Process, Supervisor};
+use report::Scratch;
+use report::exit::Refusal;
+use report::flags::quote;
+use report::signals::stop_on_signal;
 
 use crate::orphans::Orphans;
 

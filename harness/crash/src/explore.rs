@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use faulty_disk::model::{LostData, Outcome};
-use frontend::Board;
-use frontend::exit::Refusal;
-use frontend::render::abridged;
 use rayon::iter::{ParallelBridge as _, ParallelIterator as _};
+use report::Board;
+use report::exit::Refusal;
+use report::render::abridged;
 
 use crate::MAX_KINDS;
 use crate::check::{CheckFailure, CheckResult, Checker};

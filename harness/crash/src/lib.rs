@@ -41,12 +41,12 @@ mod work;
 use std::path::Path;
 use std::time::{Instant, SystemTime};
 
-use engine::{Folder, Verdict, stamp};
-use frontend::Board;
-use frontend::exit::{Exit, Refusal};
-use frontend::formats::TestCase;
-use frontend::render;
 use itertools::Itertools as _;
+use report::Board;
+use report::exit::{Exit, Refusal};
+use report::formats::TestCase;
+use report::render;
+use report::{Folder, Verdict, stamp};
 
 pub use crate::args::CrashArgs;
 use crate::args::Settings;
@@ -66,7 +66,7 @@ const MAX_KINDS: usize = 8;
 /// Runs `harness crash`.
 pub fn crash(args: CrashArgs) -> Result<Exit, Refusal> {
     let settings = Settings::new(args.case, args.out, args.output)?;
-    frontend::threads::use_threads(settings.case.threads)?;
+    report::threads::use_threads(settings.case.threads)?;
     faulty_disk::check_machine().map_err(Refusal::broken)?;
 
     let began = Instant::now();

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use faulty_disk::model::Op;
 use faulty_disk::{Cause, Disk};
-use frontend::exit::Refusal;
 use nemesis_net::Launch;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
+use report::exit::Refusal;
 
 use crate::args::{DATA, Settings};
 use crate::commands::{Commands, Ending, MAX_OUTPUT, cannot, last_lines, tail};

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use engine::{Reducer, Reducible};
-use frontend::exit::Refusal;
+use report::exit::Refusal;
 
 use crate::check::{CheckFailure, CheckResult, Checker};
 use crate::explore::Example;

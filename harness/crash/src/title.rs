@@ -2,7 +2,7 @@
 //!
 //! This is the message of the panic or exception that ended the check, or else the check's last message.
 
-use engine::Crash;
+use report::Crash;
 
 use crate::crash_points::without_digits;
 

@@ -3,11 +3,10 @@
 
 use std::path::Path;
 
-use engine::{Coverage, Folder, Outcome, SavedEngine};
-use frontend::exit::Refusal;
-use frontend::recheck::{SavedCommand, SavedFinding, Variations};
-use frontend::{Board, Output};
 use rayon::{ThreadPool, ThreadPoolBuilder};
+use report::exit::Refusal;
+use report::recheck::{SavedCommand, SavedFinding, Variations};
+use report::{Board, Coverage, Folder, Outcome, Output, SavedEngine};
 use serde::{Deserialize, Serialize};
 
 use crate::args::Settings;
@@ -95,7 +94,7 @@ impl Variations for Recordings {
         let seed = self.settings.seed.wrapping_add(number);
         let settings = self.settings.with_seed(seed);
         let report = self.pool.install(|| examine(&settings, out, &Board::hidden(), Purpose::Recheck))?;
-        Ok((!frontend::signals::is_interrupted()).then(|| report.outcome()))
+        Ok((!report::signals::is_interrupted()).then(|| report.outcome()))
     }
 
     fn save(&self, number: u64, _: &Path, outcome: &mut Outcome) -> Result<(), Refusal> {

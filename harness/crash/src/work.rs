@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use faulty_disk::model::{FileSystem, Op};
-use frontend::exit::Refusal;
 use history::text::count;
 use itertools::Itertools as _;
+use report::exit::Refusal;
 use serde::{Deserialize, Serialize};
 
 use crate::args::DATA;

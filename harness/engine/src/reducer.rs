@@ -12,8 +12,7 @@
 
 use std::ops::ControlFlow;
 
-use delta_debugging::minimise;
-
+use crate::delta_debugging::minimise;
 use crate::seeds::run_seeds;
 
 /// An engine whose failing cases can be reduced. The implementation also decides whether a run reproduces the

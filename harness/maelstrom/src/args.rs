@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand, value_parser};
-use frontend::exit::Refusal;
-use frontend::{Board, Output, flags};
 use history::NodeId;
 use itertools::Itertools as _;
+use report::exit::Refusal;
+use report::{Board, Output, flags};
 use serde::{Deserialize, Serialize};
 use strum::VariantNames;
 use transactions::Level;
@@ -236,7 +236,7 @@ impl TestArgs {
         if let Some(seeds) = &mut seeds
             && settings.nemesis.iter().all(|kind| named_faults.contains(kind))
         {
-            seeds.rule.enough_runs = engine::ENOUGH_RUNS_FOR_NAMED_KINDS;
+            seeds.rule.enough_runs = report::ENOUGH_RUNS_FOR_NAMED_KINDS;
         }
         Ok(Test {
             settings,

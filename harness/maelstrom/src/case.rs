@@ -8,12 +8,12 @@
 
 use std::path::{Path, PathBuf};
 
-use frontend::Output;
-use frontend::exit::Refusal;
-use frontend::flag_words::{changed_flags, check_values};
-use frontend::flags::quote;
-use frontend::recheck::{SavedFinding, Variations};
 use itertools::Itertools as _;
+use report::Output;
+use report::exit::Refusal;
+use report::flag_words::{changed_flags, check_values};
+use report::flags::quote;
+use report::recheck::{SavedFinding, Variations};
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::args::{Command, CommonArgs, DEFAULT_OUT, TestArgs};
@@ -204,7 +204,7 @@ mod tests {
     fn loaded_case_has_the_limits_of_the_command_line() {
         let mut stored = serde_json::json!(case("harness", "--bin sh"));
         stored["key-count"] = 0.into();
-        let saved = SavedFinding::new(engine::SavedEngine::Maelstrom, "", &engine::Coverage::default());
+        let saved = SavedFinding::new(report::SavedEngine::Maelstrom, "", &report::Coverage::default());
         let loaded: NodeCase = serde_json::from_value(stored).unwrap();
         let error = loaded.variations(Path::new("."), Path::new("."), &saved).err().unwrap();
         assert!(error.why().contains("damaged: invalid value '0' for '--key-count"), "{}", error.why());

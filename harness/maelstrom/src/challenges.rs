@@ -2,8 +2,8 @@
 //! and checks its performance targets.
 
 use clap::{Args, Parser};
-use frontend::exit::{Exit, Refusal};
-use frontend::{flags, render};
+use report::exit::{Exit, Refusal};
+use report::{flags, render};
 use serde::{Deserialize, Serialize};
 
 use crate::args::{CommonArgs, TestArgs};

@@ -1,7 +1,7 @@
 //! Computes a run's coverage: which faults took effect, and which operations succeeded during and after them.
 
-use engine::{Coverage, Fact};
 use itertools::Itertools as _;
+use report::{Coverage, Fact};
 
 use crate::driver::{
     Fate, Fault, FaultKind, PlannedFault, Record, Results, Script, Settings, Verdict, Workload, is_write,

@@ -1,7 +1,7 @@
 //! Converts a Maelstrom rule violation into the engine-independent [`Finding`] that reports use.
 
-use engine::{Finding, Kind, Synopsis};
 use itertools::Itertools as _;
+use report::{Finding, Kind, Synopsis};
 
 use crate::driver::{MILLISECOND, Record};
 

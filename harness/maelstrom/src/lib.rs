@@ -32,7 +32,7 @@ mod test;
 use std::ffi::OsString;
 use std::path::Path;
 
-use frontend::exit::{Exit, Refusal};
+use report::exit::{Exit, Refusal};
 
 use crate::args::Command;
 pub use crate::args::MaelstromArgs;

@@ -5,8 +5,8 @@ use std::io::{self, BufWriter, Write as _};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use frontend::Board;
 use history::NodeId;
+use report::Board;
 
 use crate::driver::{MILLISECOND, Notice, Observer};
 use crate::output::seconds;

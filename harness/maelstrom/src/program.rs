@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
-use frontend::exit::Refusal;
-use frontend::flags::quote;
 use nix::unistd::{AccessFlags, access};
+use report::exit::Refusal;
+use report::flags::quote;
 
 /// Script interpreters, by file extension.
 const INTERPRETERS: [(&str, &str); 3] = [("py", "python3"), ("rb", "ruby"), ("js", "node")];

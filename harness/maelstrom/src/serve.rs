@@ -8,12 +8,11 @@ use axum::Router;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{Html, IntoResponse as _, Response};
 use clap::Args;
-use engine::Folder;
-use frontend::exit::{Exit, Refusal};
-use frontend::page::{escape, frame_without_verdict};
-use frontend::{past_runs, render, signals};
 use itertools::Itertools as _;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use report::exit::{Exit, Refusal};
+use report::page::{escape, frame_without_verdict};
+use report::{Folder, past_runs, render, signals};
 use tokio::net::TcpListener;
 
 use crate::output::NODE_FILES;

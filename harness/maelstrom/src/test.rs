@@ -7,11 +7,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use checker::Budget;
 use clap::Args;
-use engine::run_log::{self, RunKind};
-use engine::{Folder, Verdict, stamp};
-use frontend::exit::{Exit, Refusal};
-use frontend::formats::TestCase;
-use frontend::{Output, render, signals};
+use report::exit::{Exit, Refusal};
+use report::formats::TestCase;
+use report::run_log::{self, RunKind};
+use report::{Folder, Output, Verdict, render, signals, stamp};
 use serde::{Deserialize, Serialize};
 
 use crate::case::NodeCase;

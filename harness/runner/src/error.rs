@@ -33,7 +33,7 @@ pub enum Error {
         /// The first and last lines of the output.
         output: String,
         /// The cause of the exit, as identified from the output.
-        crash: Box<engine::Crash>,
+        crash: Box<report::Crash>,
     },
     /// The `setup` command of a system file failed.
     #[error("the system's setup command failed ({how}); its output:\n{output}")]
@@ -119,8 +119,8 @@ pub enum Error {
     },
 }
 
-impl From<engine::FolderError> for Error {
-    fn from(engine::FolderError { path, source, is_user_error, .. }: engine::FolderError) -> Error {
+impl From<report::FolderError> for Error {
+    fn from(report::FolderError { path, source, is_user_error, .. }: report::FolderError) -> Error {
         if is_user_error { Error::Out { path, source } } else { Error::File { path, source } }
     }
 }

@@ -27,10 +27,10 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
-use engine::run_log::RunKind;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis_net::process::is_in_virtual_time;
+use report::run_log::RunKind;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::cleanup::Cleanup;

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
-use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, in_seconds, seconds};
-use frontend::render;
+use report::exit::{Exit, Refusal};
+use report::flags::{LONGEST, in_seconds, seconds};
+use report::render;
 use serde::Serialize;
 
 use super::{Bench, Failover, Invalidations, Memory};

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::Path;
 
-use engine::Verdict;
-use frontend::exit::Refusal;
 use history::printable;
 use history::text::count;
+use report::Verdict;
+use report::exit::Refusal;
 use runner::results::figures::median;
 
 use super::measure::{Options, TimedCheck, add_engines, float};

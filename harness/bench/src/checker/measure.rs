@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use checker::{Budget, By, Choice, Setup, Verdict};
-use frontend::memory::{self, Mark};
+use report::memory::{self, Mark};
 use runner::results::figures::median;
 
 use super::output::{RowReport, maximum};
@@ -202,7 +202,7 @@ fn evidence(histories: u64, ops: usize, options: &Options, report: &mut RowRepor
             sizes.push(float(needed as u64));
         }
     }
-    let broken = report.found(engine::Verdict::Invalid);
+    let broken = report.found(report::Verdict::Invalid);
     report.notes.push(format!(
         "{broken} of {histories} are invalid; in the others, the changed result happens to be correct"
     ));

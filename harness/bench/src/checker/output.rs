@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use checker::By;
-use engine::Verdict;
+use report::Verdict;
 use serde::{Deserialize, Serialize};
 
 /// The results of one benchmark case.

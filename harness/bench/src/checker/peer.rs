@@ -25,8 +25,8 @@ use std::str::FromStr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use engine::Verdict;
-use frontend::exit::Refusal;
+use report::Verdict;
+use report::exit::Refusal;
 use runner::results::figures::median;
 use serde::Deserialize;
 

@@ -3,7 +3,7 @@
 
 use checker::Why;
 use checker::generate::{Plan, Planted, Values, WrongValue};
-use engine::Verdict;
+use report::Verdict;
 
 use super::typed_history::DataType;
 

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, in_seconds, seconds};
-use frontend::render;
+use report::exit::{Exit, Refusal};
+use report::flags::{LONGEST, in_seconds, seconds};
+use report::render;
 
 use super::{Bench, bench};
 use crate::{progress, runtime, to_refusal};

@@ -6,9 +6,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
-use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, in_seconds, seconds};
-use frontend::render;
+use report::exit::{Exit, Refusal};
+use report::flags::{LONGEST, in_seconds, seconds};
+use report::render;
 
 use super::{Bench, Contender, Failover, Kind};
 use crate::{progress, runtime, to_refusal};

@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use frontend::Output;
-use frontend::bugs;
-use frontend::exit::Refusal;
-use frontend::flags::{in_seconds, seconds, unknown};
 use history::text::count;
 use nemesis::{AnySchedule, AnyStep, FaultList, Kinds, Roles, Schedule, Time};
+use report::exit::Refusal;
+use report::flags::{in_seconds, seconds, unknown};
+use report::{Output, bugs};
 use serde::{Deserialize, Serialize};
 use workload::registry::{self, Entry};
 

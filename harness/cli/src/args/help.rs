@@ -7,8 +7,8 @@
 use std::fmt::Write as _;
 
 use clap::{Arg, Command};
-use frontend::formats;
 use itertools::Itertools as _;
+use report::formats;
 
 /// The commands, grouped by task.
 const GROUPS: &[(&str, &[&str])] = &[

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use frontend::Output;
-use frontend::flags::in_seconds;
+use report::Output;
+use report::flags::in_seconds;
 use transactions::Level;
 use workload::registry::Flag;
 

@@ -1,7 +1,7 @@
 //! Merges layers of [`RunFlags`], such as the user's flags over a saved run's, and converts them to
 //! command-line arguments. This code works on their JSON form, so it needs no change for a new flag.
 
-use frontend::flag_words;
+use report::flag_words;
 use serde::Deserialize as _;
 use serde_json::{Map, Value};
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use frontend::flags::in_seconds;
+use report::flags::in_seconds;
 
 use super::common::Destination;
 use super::values::Setting;

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::{Args, Command, FromArgMatches as _};
-use frontend::exit::Refusal;
-use frontend::formats;
-use frontend::series::PartArgs;
+use report::exit::Refusal;
+use report::formats;
+use report::series::PartArgs;
 
 use super::common::Destination;
 use super::values::KeepArg;

@@ -11,9 +11,9 @@ use std::ops::RangeInclusive;
 use std::path::{self, Path, PathBuf};
 
 use clap::Args;
-use frontend::crash_model::CrashModelArgs;
-use frontend::exit::Refusal;
-use frontend::flags::{LONGEST, in_seconds, seconds};
+use report::crash_model::CrashModelArgs;
+use report::exit::Refusal;
+use report::flags::{LONGEST, in_seconds, seconds};
 use serde::{Deserialize, Serialize};
 
 use super::common::Common;

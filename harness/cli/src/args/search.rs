@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use frontend::Output;
-use frontend::flags::in_seconds;
+use report::Output;
+use report::flags::in_seconds;
 
 use super::RunArgs;
 use super::registered::Expected;

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
-use frontend::Output;
-use frontend::flags::in_seconds;
-use frontend::series::PartArgs;
+use report::Output;
+use report::flags::in_seconds;
+use report::series::PartArgs;
 
 use super::common::{Common, Destination};
 
@@ -84,8 +84,8 @@ pub(crate) struct SimArgs {
 impl SimArgs {
     /// Validates the flags in a build without the simulator, so that the user sees mistakes before waiting
     /// for the full build.
-    pub(crate) fn check(&self) -> Result<(), frontend::exit::Refusal> {
-        frontend::series::seeds(&self.seeds)?;
+    pub(crate) fn check(&self) -> Result<(), report::exit::Refusal> {
+        report::series::seeds(&self.seeds)?;
         self.common.workload()?;
         self.common.schedule()?;
         self.common.bugs().map(drop)

@@ -13,10 +13,9 @@ use std::path::{self, Component, Path, PathBuf};
 use std::sync::Arc;
 use std::{env, fmt, fs, io};
 
-use engine::SavedEngine;
-use frontend::Scratch;
-use frontend::exit::Refusal;
-use frontend::recheck::SavedFinding;
+use report::exit::Refusal;
+use report::recheck::SavedFinding;
+use report::{SavedEngine, Scratch};
 use serde::{Deserialize, Serialize};
 
 use super::Case;

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use frontend::series::checksum_of;
 use itertools::Itertools as _;
+use report::series::checksum_of;
 use serde::{Deserialize, Serialize};
 
 /// The variables that tune a language's runtime. A replay gives them their recorded values.

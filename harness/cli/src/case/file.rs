@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use engine::Folder;
-use frontend::exit::Refusal;
+use report::Folder;
+use report::exit::Refusal;
 use runner::{ComposeVariables, ScriptedOp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -60,7 +60,7 @@ struct CaseFile {
 impl CaseFile {
     fn rendered_flags(&self) -> Vec<String> {
         let layers = [&self.generated, &self.chosen].into_iter().flatten();
-        layers.flat_map(frontend::flag_words::uses).map(|(name, value)| join(name, value)).collect()
+        layers.flat_map(report::flag_words::uses).map(|(name, value)| join(name, value)).collect()
     }
 }
 

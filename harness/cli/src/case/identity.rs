@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use frontend::exit::Refusal;
+use report::exit::Refusal;
 use runner::ComposeVariables;
 use runner::systems::FROM_ENVIRONMENT;
 

@@ -20,9 +20,9 @@ mod variables;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use frontend::exit::Refusal;
-use frontend::flags::{program, quote};
 use itertools::Itertools as _;
+use report::exit::Refusal;
+use report::flags::{program, quote};
 use runner::{ComposeVariables, ScriptedOp};
 use serde::{Deserialize, Serialize};
 
@@ -67,7 +67,7 @@ pub(crate) struct Case {
     /// The request faults that earlier runs have injected, so that this run prefers others. Not saved in
     /// `case.json`, because `schedule.toml` records the faults that were chosen.
     #[serde(default)]
-    pub(crate) earlier_requests: engine::RequestTable,
+    pub(crate) earlier_requests: report::RequestTable,
     /// The checksum of the original run, if it ran in virtual time and is therefore deterministic.
     pub(crate) checksum: Option<String>,
     /// The environment variables and executables of the original run, if it ran in virtual time.

@@ -9,8 +9,8 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
-use frontend::exit::Refusal;
 use nemesis::{AnySchedule, NodeId, Nodes, Roles};
+use report::exit::Refusal;
 use runner::systems::Layout;
 use runner::{Observed, Overrides, RealRun};
 

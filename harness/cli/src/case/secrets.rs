@@ -8,7 +8,7 @@
 
 use std::env;
 
-use frontend::exit::Refusal;
+use report::exit::Refusal;
 use runner::folder::RunSetup;
 use runner::systems::{FROM_ENVIRONMENT, System};
 use runner::{Classifier, Password};

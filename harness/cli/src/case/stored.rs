@@ -6,8 +6,8 @@
 
 use std::path::Path;
 
-use engine::RunRecord;
-use frontend::exit::Refusal;
+use report::RunRecord;
+use report::exit::Refusal;
 
 use super::Case;
 use crate::args::{RunArgs, RunFlags};

@@ -43,7 +43,7 @@ fn every_flag_of_a_run_survives_saving_and_loading() {
         // Skip `--schedule`, which needs a file and has its own test.
         name != "schedule"
             && !NOT_IN_A_CASE.contains(&name)
-            && !frontend::formats::flags().any(|own| own == name)
+            && !report::formats::flags().any(|own| own == name)
     };
     let flags = command.get_arguments().filter(|flag| flag.get_long().is_some_and(is_in_case)).collect_vec();
     assert!(flags.len() > 30, "the flags were not found");
@@ -107,7 +107,7 @@ fn file_names_a_variable_instead_of_each_secret() {
 #[test]
 fn replay_asks_for_a_missing_secret() {
     let directory = tempfile::tempdir().unwrap();
-    case("--set unheard-of-password=hunter2").save(&engine::Folder::open(directory.path()).unwrap()).unwrap();
+    case("--set unheard-of-password=hunter2").save(&report::Folder::open(directory.path()).unwrap()).unwrap();
     let replay = format!("--replay {}", directory.path().display());
 
     let error = Case::from_args(&args(&replay)).unwrap_err();

@@ -3,9 +3,9 @@
 //! A variable that is no longer set was probably forgotten, and a recheck of that other system could report a
 //! fix. A new value is taken to be the user's change, like `--set`.
 
-use frontend::exit::Refusal;
-use frontend::flags::quote;
 use history::printable;
+use report::exit::Refusal;
+use report::flags::quote;
 use runner::{ComposeVariable, ComposeVariables};
 
 use super::Case;

@@ -8,11 +8,11 @@ use checker::draw::html;
 use checker::draw::html::RunSummary;
 use checker::proof::unproven;
 use checker::{Assessment, Budget, By, Caveat, Checker, Diagnosis, Property, TimeUse, Verdict, Witness};
-use frontend::exit::Refusal;
-use frontend::{overwrite, threads};
 use history::{
     Asked, Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn, Untyped,
 };
+use report::exit::Refusal;
+use report::{overwrite, threads};
 use runner::results::html_of_stored_run;
 
 use super::initial_hint::initial_value_hint;
@@ -45,8 +45,8 @@ pub(super) struct Findings {
 
 impl Findings {
     /// Returns the checker's verdict, or *unknown* if the check is inconclusive (see `unproven`).
-    pub(super) fn effective_verdict(&self) -> engine::Verdict {
-        if self.unproven.is_some() { engine::Verdict::Unknown } else { (&self.verdict).into() }
+    pub(super) fn effective_verdict(&self) -> report::Verdict {
+        if self.unproven.is_some() { report::Verdict::Unknown } else { (&self.verdict).into() }
     }
 
     /// Notes that `--online`, if given, had no effect because the history was checked as a whole.

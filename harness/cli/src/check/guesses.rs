@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use checker::{Assessment, TimeUse, Verdict};
-use frontend::exit::Refusal;
 use history::{FINAL_READ, History, Operation, TimeUnit, printable};
+use report::exit::Refusal;
 use transactions::Level;
 
 use super::found::the_model;
@@ -91,9 +91,9 @@ pub(super) fn require_times(
 }
 
 /// Returns the verdict to report. A valid history with a caveat counts as unknown.
-fn effective_verdict(assessment: &Assessment) -> engine::Verdict {
+fn effective_verdict(assessment: &Assessment) -> report::Verdict {
     let is_unchecked = matches!(assessment.verdict, Verdict::Valid { .. }) && assessment.caveat.is_some();
-    if is_unchecked { engine::Verdict::Unknown } else { (&assessment.verdict).into() }
+    if is_unchecked { report::Verdict::Unknown } else { (&assessment.verdict).into() }
 }
 
 /// Returns a copy of the history with `change` applied to every timestamp.
@@ -133,7 +133,7 @@ pub(super) fn require_same_verdict<O: Operation>(
     // For a valid history, add the checker's first remark to the error, because it lists the durations that
     // the model assumed.
     let assumed =
-        assessment.remarks.first().filter(|_| effective_verdict(assessment) == engine::Verdict::Valid);
+        assessment.remarks.first().filter(|_| effective_verdict(assessment) == report::Verdict::Valid);
     let notes = assumed.map(|remark| format!("; {remark}"));
     Err(source::refuse(path, itertools::chain([ask_for_unit((guessed, other))], notes).collect::<String>()))
 }

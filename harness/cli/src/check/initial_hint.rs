@@ -1,8 +1,8 @@
 //! Suggests `--initial` for a register that seems to have had a value before the first op.
 
 use checker::Witness;
-use frontend::flags::quote;
 use history::{Attempt, History, Operation as _, Untyped};
+use report::flags::quote;
 use serde_json::Value;
 
 type Op<'a> = Attempt<Untyped<'a>, ()>;

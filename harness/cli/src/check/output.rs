@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use checker::{By, Synopsis, Verdict, Why, Witness};
-use frontend::TerminalSummary;
-use frontend::render::Lines;
 use history::text::count;
 use history::{Format, Reading};
+use report::TerminalSummary;
+use report::render::Lines;
 use serde_json::{Value, json};
 use transactions::Level;
 
@@ -36,7 +36,7 @@ pub(super) struct Checked {
 
 impl Checked {
     /// Returns the verdict. For a run directory, the run's own findings count too.
-    pub(super) fn verdict(&self) -> engine::Verdict {
+    pub(super) fn verdict(&self) -> report::Verdict {
         summary(&self.found, self.run.as_ref()).0
     }
 
@@ -67,10 +67,10 @@ impl Checked {
 pub(super) fn summary<'a>(
     found: &'a Findings,
     run: Option<&'a RunRecord>,
-) -> (engine::Verdict, Option<&'a str>) {
+) -> (report::Verdict, Option<&'a str>) {
     let history = found.effective_verdict();
-    let own = run.filter(|run| run.names_folder && history != engine::Verdict::Invalid);
-    match own.and_then(|run| Some((engine::Verdict::of_word(run.own_verdict()?), run.reason.as_deref()))) {
+    let own = run.filter(|run| run.names_folder && history != report::Verdict::Invalid);
+    match own.and_then(|run| Some((report::Verdict::of_word(run.own_verdict()?), run.reason.as_deref()))) {
         Some(own) => own,
         None => (history, found.unproven.as_deref()),
     }
@@ -78,8 +78,8 @@ pub(super) fn summary<'a>(
 
 /// Returns a note if the run failed for a reason outside its history, or if its verdict differs from the
 /// history's.
-fn run_note(run: &RunRecord, history: engine::Verdict) -> Option<String> {
-    let verdict = engine::Verdict::of_word(&run.verdict);
+fn run_note(run: &RunRecord, history: report::Verdict) -> Option<String> {
+    let verdict = report::Verdict::of_word(&run.verdict);
     if run.own_verdict().is_none() && verdict == history {
         return None;
     }
@@ -94,7 +94,7 @@ pub(super) fn terminal_summary(name: &str, checked: &Checked) -> TerminalSummary
     let mut summary = TerminalSummary::new(verdict);
     let history = checked.found.effective_verdict();
     match (&checked.found.verdict, unproven) {
-        _ if history != engine::Verdict::Invalid && has_own_verdict(checked) => {
+        _ if history != report::Verdict::Invalid && has_own_verdict(checked) => {
             explain_run(&mut summary, checked);
         }
         (_, Some(why)) => {

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use checker::proof::Excerpt;
 use checker::{Budget, Checker as _};
-use frontend::exit::Refusal;
 use history::{History, Txn};
+use report::exit::Refusal;
 use transactions::{Check, Packed};
 
 use super::found::{Findings, Loaded, doubt_about_valid, notes_with_unused_flags, read_lines};

@@ -2,9 +2,9 @@
 //! to a `COMMIT`. Such a fault can be represented as a schedule step, a recorded fault, or a row of a
 //! `RequestTable`.
 
-use engine::{RecordedFault, RequestTable};
-use frontend::recheck::SavedFinding;
 use nemesis::{AnyStep, Kind, RequestCounts, RequestFault, Roles};
+use report::recheck::SavedFinding;
+use report::{RecordedFault, RequestTable};
 use runner::RealRun;
 
 use super::{needs, target_names};

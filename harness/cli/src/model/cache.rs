@@ -1,11 +1,11 @@
 //! Model-checks the cache's replication protocol for `harness model`.
 
-use frontend::bugs;
-use frontend::exit::Refusal;
-use frontend::flags::unknown;
 use itertools::Itertools as _;
 use model::cache_model::{self, Ask, CI, CacheModel, DEEP, Profile};
 use model::{Figures, Limits, Step, Verdict};
+use report::bugs;
+use report::exit::Refusal;
+use report::flags::unknown;
 
 use super::{Core, SearchResult, Searched, table};
 use crate::args::ModelArgs;

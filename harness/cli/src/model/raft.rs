@@ -2,11 +2,10 @@
 
 use std::net::{SocketAddr, TcpListener};
 
-use frontend::bugs;
-use frontend::exit::{Exit, Refusal};
-use frontend::flags::unknown;
-use frontend::render;
 use model::{Bounds, Explorer, Figures, Limits, Profile, RaftModel, Verdict};
+use report::exit::{Exit, Refusal};
+use report::flags::unknown;
+use report::{bugs, render};
 
 use super::{Core, SearchResult, Searched, table};
 use crate::args::ModelArgs;

@@ -1,6 +1,6 @@
 //! `harness recheck`: reruns saved findings and variations of them, to test whether they are fixed.
 //!
-//! [`frontend::recheck`] decides when a finding counts as fixed.
+//! [`report::recheck`] decides when a finding counts as fixed.
 
 #[cfg(feature = "full")]
 mod programs;
@@ -11,14 +11,13 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use engine::{Folder, SavedEngine, Verdict, stamp};
-use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, seconds, writable_folder};
-use frontend::formats::TestCase;
-use frontend::recheck::{Recheck, Variations};
-use frontend::signals::is_interrupted;
-use frontend::{Board, TerminalSummary, render, threads};
 use history::text::count;
+use report::exit::{Exit, Refusal};
+use report::flags::{LONGEST, seconds, writable_folder};
+use report::formats::TestCase;
+use report::recheck::{Recheck, Variations};
+use report::signals::is_interrupted;
+use report::{Board, Folder, SavedEngine, TerminalSummary, Verdict, render, stamp, threads};
 use runner::Password;
 use serde_json::{Value, json};
 

@@ -5,11 +5,10 @@ use std::env;
 use std::path::{self, Path, PathBuf};
 
 use crash::CrashCase;
-use engine::{RecordError, RunRecord, SavedEngine};
-use frontend::Board;
-use frontend::exit::Refusal;
-use frontend::recheck::{SavedCommand, Variations};
 use maelstrom::NodeCase;
+use report::exit::Refusal;
+use report::recheck::{SavedCommand, Variations};
+use report::{Board, RecordError, RunRecord, SavedEngine};
 use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 

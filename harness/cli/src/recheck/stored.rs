@@ -1,7 +1,7 @@
 //! Converts the command lines that release 0.1.5 saved for node programs and `harness crash` into cases.
 
-use frontend::exit::Refusal;
-use frontend::recheck::SavedCommand;
+use report::exit::Refusal;
+use report::recheck::SavedCommand;
 
 use super::programs::ProgramCase;
 use crate::command_line::{Command, Harness};

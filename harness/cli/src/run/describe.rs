@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use checker::Verdict;
-use frontend::render::Lines;
 use history::text::count;
+use report::render::Lines;
 use runner::results::{Counts, Sent};
 use runner::systems::LeaderSource;
 use runner::{Disk, Observed, Plan, Reads, RealRun};
@@ -214,9 +214,9 @@ mod tests {
         run.program.version = Some(forged());
         run.figures.ops.fail = 1;
         run.figures.reasons = vec![(forged(), 1)];
-        let mut record = engine::RunRecord::new(engine::SavedEngine::Run, 0, engine::Verdict::Invalid);
-        record.faults.push_mut(engine::RecordedFault::default()).text = forged();
-        record.add_finding(engine::Finding::new(engine::Kind::History, forged(), forged().repeat(1000)));
+        let mut record = report::RunRecord::new(report::SavedEngine::Run, 0, report::Verdict::Invalid);
+        record.faults.push_mut(report::RecordedFault::default()).text = forged();
+        record.add_finding(report::Finding::new(report::Kind::History, forged(), forged().repeat(1000)));
         let text = details(&record.with_details(run));
         assert!(text.lines().all(|line| !line.starts_with("verdict:")), "{text}");
         assert!(text.len() < 10_000 && text.contains("… and 968 more"), "{text}");

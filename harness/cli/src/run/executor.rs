@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
-use frontend::exit::Refusal;
-use frontend::signals::on_signal;
+use report::exit::Refusal;
+use report::signals::on_signal;
 use runner::{Overrides, Password, Plan, Progress};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;

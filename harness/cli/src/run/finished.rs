@@ -5,10 +5,10 @@ use std::fmt::Display;
 use std::path::Path;
 use std::time::Duration;
 
-use engine::{Finding, Folder, Kind, Outcome, Verdict};
-use frontend::exit::{Exit, Refusal};
-use frontend::formats::TestCase;
-use frontend::render::{self, Lines};
+use report::exit::{Exit, Refusal};
+use report::formats::TestCase;
+use report::render::{self, Lines};
+use report::{Finding, Folder, Kind, Outcome, Verdict};
 use runner::results::VirtualTime;
 use runner::{Error, Observed, Plan, RealRun};
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use frontend::exit::{Exit, Refusal};
+use report::exit::{Exit, Refusal};
 
 /// Prints the error that ended a series or a search early, and returns the exit code. `exit` is the code for
 /// the verdict of the runs so far, and `out` is their output directory.

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use frontend::exit::Refusal;
 use itertools::Itertools as _;
 use nemesis::Rhythm;
+use report::exit::Refusal;
 
 use crate::case::Case;
 use crate::plan::resolve;

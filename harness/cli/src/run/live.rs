@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use frontend::Board;
+use report::Board;
 use runner::{Live, Phase, Progress};
 
 /// Shows the progress of a run.

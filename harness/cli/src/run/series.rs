@@ -5,13 +5,12 @@ use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 
-use engine::{Outcome, Rule, Totals, Verdict};
-use frontend::Output;
-use frontend::exit::{Exit, Refusal};
-use frontend::flags::quote;
-use frontend::render::{self, Lines};
-use frontend::series::{Definition, Engine, Inputs, Part, Series};
 use itertools::Itertools as _;
+use report::exit::{Exit, Refusal};
+use report::flags::quote;
+use report::render::{self, Lines};
+use report::series::{Definition, Engine, Inputs, Part, Series};
+use report::{Outcome, Output, Rule, Totals, Verdict};
 use runner::{Overrides, Plan, RealRun};
 use serde_json::json;
 

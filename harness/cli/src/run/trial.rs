@@ -10,11 +10,11 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::time::Duration;
 
-use engine::Verdict;
-use frontend::exit::Exit;
 use history::printable;
 use history::text::count;
 use nemesis::{Faults, Kinds};
+use report::Verdict;
+use report::exit::Exit;
 use runner::{Keep, Overrides, Plan, RealRun};
 use serde_json::Value;
 use workload::application::{Finding, Ruling};

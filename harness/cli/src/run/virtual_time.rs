@@ -19,11 +19,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fs, thread};
 
-use engine::{Finding, Folder, Kind};
-use frontend::Board;
-use frontend::exit::{Exit, Refusal};
-use frontend::render::{self, Lines};
 use itertools::{EitherOrBoth, Itertools as _};
+use report::exit::{Exit, Refusal};
+use report::render::{self, Lines};
+use report::{Board, Finding, Folder, Kind};
 use runner::Plan;
 use runner::results::VirtualTime;
 use runner::virtual_time::{FILES, Machine, programs, start_afresh};
@@ -188,7 +187,7 @@ fn repeat(executor: &Executor, request: &Request, folder: &Folder) -> Result<Rep
     let again =
         Request { machine, job: Job { out: out.clone(), keep: KeepArg::Never, ..request.job.clone() } };
     let second = match start_machine(executor, &again, Stdio::null())? {
-        Ok((Finished { outcome: engine::Outcome { folder: Some(folder), .. }, .. }, _)) => folder,
+        Ok((Finished { outcome: report::Outcome { folder: Some(folder), .. }, .. }, _)) => folder,
         Ok((second, _)) => return Ok(Err(second.record.reason.unwrap_or_default())),
         Err(why) => return Ok(Err(format!("it did not end: {why}"))),
     };
@@ -253,7 +252,7 @@ fn describe(
     }
 
     // Append the result of the second run to the description of each finding.
-    let engine::Outcome { finding, other_findings, .. } = &mut finished.outcome;
+    let report::Outcome { finding, other_findings, .. } = &mut finished.outcome;
     for finding in finding.iter_mut().chain(other_findings) {
         finding.sentence.extend(sentence.iter().map(|sentence| format!("; {sentence}")));
     }

@@ -1,16 +1,15 @@
 //! `harness clean`: deletes old runs.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{fs, io};
 
 use clap::Args;
-use engine::{Folder, Verdict};
-use frontend::exit::{Exit, Refusal};
-use frontend::past_runs::{PastRun, RunKind, format_size};
-use frontend::render::{self, Lines};
 use history::text::count;
+use report::exit::{Exit, Refusal};
+use report::past_runs::{PastRun, RunKind, format_size};
+use report::render::{self, Lines};
+use report::{Folder, Verdict};
 use serde_json::{Value, json};
 
 use super::open::{INDEX, is_own_index, write_index};

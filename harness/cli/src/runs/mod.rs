@@ -7,13 +7,12 @@ mod show;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use engine::Folder;
-use engine::words::truncate;
-use frontend::exit::{Exit, Refusal};
-use frontend::past_runs::{self, PastRun, format_size};
-use frontend::render;
 use history::printable;
 use history::text::count;
+use report::exit::{Exit, Refusal};
+use report::past_runs::{self, PastRun, format_size};
+use report::words::truncate;
+use report::{Folder, render};
 use serde_json::{Value, json};
 
 pub(crate) use self::clean::{CleanArgs, clean};

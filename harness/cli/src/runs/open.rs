@@ -5,11 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use clap::Args;
-use engine::Folder;
-use frontend::exit::{Exit, Refusal};
-use frontend::past_runs::{self, PastRun};
-use frontend::{overwrite, render};
 use history::printable;
+use report::exit::{Exit, Refusal};
+use report::past_runs::{self, PastRun};
+use report::{Folder, overwrite, render};
 
 use super::{OutputDirectory, resolve};
 

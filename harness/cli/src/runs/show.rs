@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use engine::Folder;
-use frontend::exit::{Exit, Refusal};
+use report::Folder;
+use report::exit::{Exit, Refusal};
 
 use super::{OutputDirectory, resolve};
 use crate::run_summary::summary;

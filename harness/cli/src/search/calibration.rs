@@ -9,9 +9,9 @@
 use std::fmt::{self, Write as _};
 use std::time::Duration;
 
-use frontend::exit::Refusal;
-use frontend::signals::is_interrupted;
 use nemesis::{Kind, Link, Time};
+use report::exit::Refusal;
+use report::signals::is_interrupted;
 use runner::RealRun;
 use serde_json::{Value, json};
 
@@ -199,7 +199,7 @@ mod tests {
             run.details = serde_json::from_value(details).unwrap();
             for period in [["1s", "18.25s"], ["19s", "19.1s"]] {
                 let [from, until] = period.map(|time| time.parse().unwrap());
-                run.faults.push(engine::RecordedFault::new("kill", from, until, String::new()));
+                run.faults.push(report::RecordedFault::new("kill", from, until, String::new()));
             }
             Calibration::from_run(&run, wait).to_string()
         };

@@ -4,11 +4,11 @@
 //! Suppose that killing the API is known to lose an order, and a run kills both the API and the worker. If
 //! orders are still lost when only the worker is killed, there is a second bug.
 
-use engine::Targets;
-use frontend::exit::Refusal;
-use frontend::recheck::SavedFinding;
 use itertools::Itertools as _;
 use nemesis::{Aim, AnyStep, Fault, Grudge, Kind, RequestCounts, Roles};
+use report::Targets;
+use report::exit::Refusal;
+use report::recheck::SavedFinding;
 use runner::RealRun;
 
 use super::reduce::first_candidate;

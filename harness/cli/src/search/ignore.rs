@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use engine::{Finding, Outcome, Verdict};
-use frontend::flags::quote;
+use report::flags::quote;
+use report::{Finding, Outcome, Verdict};
 
 use super::process::discount;
 
@@ -40,7 +40,7 @@ impl IgnoreList {
 
 #[cfg(test)]
 mod tests {
-    use engine::Kind;
+    use report::Kind;
 
     use super::*;
 

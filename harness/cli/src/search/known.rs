@@ -6,11 +6,11 @@
 
 use std::path::{Path, PathBuf};
 
-use engine::{Finding, Folder, Kind, Naming, Outcome, RunRecord, SavedEngine, Verdict};
-use frontend::exit::Refusal;
-use frontend::flags::{program, quote};
-use frontend::recheck::SavedFinding;
 use itertools::Itertools as _;
+use report::exit::Refusal;
+use report::flags::{program, quote};
+use report::recheck::SavedFinding;
+use report::{Finding, Folder, Kind, Naming, Outcome, RunRecord, SavedEngine, Verdict};
 
 use super::further_faults::{without_damage, without_known_faults};
 use super::process::Ended;

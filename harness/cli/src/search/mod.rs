@@ -43,12 +43,11 @@ mod variations;
 use std::ops::Range;
 use std::time::Duration;
 
-use engine::{Folder, Rule};
-use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, program, quote, seconds, writable_folder};
-use frontend::series::{Series, seeds};
-use frontend::{Board, threads};
 use itertools::Itertools as _;
+use report::exit::{Exit, Refusal};
+use report::flags::{LONGEST, program, quote, seconds, writable_folder};
+use report::series::{Series, seeds};
+use report::{Board, Folder, Rule, threads};
 use runner::Password;
 
 use self::calibration::Calibration;
@@ -224,7 +223,7 @@ fn announcement(mix: &Mix, budget: Duration, seeds: &Range<u64>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use engine::{Outcome, Totals, Verdict};
+    use report::{Outcome, Totals, Verdict};
 
     use super::runs::with_listed_faults;
     use super::*;

@@ -9,9 +9,9 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
-use engine::{Coverage, RequestTable};
 use history::text::count;
 use itertools::Itertools as _;
+use report::{Coverage, RequestTable};
 
 /// The number of leading words that identify a kind of log line.
 const KIND_WORDS: usize = 12;

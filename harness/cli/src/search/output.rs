@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use engine::{Example, Group, Known, Verdict};
-use frontend::exit::Refusal;
-use frontend::series::Summary;
-use frontend::{Output, render};
+use report::exit::Refusal;
+use report::series::Summary;
+use report::{Example, Group, Known, Output, Verdict, render};
 use serde_json::{Value, json};
 
 use super::calibration::Calibration;

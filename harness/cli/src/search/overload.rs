@@ -4,7 +4,7 @@
 //! automatically, because a system that is stuck in a busy loop can cause that overload. So the search
 //! repeats such a run alone.
 
-use engine::{Finding, Kind, Outcome, Verdict};
+use report::{Finding, Kind, Outcome, Verdict};
 
 use super::process::{Ended, Response};
 

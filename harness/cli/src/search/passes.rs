@@ -7,9 +7,10 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use engine::{Outcome, Reducer};
+use engine::Reducer;
 use itertools::Itertools as _;
 use nemesis::{Aim, AnyStep, Who};
+use report::Outcome;
 use runner::systems::Layout;
 
 use super::candidate::{Candidate, MAX_GAP};
@@ -100,7 +101,7 @@ fn hints_of(run: &Outcome) -> Option<runner::RealRun> {
 }
 
 /// Returns how many faults began before the finding with this name, if its time is known.
-fn faults_before<Details>(record: &engine::RunRecord<Details>, name: &str) -> Option<usize> {
+fn faults_before<Details>(record: &report::RunRecord<Details>, name: &str) -> Option<usize> {
     let finding = record.findings.iter().find(|finding| finding.signature == name)?;
     let found = nemesis::Time::default().after(Duration::from_millis(finding.at_millis?));
     Some(record.faults.partition_point(|fault| fault.began <= found))
@@ -224,14 +225,14 @@ mod tests {
 
     #[test]
     fn faults_just_before_the_finding_are_tried_first() {
-        let mut record = engine::RunRecord::new(engine::SavedEngine::Run, 0, engine::Verdict::Invalid);
+        let mut record = report::RunRecord::new(report::SavedEngine::Run, 0, report::Verdict::Invalid);
         for second in 1..=16 {
-            record.faults.push_mut(engine::RecordedFault::default()).began = nemesis::Time::seconds(second);
+            record.faults.push_mut(report::RecordedFault::default()).began = nemesis::Time::seconds(second);
         }
         for (name, at) in
             [("early", Some(500)), ("middle", Some(6500)), ("late", Some(21_000)), ("untimed", None)]
         {
-            record.findings.push_mut(engine::Finding::new(engine::Kind::History, name, "")).at_millis = at;
+            record.findings.push_mut(report::Finding::new(report::Kind::History, name, "")).at_millis = at;
         }
         let tried = |name, steps| likely_causes(faults_before(&record, name).unwrap(), steps).collect_vec();
 

@@ -13,10 +13,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use engine::{Finding, Kind, Outcome, Verdict};
-use frontend::exit::{Exit, Refusal};
-use frontend::render;
 use nemesis_net::open_files::restore_limit;
+use report::exit::{Exit, Refusal};
+use report::{Finding, Kind, Outcome, Verdict, render};
 use runner::{Password, Silent};
 use serde::{Deserialize, Serialize};
 

@@ -8,12 +8,11 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use engine::{Folder, Outcome, Verdict};
-use frontend::Board;
-use frontend::flags::quote;
-use frontend::render::abridged;
-use frontend::signals::is_interrupted;
 use history::text::count;
+use report::flags::quote;
+use report::render::abridged;
+use report::signals::is_interrupted;
+use report::{Board, Folder, Outcome, Verdict};
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use engine::{Finding, Kind, Naming, Outcome, Totals, Verdict};
-use frontend::Board;
-use frontend::exit::Refusal;
-use frontend::signals::is_interrupted;
 use history::text::count;
+use report::exit::Refusal;
+use report::signals::is_interrupted;
+use report::{Board, Finding, Kind, Naming, Outcome, Totals, Verdict};
 use serde::Serialize;
 
 use super::process::{Ended, Launcher};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use engine::Outcome;
-use frontend::exit::Refusal;
+use report::Outcome;
+use report::exit::Refusal;
 use runner::{Observed, RealRun};
 
 /// Reads the record of a run. Returns `None` if the run ended before it had a directory.

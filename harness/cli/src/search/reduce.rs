@@ -15,15 +15,15 @@ use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use engine::{Finding, Folder, Kind, Outcome, Reducer, SavedEngine, Verdict};
-use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, seconds};
-use frontend::formats::TestCase;
-use frontend::recheck::SavedFinding;
-use frontend::signals::is_interrupted;
-use frontend::{render, threads};
+use engine::Reducer;
 use itertools::Itertools as _;
 use nemesis::{AnySchedule, Time};
+use report::exit::{Exit, Refusal};
+use report::flags::{LONGEST, seconds};
+use report::formats::TestCase;
+use report::recheck::SavedFinding;
+use report::signals::is_interrupted;
+use report::{Finding, Folder, Kind, Outcome, SavedEngine, Verdict, render, threads};
 use runner::{Observed, Password, Plan, RealRun};
 use serde_json::json;
 

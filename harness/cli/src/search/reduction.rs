@@ -2,10 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use engine::{Example, Finding, Folder, Outcome, Verdict};
-use frontend::TerminalSummary;
-use frontend::recheck::FailureRate;
 use history::text::count;
+use report::recheck::FailureRate;
+use report::{Example, Finding, Folder, Outcome, TerminalSummary, Verdict};
 use runner::{Plan, RealRun};
 use serde_json::{Value, json};
 

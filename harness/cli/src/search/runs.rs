@@ -8,12 +8,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use engine::{Example, Finding, Folder, Kind, Outcome, Verdict};
-use frontend::Board;
-use frontend::exit::Refusal;
-use frontend::series::{Engine, Series};
-use frontend::signals::is_interrupted;
 use itertools::Itertools as _;
+use report::exit::Refusal;
+use report::series::{Engine, Series};
+use report::signals::is_interrupted;
+use report::{Board, Example, Finding, Folder, Kind, Outcome, Verdict};
 
 use super::admission::{Admission, Ticket};
 use super::ignore::IgnoreList;

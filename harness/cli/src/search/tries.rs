@@ -17,9 +17,10 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use engine::{Finding, Naming, Outcome, Reducible, Verdict, run_seeds};
-use frontend::exit::Refusal;
-use frontend::signals::is_interrupted;
+use engine::{Reducible, run_seeds};
+use report::exit::Refusal;
+use report::signals::is_interrupted;
+use report::{Finding, Naming, Outcome, Verdict};
 use runner::RealRun;
 
 use super::admission::Admission;

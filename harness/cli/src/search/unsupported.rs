@@ -12,8 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use engine::{Finding, Kind, Outcome, Verdict};
-use frontend::Board;
+use report::{Board, Finding, Kind, Outcome, Verdict};
 
 use super::mix::Mix;
 use super::process::{Ended, Launcher};

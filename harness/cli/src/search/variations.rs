@@ -12,13 +12,12 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use engine::{Finding, Kind, Outcome};
-use frontend::Board;
-use frontend::exit::Refusal;
-use frontend::recheck::{Control, SavedFinding, Variations};
 use nemesis::{AnySchedule, AnyStep};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
+use report::exit::Refusal;
+use report::recheck::{Control, SavedFinding, Variations};
+use report::{Board, Finding, Kind, Outcome};
 use runner::{Observed, Password, RealRun};
 
 use self::requests::Survey;

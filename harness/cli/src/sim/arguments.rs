@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use frontend::exit::Refusal;
-use frontend::flags::{of, quote, writable_folder};
-use frontend::series::seeds;
 use history::text::count;
 use nemesis::{Kind, Kinds, LinkConditions, Schedule};
+use report::exit::Refusal;
+use report::flags::{of, quote, writable_folder};
+use report::series::seeds;
 use sim::{AnyPlan, Plan, System};
 
 use crate::args::{Common, SimArgs, left_out_of_all};

@@ -2,14 +2,13 @@
 
 use std::path::Path;
 
-use engine::{Example, Folder, FolderError, RunRecord, Synopsis};
-use frontend::Board;
-use frontend::exit::Refusal;
-use frontend::flags::{program, quote};
-use frontend::render::{Lines, abridged};
-use frontend::signals::stop_on_signal;
 use history::text::count;
 use nemesis::{Schedule, Step};
+use report::exit::Refusal;
+use report::flags::{program, quote};
+use report::render::{Lines, abridged};
+use report::signals::stop_on_signal;
+use report::{Board, Example, Folder, FolderError, RunRecord, Synopsis};
 use serde_json::{Value, json};
 use sim::{NotShrunk, RecordedRun, RunOptions, RunOutcome, RunResult, Shrunk};
 

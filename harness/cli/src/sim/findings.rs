@@ -1,9 +1,9 @@
 //! Converts the failed checks of a simulated run into findings.
 
-use engine::{Finding, Kind};
 use itertools::Itertools as _;
 use raft::NodeId;
 use raft::invariants::Violation;
+use report::{Finding, Kind};
 use sim::{Breach, CheckedRun, Failure, RunOutcome, RunResult};
 
 const NANOS_PER_MILLI: u64 = 1_000_000;

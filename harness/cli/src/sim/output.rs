@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use frontend::series::Summary;
+use report::series::Summary;
 use serde_json::{Value, json};
 use sim::{NoVerdict, SweepResult, System};
 

@@ -1,9 +1,9 @@
 //! The HTML report of a failed run: the report of its history, followed by its steps and its trace.
 
 use checker::draw::html::{self, Commands, FindingKind, ReportedFinding, RunDetails, RunSummary};
-use engine::{Synopsis, Verdict};
-use frontend::page::escape_lines;
 use history::{Plain, ReadError, Reader};
+use report::page::escape_lines;
+use report::{Synopsis, Verdict};
 use sim::{RecordedRun, RunOutcome};
 
 use super::describe;

@@ -1,8 +1,8 @@
 //! Builds the `RunRecord` of a failed simulation. Passing seeds get no record, and only contribute to the
 //! totals.
 
-use engine::{RecordedFault, RunRecord, SavedEngine, Targets, Verdict};
 use nemesis::{AppliedFault, Time};
+use report::{RecordedFault, RunRecord, SavedEngine, Targets, Verdict};
 use serde_json::{Value, json};
 use sim::{Failure, RunResult};
 

@@ -4,14 +4,13 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use engine::{Finding, Verdict};
-use frontend::exit::{Exit, Refusal};
-use frontend::flags::{program, quote};
-use frontend::formats::TestCase;
-use frontend::render::{self, Lines};
-use frontend::signals::stop_on_signal;
-use frontend::{Output, TerminalSummary};
 use history::text::count;
+use report::exit::{Exit, Refusal};
+use report::flags::{program, quote};
+use report::formats::TestCase;
+use report::render::{self, Lines};
+use report::signals::stop_on_signal;
+use report::{Finding, Output, TerminalSummary, Verdict};
 use serde_json::{Value, json};
 use sim::{ReplayError, ReplayFile, RunOptions, RunOutcome};
 

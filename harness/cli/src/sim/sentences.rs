@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 use std::ops::Range;
 use std::path::Path;
 
-use frontend::flags::{program, quote};
 use nemesis::{Kind, Kinds};
+use report::flags::{program, quote};
 use sim::{AnyPlan, NoVerdict, Plan, SweepResult};
 
 /// The maximum number of example seeds to list for each cause of an unknown verdict.

@@ -3,10 +3,10 @@
 
 use std::path::Path;
 
-use engine::{Coverage, ENOUGH_RUNS_FOR_NAMED_KINDS, Example, Fact, Outcome, Rule};
-use frontend::exit::Refusal;
-use frontend::series::{Definition, Engine};
-use frontend::signals::stop_on_signal;
+use report::exit::Refusal;
+use report::series::{Definition, Engine};
+use report::signals::stop_on_signal;
+use report::{Coverage, ENOUGH_RUNS_FOR_NAMED_KINDS, Example, Fact, Outcome, Rule};
 use sim::{CheckedRun, RunOutcome, RunResult, System};
 
 use super::arguments::{Arguments, possible_faults};

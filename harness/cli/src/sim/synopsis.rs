@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use checker::{Assessment, Budget, Checker as _, Diagnosis, IsolationAnomaly, Leadership, Why};
-use engine::Synopsis;
 use history::{Plain, ReadError, Reader, Txn};
 use nemesis::{AppliedFault, Time};
 use raft::invariants::{Property, Violation};
+use report::Synopsis;
 use sim::{Breach, RecordedRun, RunOutcome, RunResult, Settings};
 use transactions::{Check, Isolation};
 

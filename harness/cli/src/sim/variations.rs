@@ -10,13 +10,13 @@ mod stored;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use engine::{Folder, Outcome, SavedEngine};
-use frontend::exit::Refusal;
-use frontend::flags::{of, program, quote};
-use frontend::recheck::{FIRST_LONG_RUN, SavedFinding, Variations};
-use frontend::series::Engine as _;
-use frontend::signals::stop_on_signal;
 use nemesis::{Kind, Kinds, Schedule};
+use report::exit::Refusal;
+use report::flags::{of, program, quote};
+use report::recheck::{FIRST_LONG_RUN, SavedFinding, Variations};
+use report::series::Engine as _;
+use report::signals::stop_on_signal;
+use report::{Folder, Outcome, SavedEngine};
 use serde::{Deserialize, Serialize};
 use sim::{AnyPlan, Plan, ReplayFile, RunOptions, System};
 
@@ -91,7 +91,7 @@ pub(crate) fn variations(
         sweep.bugs.clone_from(&file.bugs);
     }
     if let Some(bugs) = changes.bugs() {
-        sweep.bugs = frontend::bugs::named("--bug", &sweep.system, &bugs)?;
+        sweep.bugs = report::bugs::named("--bug", &sweep.system, &bugs)?;
     }
     sweep
         .options
@@ -123,7 +123,7 @@ pub(super) fn save_finding(
     arguments: &Arguments,
     seed: u64,
     signature: &str,
-    run: &engine::Coverage,
+    run: &report::Coverage,
     folder: &Folder,
 ) -> Result<(), Refusal> {
     let mut saved = SavedFinding::new(SavedEngine::Sim, signature, run);
@@ -264,7 +264,7 @@ impl Variations for Simulations {
         let failure = investigate(arguments, out, seed, &run.result, selected)?;
         failure.save_alone(arguments)?;
 
-        let mut example = engine::Example::default();
+        let mut example = report::Example::default();
         failure.describe_in(&mut example);
         let findings = outcome.finding.iter_mut().chain(&mut outcome.other_findings);
         for finding in findings.filter(|finding| finding.signature == selected.signature()) {

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::io::BufRead;
 use std::path::Path;
 
-use frontend::exit::Refusal;
 use history::{Answered, Attempt, FINAL_READ, Operation, Plain, Reader, TimeUnit, printable};
+use report::exit::Refusal;
 
 use super::refuse;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::io::Cursor;
 use std::path::PathBuf;
 
-use frontend::exit::Refusal;
 use history::{Kind, Line, Plain, Process, TimeUnit, Writer, printable};
+use report::exit::Refusal;
 
 use super::{FormatArg, Remarks, SemanticsArg, Source, refuse, unreadable};
 

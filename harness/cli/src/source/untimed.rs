@@ -1,7 +1,7 @@
 //! Reads transaction histories that have no real-time order. These files can't be streamed line by line.
 
-use frontend::exit::Refusal;
 use history::{History, Txn, TxnRead, Untimed};
+use report::exit::Refusal;
 
 use super::{Remarks, Source, refuse, unreadable};
 

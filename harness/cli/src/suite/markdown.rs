@@ -13,10 +13,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use frontend::exit::Refusal;
-use frontend::signals::stop_on_signal;
 use history::text::count;
 use raft::Bug;
+use report::exit::Refusal;
+use report::signals::stop_on_signal;
 
 use super::{Method, stored};
 use super::results::{Reduction, Results, Search};

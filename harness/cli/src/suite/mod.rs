@@ -23,11 +23,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use frontend::exit::{Exit, Refusal};
-use frontend::flags::{in_seconds, program, quote, seconds, writable_folder};
-use frontend::formats::TestCase;
-use frontend::{Output, bugs, threads};
 use raft::Bug;
+use report::exit::{Exit, Refusal};
+use report::flags::{in_seconds, program, quote, seconds, writable_folder};
+use report::formats::TestCase;
+use report::{Output, bugs, threads};
 use sim::bug_search::{self, Visibility};
 
 use self::markdown::Page;

@@ -5,12 +5,12 @@
 
 use std::time::Instant;
 
-use frontend::exit::Refusal;
-use frontend::flags::program;
-use frontend::signals::{is_interrupted, stop_on_signal};
-use frontend::{Board, threads};
 use model::{CI, Failure, Found, Limit, Limits, Unknown, Verdict};
 use raft::{Bug, Bugs};
+use report::exit::Refusal;
+use report::flags::program;
+use report::signals::{is_interrupted, stop_on_signal};
+use report::{Board, threads};
 
 use super::SuiteArgs;
 use super::results::{Detection, Results, Row, Search, Undetectable};

@@ -3,11 +3,10 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use engine::Verdict;
-use frontend::exit::{Exit, Refusal};
-use frontend::formats::TestCase;
-use frontend::{TerminalSummary, render};
 use history::text::{count, table};
+use report::exit::{Exit, Refusal};
+use report::formats::TestCase;
+use report::{TerminalSummary, Verdict, render};
 use serde_json::{Value, json};
 
 use super::results::{Reduction, Results, Row, Search, Undetectable};

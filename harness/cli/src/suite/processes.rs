@@ -9,13 +9,12 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use engine::{Example, Kind, Totals};
-use frontend::Board;
-use frontend::exit::Refusal;
-use frontend::flags::LONGEST;
-use frontend::signals::is_interrupted;
 use nemesis_net::{Launch, Supervisor};
 use raft::Bug;
+use report::exit::Refusal;
+use report::flags::LONGEST;
+use report::signals::is_interrupted;
+use report::{Board, Example, Kind, Totals};
 use serde::Deserialize;
 
 use super::SuiteArgs;

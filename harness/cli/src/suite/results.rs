@@ -5,8 +5,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use frontend::bugs::KnownBug;
 use history::text::count;
+use report::bugs::KnownBug;
 use serde::{Deserialize, Serialize};
 
 /// The results of one search method.

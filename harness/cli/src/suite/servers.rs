@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use frontend::bugs::{
+use report::bugs::{
     self, CACHE_SUITE as CACHE, EVENT_STORE_SUITE as EVENT_STORE, KnownBug, STORE_SUITE as STORE,
 };
-use frontend::exit::Refusal;
+use report::exit::Refusal;
 use sim::System;
 use sim::bug_search::{self, Visibility};
 

@@ -4,11 +4,11 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use frontend::Board;
-use frontend::bugs::KnownBug;
-use frontend::signals::stop_on_signal;
 use raft::{Bug, Bugs};
 use rayon::prelude::*;
+use report::Board;
+use report::bugs::KnownBug;
+use report::signals::stop_on_signal;
 use sim::bug_search::{self, Found, SearchResult, Visibility};
 use sim::{Plan, ReplayFile, RunOptions, SweepResult};
 

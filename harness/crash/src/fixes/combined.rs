@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use frontend::exit::Refusal;
+use report::exit::Refusal;
 
 use super::editor::{AddedSync, Candidate, Editor};
 use super::{MAX_STATES, SuggestedFix};

@@ -13,7 +13,7 @@ mod combined;
 mod editor;
 
 use faulty_disk::model::Op;
-use frontend::exit::Refusal;
+use report::exit::Refusal;
 
 pub(crate) use self::combined::{CombinedSyncs, combine};
 pub(crate) use self::editor::AddedSync;

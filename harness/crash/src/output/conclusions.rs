@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use engine::{Coverage, Fact, Synopsis, Verdict};
 use faulty_disk::model::{NameModel, Sector};
 use history::text::count;
+use report::{Coverage, Fact, Synopsis, Verdict};
 use serde::{Serialize, Serializer};
 
 use super::failure::Failure;

@@ -3,8 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
-use frontend::flags::quote;
 use history::text::count;
+use report::flags::quote;
 use serde::{Serialize, Serializer};
 
 use super::Finding;

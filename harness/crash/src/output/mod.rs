@@ -11,10 +11,10 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use engine::{Folder, Kind, Outcome, RunRecord, SavedEngine, Synopsis, Verdict};
-use frontend::exit::Refusal;
-use frontend::render::without_controls;
 use history::text::count;
+use report::exit::Refusal;
+use report::render::without_controls;
+use report::{Folder, Kind, Outcome, RunRecord, SavedEngine, Synopsis, Verdict};
 use serde::Serialize;
 
 use self::conclusions::{Conclusion, Note, conclude, coverage, notes};
@@ -127,7 +127,7 @@ impl Report {
             Verdict::Valid => None,
         };
         if let Some((kind, signature)) = problem {
-            let mut finding = engine::Finding::new(kind, signature, reason.as_deref().unwrap_or_default());
+            let mut finding = report::Finding::new(kind, signature, reason.as_deref().unwrap_or_default());
             finding.synopsis = Some(synopsis.clone());
             record.add_finding(finding);
         }
@@ -162,7 +162,7 @@ impl Report {
 
     /// Converts the report to the [`Outcome`] that `harness recheck` evaluates.
     pub(crate) fn outcome(&self) -> Outcome {
-        let shortfall = self.shortfall.as_ref().map(|why| engine::Finding::new(Kind::Inconclusive, "", why));
+        let shortfall = self.shortfall.as_ref().map(|why| report::Finding::new(Kind::Inconclusive, "", why));
         let finding = self.record.problems().next().cloned().or(shortfall);
         let mut outcome = Outcome::default();
         outcome.set_findings(finding);

@@ -4,12 +4,12 @@
 
 use std::fmt::Write as _;
 
-use engine::Verdict;
-use engine::words::truncate;
-use frontend::page::{coverage_card, escape, frame};
-use frontend::render::abridged;
 use history::text::count;
 use itertools::Itertools as _;
+use report::Verdict;
+use report::page::{coverage_card, escape, frame};
+use report::render::abridged;
+use report::words::truncate;
 
 use super::Report;
 use super::failure::Failure;

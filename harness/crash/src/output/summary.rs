@@ -1,12 +1,11 @@
 //! The terminal output: a summary with one failure and the fsyncs to add, and the details for `--verbose`.
 
-use engine::{Folder, Verdict};
-use frontend::TerminalSummary;
-use frontend::flags::quote;
-use frontend::render::Lines;
 use history::printable;
 use history::text::{count, table};
 use itertools::Itertools as _;
+use report::flags::quote;
+use report::render::Lines;
+use report::{Folder, TerminalSummary, Verdict};
 
 use super::Report;
 use super::failure::Failure;

@@ -12,9 +12,9 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 
 use clap::Args;
-use engine::words::program;
-use frontend::exit::{Exit, Refusal};
-use frontend::{bugs, flags, render};
+use report::exit::{Exit, Refusal};
+use report::words::program;
+use report::{bugs, flags, render};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::Witness;
-use engine::Crash;
 use history::{Answered, History, Line, NodeId, Plain};
+use report::Crash;
 
 use crate::driver::journal::Journal;
 use crate::driver::script::Script;

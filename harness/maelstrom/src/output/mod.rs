@@ -16,9 +16,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use checker::Witness;
-use engine::{Coverage, Folder, RunRecord, Synopsis};
-use frontend::exit::Refusal;
 use history::{Plain, Writer};
+use report::exit::Refusal;
+use report::{Coverage, Folder, RunRecord, Synopsis};
 use serde::Serialize;
 
 pub(crate) use self::text::{announcement, print};
@@ -241,11 +241,11 @@ impl Report {
 }
 
 /// Converts a Maelstrom verdict into the engine-independent verdict, dropping the reason.
-fn typed(verdict: &Verdict) -> engine::Verdict {
+fn typed(verdict: &Verdict) -> report::Verdict {
     match verdict {
-        Verdict::Valid => engine::Verdict::Valid,
-        Verdict::Invalid(_) => engine::Verdict::Invalid,
-        _ => engine::Verdict::Unknown,
+        Verdict::Valid => report::Verdict::Valid,
+        Verdict::Invalid(_) => report::Verdict::Invalid,
+        _ => report::Verdict::Unknown,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Converts a Maelstrom run into the engine-independent [`RunRecord`].
 
-use engine::{Coverage, Finding, Folder, Kind, RecordedFault, RunRecord, SavedEngine};
 use nemesis::{Grudge, Link, NodeId, Time};
+use report::{Coverage, Finding, Folder, Kind, RecordedFault, RunRecord, SavedEngine};
 
 use super::{seconds, typed};
 use crate::driver::{Fault, PlannedFault, Record, Results, Verdict};

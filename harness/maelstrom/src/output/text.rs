@@ -1,11 +1,10 @@
 //! Formats a run's report for the terminal.
 
-use engine::{Folder, Synopsis, Verdict};
-use frontend::TerminalSummary;
-use frontend::exit::Refusal;
-use frontend::render::Lines;
 use history::text::count as counted;
 use itertools::Itertools as _;
+use report::exit::Refusal;
+use report::render::Lines;
+use report::{Folder, Synopsis, TerminalSummary, Verdict};
 
 use super::{Report, seconds};
 use crate::challenges::Grade;

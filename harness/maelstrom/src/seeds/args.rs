@@ -4,11 +4,10 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use engine::{Folder, Rule};
-use frontend::exit::Refusal;
-use frontend::flags::quote;
-use frontend::series::{self, Part, PartArgs};
-use frontend::threads;
+use report::exit::Refusal;
+use report::flags::quote;
+use report::series::{self, Part, PartArgs};
+use report::{Folder, Rule, threads};
 use serde::{Deserialize, Serialize};
 
 use crate::case::lossy_path;

@@ -17,13 +17,12 @@ use std::fs;
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-use engine::Totals;
-use frontend::Board;
-use frontend::exit::{Exit, Refusal};
-use frontend::formats::TestCase;
-use frontend::render::{self, Lines};
-use frontend::series::{Definition, Inputs, Series, Summary};
 use history::text::count;
+use report::exit::{Exit, Refusal};
+use report::formats::TestCase;
+use report::render::{self, Lines};
+use report::series::{Definition, Inputs, Series, Summary};
+use report::{Board, Totals};
 use serde_json::{Value, json};
 
 pub(crate) use self::args::{CaseFile, SeedArgs, Seeds};
@@ -188,7 +187,7 @@ fn print(
                 summary.notes().iter().for_each(|note| terminal.field("note", note));
                 summary.point_to_report(&mut terminal, "all runs");
             }
-            if trials.seeds.replay.is_some() && summary.verdict() != engine::Verdict::Invalid {
+            if trials.seeds.replay.is_some() && summary.verdict() != report::Verdict::Invalid {
                 terminal.field("note", DIVERGED);
             }
             (terminal, saved.details())

@@ -2,7 +2,7 @@
 //!
 //! These look the same in one short run, so the case is run again, either for longer or without faults.
 
-use frontend::exit::Refusal;
+use report::exit::Refusal;
 
 use super::trials::Trials;
 use crate::course::{self, MAJORITY_TIME, RequiredProgress};

@@ -3,13 +3,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use engine::{Example, Folder, Verdict};
-use frontend::exit::Refusal;
-use frontend::render::Lines;
-use frontend::signals::stop_on_signal;
-use frontend::{Board, TerminalSummary};
 use history::text::count;
 use itertools::Itertools as _;
+use report::exit::Refusal;
+use report::render::Lines;
+use report::signals::stop_on_signal;
+use report::{Board, Example, Folder, TerminalSummary, Verdict};
 use serde_json::{Value, json};
 
 use super::args::CaseFile;

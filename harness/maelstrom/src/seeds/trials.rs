@@ -6,12 +6,11 @@ use std::time::Duration;
 use std::{fs, io};
 
 use checker::Budget;
-use engine::run_log::RunKind;
-use engine::{Example, Finding, Kind, Outcome};
-use frontend::exit::Refusal;
-use frontend::series::Engine;
-use frontend::signals::{is_interrupted, stop_on_signal};
-use frontend::{Board, Scratch};
+use report::exit::Refusal;
+use report::run_log::RunKind;
+use report::series::Engine;
+use report::signals::{is_interrupted, stop_on_signal};
+use report::{Board, Example, Finding, Kind, Outcome, Scratch};
 
 use super::{Seeds, save};
 use crate::coverage::{coverage, require_faults};
@@ -72,8 +71,8 @@ impl<'a> Trials<'a> {
     pub(super) fn new(test: &'a Test) -> Result<Trials<'a>, Refusal> {
         let seeds = test.seeds.as_ref().expect("all tests of a command have the same flags");
         seeds.use_threads()?;
-        fs::create_dir_all(&test.out).map_err(frontend::flags::of("--out"))?;
-        let scratch = Scratch::create(&test.out, "running-").map_err(frontend::flags::of("--out"))?;
+        fs::create_dir_all(&test.out).map_err(report::flags::of("--out"))?;
+        let scratch = Scratch::create(&test.out, "running-").map_err(report::flags::of("--out"))?;
         let tracing = if seeds.is_real_time { Ok(()) } else { crate::search::check_machine() };
         if let Err(why) = &tracing {
             Board::new().line(&format!("note: runs are in real time, and do not repeat exactly: {why}"));

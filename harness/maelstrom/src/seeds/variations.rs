@@ -9,11 +9,10 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use engine::{Coverage, Folder, Outcome, SavedEngine, Verdict};
-use frontend::exit::Refusal;
-use frontend::recheck::{SavedCommand, SavedFinding, Variations};
-use frontend::series::Engine as _;
-use frontend::{Board, Output};
+use report::exit::Refusal;
+use report::recheck::{SavedCommand, SavedFinding, Variations};
+use report::series::Engine as _;
+use report::{Board, Coverage, Folder, Outcome, Output, SavedEngine, Verdict};
 use serde::{Deserialize, Serialize};
 
 use super::trials::{Trial, Trials};
@@ -79,7 +78,7 @@ pub(crate) fn save_finding(
         let board = Board::new();
         board.state(|| "measuring how often it fails".to_owned());
         let variations = NodeVariations::new(test.clone(), folder.path(), false, saved.threads)?;
-        let scratch = frontend::Scratch::create(&test.out, "running-").map_err(Refusal::broken)?;
+        let scratch = report::Scratch::create(&test.out, "running-").map_err(Refusal::broken)?;
         saved.measure(&variations, scratch.path(), MAX_MEASURED_RUNS, MEASURING_TIME)?;
         board.end();
     }

@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use engine::words::{program, quote};
 use itertools::Itertools as _;
 use nemesis::NodeId;
 use nemesis_net::Launch;
+use report::words::{program, quote};
 use serde::{Deserialize, Serialize};
 use system_file::url::{Password, UrlError, WrittenUrl};
 

@@ -8,9 +8,9 @@ use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Instant;
 
-use engine::{Crash, Finding, Kind};
 use nemesis::NodeId;
 use nemesis_net::process::describe;
+use report::{Crash, Finding, Kind};
 
 use super::restarts::Restart;
 use super::stored::former_signature;
@@ -234,7 +234,7 @@ mod tests {
         let stack = "#0 0x41 in bail\n#1 0x42 in killpg+40\n#2 0x43 in evict";
         let finding = finding_of(&Crash::identify(&[stack], ExitStatus::from_raw(11)), false, String::new());
         assert_eq!(finding.signature, "crash: SIGSEGV in evict");
-        assert!(finding.has_name("crash: SIGSEGV in bail, killpg", engine::Naming::Former));
+        assert!(finding.has_name("crash: SIGSEGV in bail, killpg", report::Naming::Former));
     }
 
     #[test]

@@ -6,9 +6,9 @@
 use std::path::Path;
 use std::time::Instant;
 
-use engine::run_log::RunKind;
 use nemesis::Nodes;
 use nemesis_net::Launch;
+use report::run_log::RunKind;
 
 use super::{Cluster, POLL};
 use crate::cluster::cleanup::Cleanup;

@@ -5,9 +5,9 @@ use std::process::{ChildStdin, ChildStdout, ExitStatus};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use engine::words::quote;
 use nemesis_net::process::{LaunchError, describe};
 use nemesis_net::{Launch, Process, Supervisor};
+use report::words::quote;
 
 use crate::capture::Capture;
 use crate::logs::quotes::last_line;

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use engine::run_log::{self, RunKind};
 use futures_util::future::try_join_all;
 use itertools::Itertools as _;
 use nemesis::{Kind, NodeId, Nodes};
 use nemesis_net::Launch;
 use nemesis_net::process::describe;
+use report::run_log::{self, RunKind};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::time::timeout;

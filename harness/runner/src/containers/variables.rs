@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::path::{Path, PathBuf};
 
-use engine::words::quote;
+use report::words::quote;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -4,7 +4,7 @@
 //! little, so a series tolerates a few of them. An *undecided* run saw something suspicious but couldn't
 //! prove a violation, and a single such run keeps its series from being *valid*.
 
-use engine::{Finding, Kind};
+use report::{Finding, Kind};
 
 /// The verdict is *unknown* if a kind of op was attempted at least this many times and never succeeded.
 pub(crate) const ATTEMPTS_WITHOUT_SUCCESS: u64 = 10;

@@ -43,7 +43,7 @@ pub(crate) struct Ending {
     /// The faults that were injected or skipped.
     pub(crate) played: Played,
     /// The test coverage of the run.
-    pub(crate) coverage: engine::Coverage,
+    pub(crate) coverage: report::Coverage,
     /// The reasons why the verdict is *unknown* even if no violation is found.
     pub(crate) doubts: Vec<Doubt>,
     /// The explanation if nothing showed that the servers form one cluster.

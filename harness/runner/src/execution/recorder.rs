@@ -340,7 +340,7 @@ impl Recorder {
     }
 
     /// Returns a finding for each kind of invalid response.
-    pub(crate) fn findings(&self) -> Vec<engine::Finding> {
+    pub(crate) fn findings(&self) -> Vec<report::Finding> {
         self.lock().violations.findings().to_vec()
     }
 

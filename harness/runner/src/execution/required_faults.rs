@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::RangeInclusive;
 
-use engine::Targets;
 use itertools::Itertools as _;
 use nemesis::{AnyStep, Fault, FaultEntry, Faults, Kind, Link, Moment, Nodes, Roles, Time};
+use report::Targets;
 
 use super::doubt::{Doubt, Reason};
 use super::play::Played;

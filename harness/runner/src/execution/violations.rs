@@ -1,10 +1,10 @@
 //! Collects invalid responses, such as a value that no client wrote. They are violations regardless of the
 //! rest of the history.
 
-use engine::{Finding, Kind};
 use history::{Key, Process};
 use itertools::Itertools as _;
 use nemesis::NodeId;
+use report::{Finding, Kind};
 use serde::{Deserialize, Serialize};
 use workload::store::InvalidResponse;
 

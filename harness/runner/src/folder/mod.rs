@@ -28,8 +28,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-pub use engine::stamp;
 use nemesis::NodeId;
+pub use report::stamp;
 use serde::{Deserialize, Serialize, Serializer};
 
 use self::optional::Unwritten;
@@ -62,7 +62,7 @@ fn lossy_path<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Err
 /// The directory of one run.
 #[derive(Clone, Debug)]
 pub struct Folder {
-    inner: engine::Folder,
+    inner: report::Folder,
     /// The directory that this one was copied from, if any. It still holds the nodes' data.
     origin: Option<PathBuf>,
     unwritten: Unwritten,
@@ -80,7 +80,7 @@ impl Folder {
         let group = title(system, workload, faults);
         let name = format!("{}-{}", stamp(started), plan.seed);
         Ok(Folder {
-            inner: engine::Folder::begin_run(&plan.out, &group, &name)?,
+            inner: report::Folder::begin_run(&plan.out, &group, &name)?,
             origin: None,
             unwritten: Unwritten::default(),
         })
@@ -89,7 +89,7 @@ impl Folder {
     /// Creates `out/group/name`, or `name.2` and so on if that exists, and links `latest` to it.
     pub fn named(out: &Path, group: &str, name: &str) -> Result<Folder, Error> {
         Ok(Folder {
-            inner: engine::Folder::of_run(out, group, name)?,
+            inner: report::Folder::of_run(out, group, name)?,
             origin: None,
             unwritten: Unwritten::default(),
         })
@@ -97,7 +97,7 @@ impl Folder {
 
     /// Opens the directory of an earlier run.
     pub(crate) fn open(path: &Path) -> Result<Folder, Error> {
-        let inner = engine::Folder::open(path)?;
+        let inner = report::Folder::open(path)?;
         if !inner.file(RunSetup::FILE).exists() {
             return Err(Error::Plan(format!(
                 "{}: this is not a run directory, because it has no run.json",

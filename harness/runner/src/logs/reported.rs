@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use engine::{Finding, Kind};
 use nemesis::NodeId;
+use report::{Finding, Kind};
 use serde::{Deserialize, Serialize};
 use system_file::OutputPatterns;
 

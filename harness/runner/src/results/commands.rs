@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use checker::draw::html::Commands;
-use engine::words::{program, quote};
 use itertools::Itertools as _;
+use report::words::{program, quote};
 
 use crate::settings::Settings;
 

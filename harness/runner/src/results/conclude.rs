@@ -5,9 +5,9 @@ use std::fs;
 
 use checker::draw::html::Commands;
 use checker::{Assessment, Leadership, Verdict, Writes};
-use engine::Verdict::{Invalid, Valid};
 use history::{History, Operation};
 use nemesis::{Fault, NodeId, Time};
+use report::Verdict::{Invalid, Valid};
 use serde_json::json;
 
 use crate::cluster::leaders::LeaderChange;
@@ -146,8 +146,8 @@ pub(crate) fn conclude(
 /// Saves a run's record. If the disk is full, deletes optional files until the record fits. If it never does,
 /// only warns, because the caller can still print the verdict.
 fn save_record(record: &mut RealRun, folder: &Folder) -> Result<(), Error> {
-    let directory = engine::Folder::open(folder.path())?;
-    for optional in [CERTIFICATES, logs::FILE, engine::Folder::PAGE] {
+    let directory = report::Folder::open(folder.path())?;
+    for optional in [CERTIFICATES, logs::FILE, report::Folder::PAGE] {
         if record.save(&directory).is_ok() {
             return Ok(());
         }

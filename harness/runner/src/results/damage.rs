@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use engine::Finding;
 use nemesis::{Fault, Time};
+use report::Finding;
 
 use crate::cluster::disks::PowerLoss;
 use crate::results::findings::Timeline;
@@ -30,7 +30,7 @@ impl Timeline<'_> {
 
         // For a crash or failed restart, report the node's last data loss even if it happened before `from`,
         // because its files stay damaged across restarts.
-        if matches!(finding.kind, engine::Kind::Crash | engine::Kind::Restart) {
+        if matches!(finding.kind, report::Kind::Crash | report::Kind::Restart) {
             return losses.rfind(|loss| finding.nodes.contains(&loss.node.to_string())).into_iter().collect();
         }
         // The summary has no room for all losses, so report one from the first power failure and one from the

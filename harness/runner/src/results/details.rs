@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use checker::draw::html::{LogLine, RunDetails};
 use checker::{Diagnosis, Leadership};
-use engine::Coverage;
 use history::{History, NemesisOp};
 use nemesis::{NodeId, Time};
+use report::Coverage;
 use serde::Deserialize as _;
 use serde_json::Value;
 

@@ -2,8 +2,8 @@
 
 use std::fmt::Display;
 
-use engine::{RecordedFault, Targets};
 use itertools::Itertools as _;
+use report::{RecordedFault, Targets};
 use serde::Serialize;
 use serde_json::json;
 

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use checker::{AnomalyReport, Circumstances, Diagnosis, Names};
-use engine::{Finding, Kind, Synopsis};
 use itertools::Itertools as _;
 use nemesis::Time;
+use report::{Finding, Kind, Synopsis};
 
 use super::stored;
 use crate::cluster::failures::NodeFailure;

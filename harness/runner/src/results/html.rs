@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use checker::draw::html::{self, FindingKind, Program, ReportedFinding, RunDetails, RunSummary};
 use checker::{Assessment, Diagnosis, Verdict};
-use engine::{Coverage, Finding, Kind};
 use history::{History, Pairing, Plain, Untyped};
 use itertools::Itertools as _;
+use report::{Coverage, Finding, Kind};
 use workload::application::Ruling;
 
 use super::{Observed, RealRun};
@@ -72,7 +72,7 @@ pub(super) fn write(
     let title = title_of(&summary.program, settings);
     let diagnosis = record.details.full_diagnosis.as_ref();
     let html = render(record, &title, folder.path(), history, assessment, diagnosis, summary);
-    folder.write_optional(engine::Folder::PAGE, html.as_bytes());
+    folder.write_optional(report::Folder::PAGE, html.as_bytes());
 }
 
 /// Writes a report if this error is a crash during the first startup. Such a run has no history.
@@ -93,7 +93,7 @@ pub(crate) fn write_for_startup_crash(error: &Error, system: &str, settings: &Se
         &summary,
         Some(&details),
     );
-    Folder::open(directory)?.write_optional(engine::Folder::PAGE, html.as_bytes());
+    Folder::open(directory)?.write_optional(report::Folder::PAGE, html.as_bytes());
     Ok(())
 }
 

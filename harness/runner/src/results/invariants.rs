@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use checker::Witness;
-use engine::words::truncate;
-use engine::{Finding, Kind, Synopsis};
 use history::{Attempt, History, Moment, Operation};
 use itertools::Itertools as _;
+use report::words::truncate;
+use report::{Finding, Kind, Synopsis};
 use serde_json::Value;
 use workload::application::{self, Ruling};
 

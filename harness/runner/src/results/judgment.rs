@@ -8,11 +8,11 @@
 use std::time::Duration;
 
 use checker::{Circumstances, Diagnosis, Leadership, Verdict, Why};
-use engine::Verdict::{Invalid, Unknown, Valid};
-use engine::{Finding, Kind, Naming};
 use history::{History, Operation};
 use itertools::Itertools as _;
 use nemesis::{Roles, Time};
+use report::Verdict::{Invalid, Unknown, Valid};
+use report::{Finding, Kind, Naming};
 use system_file::OutputPatterns;
 use workload::application::{self, Ruling};
 
@@ -65,7 +65,7 @@ pub(super) struct Facts<'a> {
 
 /// The verdict of a run, and its reasons.
 pub(super) struct Judgment {
-    pub(super) verdict: engine::Verdict,
+    pub(super) verdict: report::Verdict,
     pub(super) reason: Option<String>,
     /// One finding per signature, the most serious first.
     pub(super) findings: Vec<CheckFinding>,

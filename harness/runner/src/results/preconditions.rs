@@ -10,9 +10,9 @@
 
 use std::time::{Duration, Instant};
 
-use engine::{Finding, Kind};
 use faulty_disk::model::NameModel;
 use nemesis::{Fault, NodeId, Time};
+use report::{Finding, Kind};
 
 use super::findings::Timeline;
 

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use checker::{Diagnosis, Leadership, Writes};
-use engine::{Finding, RecordError, RequestTable, RunRecord, SavedEngine, Verdict};
 use itertools::Itertools as _;
 use nemesis::Nodes;
+use report::{Finding, RecordError, RequestTable, RunRecord, SavedEngine, Verdict};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use workload::application;

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use engine::{Crash, Finding, Kind};
 use nemesis::NodeId;
+use report::{Crash, Finding, Kind};
 
 use crate::cluster::failures::finding_of;
 use crate::error::Error;

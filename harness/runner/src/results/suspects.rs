@@ -3,9 +3,9 @@
 //! Normally, a fault counts as tested only with direct evidence of its effect. For example, a power failure
 //! must lose data. But a power failure that loses nothing still kills its node, which may cause a finding.
 
-use engine::{Coverage, Finding};
 use itertools::Itertools as _;
 use nemesis::{Effect, Nodes, Roles, Time};
+use report::{Coverage, Finding};
 
 use super::findings::CheckFinding;
 use crate::execution::findings::Untested;

@@ -44,7 +44,7 @@ pub struct Overrides {
     pub retries: BTreeMap<String, usize>,
     /// The request faults that earlier runs have injected. `--nemesis requests` prefers faults that are not
     /// in this table.
-    pub earlier_requests: engine::RequestTable,
+    pub earlier_requests: report::RequestTable,
     /// If true, faults are healed at the planned time, instead of being extended until a failover has
     /// happened.
     pub keeps_fault_durations: bool,

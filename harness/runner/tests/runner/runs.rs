@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use engine::{RecordedFault, Verdict};
 use nemesis::{Kind, Kinds, Rhythm, Schedule, Time};
+use report::{RecordedFault, Verdict};
 use runner::{Error, Overrides, Phase, Plan, Progress, RealRun, Silent, execute};
 use serde_json::Value;
 use tempfile::TempDir;

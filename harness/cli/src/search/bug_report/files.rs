@@ -8,8 +8,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{self, Path, PathBuf};
 
-use frontend::exit::Refusal;
-use frontend::references::{has_ending, named_files, normalized};
+use report::exit::Refusal;
+use report::references::{has_ending, named_files, normalized};
 use runner::Classifier;
 
 use super::secrets::Secrets;

@@ -18,9 +18,9 @@ mod tests;
 use std::fs::{self, File};
 use std::path::Path;
 
-use engine::{Finding, Folder};
-use frontend::exit::Refusal;
-use frontend::recheck::SavedFinding;
+use report::exit::Refusal;
+use report::recheck::SavedFinding;
+use report::{Finding, Folder};
 use runner::systems::FROM_ENVIRONMENT;
 use runner::{Password, Plan, RealRun};
 

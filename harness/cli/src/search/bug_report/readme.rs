@@ -10,12 +10,12 @@ use std::fmt::Write as _;
 use std::fs::File;
 use std::io::BufReader;
 
-use engine::Kind;
-use engine::words::truncate;
-use frontend::flags::quote;
 use history::printable;
 use history::text::count;
 use itertools::Itertools as _;
+use report::Kind;
+use report::flags::quote;
+use report::words::truncate;
 use runner::folder::RunSetup;
 
 use super::files::SystemFiles;

@@ -3,8 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use engine::SavedEngine;
-use engine::{Coverage, Kind};
+use report::{Coverage, Kind, SavedEngine};
 use tempfile::TempDir;
 
 use super::*;
@@ -67,7 +66,7 @@ fn project_with_report() -> (TempDir, PathBuf) {
         finding: &Finding::new(Kind::History, "history: <b>lost</b> write", "n1 said hush1"),
         saved: &SavedFinding::new(SavedEngine::Run, "history: lost write", &Coverage::default()),
         run: &root.join("run"),
-        results: &runner::Observed::default().into_record(&settings.layout, 0, engine::Verdict::Invalid),
+        results: &runner::Observed::default().into_record(&settings.layout, 0, report::Verdict::Invalid),
     };
     report.write(&folder).unwrap();
     (project, folder.path().to_owned())

@@ -1,6 +1,6 @@
 //! Tests which findings count as known, with scripted results for the repeated runs.
 
-use engine::{Coverage, Rule};
+use report::{Coverage, Rule};
 
 use super::*;
 

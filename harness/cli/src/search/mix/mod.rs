@@ -21,14 +21,14 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use engine::{Fact, Outcome, Rule, Verdict};
 use faulty_disk::model::NameModel;
-use frontend::exit::Refusal;
-use frontend::flags::quote;
-use frontend::series::Definition;
 use history::text::count;
 use itertools::Itertools as _;
 use nemesis::{FaultEntry, FaultList, Kind, Link};
+use report::exit::Refusal;
+use report::flags::quote;
+use report::series::Definition;
+use report::{Fact, Outcome, Rule, Verdict};
 use runner::systems::System;
 use runner::{Plan, Variation};
 use workload::registry;
@@ -426,7 +426,7 @@ impl Mix {
     }
 
     /// Returns the files that must be unchanged for a part to resume.
-    pub(super) fn inputs(&self) -> Result<frontend::series::Inputs, Refusal> {
+    pub(super) fn inputs(&self) -> Result<report::series::Inputs, Refusal> {
         crate::run::series::inputs(&self.plan, &self.settings)
     }
 

@@ -7,10 +7,10 @@
 use std::sync::PoisonError;
 use std::time::Duration;
 
-use frontend::exit::Refusal;
 use itertools::Itertools as _;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
+use report::exit::Refusal;
 use workload::registry;
 
 use super::dimension::{NODES, WORKLOAD, variation};

@@ -4,8 +4,8 @@
 //! prefers the requests that earlier sweeps haven't tested. Once sweeps stop making progress, most of their
 //! seeds go to other runs.
 
-use engine::{Outcome, RequestTable};
 use nemesis::{FaultEntry, Faults, RequestCounts, RequestFault};
+use report::{Outcome, RequestTable};
 
 use super::faults::FAULT_FLAGS;
 use super::{LOW_RATE, Mix};

@@ -9,10 +9,10 @@
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-use engine::{Finding, Outcome, RecordedFault};
-use frontend::exit::Refusal;
 use itertools::Itertools as _;
 use nemesis::{AnyStep, End, FaultEntry, RequestFault, Roles, Span, Start, Time, Wait};
+use report::exit::Refusal;
+use report::{Finding, Outcome, RecordedFault};
 use runner::RealRun;
 
 use crate::case::Case;
@@ -308,7 +308,7 @@ mod tests {
     #[test]
     fn cited_step_is_first_and_each_fired_step_appears_once() {
         let run = run_with("kill", &[("BEGIN", 2), ("COMMIT", 1)]);
-        let mut finding = Finding::new(engine::Kind::Invariant, "", "");
+        let mut finding = Finding::new(report::Kind::Invariant, "", "");
         finding.story.get_or_insert_default().fault_ids = vec![2];
         let steps = ["BEGIN", "BEGIN", "ROLLBACK", "COMMIT"].map(kill_at);
         let ranked = ranked(&steps, &run, Some(&finding), &roles());

@@ -1,6 +1,6 @@
 //! Matches findings to old runs, whose results have no findings.
 
-use engine::{Finding, Kind, Verdict};
+use report::{Finding, Kind, Verdict};
 
 /// True if `finding` could be the reason for `verdict` in a run of an earlier release, which recorded only
 /// its verdict.

@@ -9,7 +9,7 @@ use super::*;
 
 fn recorded(name: &str) -> Outcome {
     let directory = PathBuf::from_iter([env!("CARGO_MANIFEST_DIR"), "tests/recorded-runs", name]);
-    let record = engine::RunRecord::read(&directory).unwrap();
+    let record = report::RunRecord::read(&directory).unwrap();
 
     let mut outcome = Outcome::default();
     outcome.set_findings(record.findings.into_iter().chain(record.doubts));

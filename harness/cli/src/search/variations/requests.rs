@@ -9,11 +9,11 @@
 
 use std::collections::BTreeMap;
 
-use engine::RequestTable;
 use history::printable;
 use history::text::count;
 use itertools::Itertools as _;
 use nemesis::{AnyStep, RequestCounts, RequestFault, Roles};
+use report::RequestTable;
 
 use crate::conditions::requests::{MAX_REDUCED_STEPS, key, targets_sender, waits_for};
 use crate::search::candidate::SMALL_GROUP;

@@ -13,14 +13,14 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use engine::{Finding, Outcome};
-use frontend::exit::Refusal;
-use frontend::recheck::{Control, ControlResult, SavedFinding};
-use frontend::signals::is_interrupted;
 use itertools::Itertools as _;
 use nemesis::{
     Aim, AnySchedule, AnyStep, Capability, End, Fault, Kind, Nodes, Roles, Span, Start, Time, Wait,
 };
+use report::exit::Refusal;
+use report::recheck::{Control, ControlResult, SavedFinding};
+use report::signals::is_interrupted;
+use report::{Finding, Outcome};
 use runner::Plan;
 
 use super::{MAX_DELAY_MILLIS, RunVariations};
@@ -176,7 +176,7 @@ impl Control for Rollback<'_> {
     fn is_expected(&self, finding: &Finding) -> bool {
         // A crash or a logged error doesn't show that data was lost. The node may only miss a file that
         // describes data elsewhere.
-        let shows_loss = matches!(finding.kind, engine::Kind::History | engine::Kind::Invariant)
+        let shows_loss = matches!(finding.kind, report::Kind::History | report::Kind::Invariant)
             && !finding.signature.starts_with("log: ");
         shows_loss || !is_data_loss(&self.variations.finding)
     }

@@ -5,8 +5,8 @@
 
 use std::process::Command;
 
-use engine::{Coverage, Example, RunRecord, Totals};
-use frontend::recheck::SavedFinding;
+use report::recheck::SavedFinding;
+use report::{Coverage, Example, RunRecord, Totals};
 use runner::Observed;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use engine::Crash;
 use history::NodeId;
+use report::Crash;
 
 use crate::driver::journal::{Entry, LogLine};
 use crate::driver::json::quoted;

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::mem;
 use std::process::ExitStatus;
 
-use engine::Crash;
+use report::Crash;
 
 use super::{Run, Stop};
 use crate::driver::SECOND;

@@ -15,8 +15,8 @@ mod unserved;
 
 use std::time::Duration;
 
-use engine::{Coverage, Fact};
 use nemesis::{Fault, Kind, NodeId, Nodes, Role, Time};
+use report::{Coverage, Fact};
 
 use self::op_log::{Answer, LoggedOp, OpLog, Phase};
 use super::findings::FaultReport;

@@ -27,8 +27,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use checker::{Verdict, Witness, proof};
-use engine::Fact;
 use nemesis::Time;
+use report::Fact;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::sync::watch;

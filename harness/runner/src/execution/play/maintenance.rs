@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::Coverage;
 use itertools::Itertools as _;
 use nemesis::{AnyFault, Effect, Nodes, Time};
+use report::Coverage;
 use serde_json::Value;
 use tokio_util::task::AbortOnDropHandle;
 

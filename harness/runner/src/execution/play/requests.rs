@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::{Coverage, RequestTable};
 use nemesis::{AnyFault, Fault, Nodes, RequestFault, RequestHit, RequestTraps, Sever, Time};
 use private_net::{Excerpt, Release};
+use report::{Coverage, RequestTable};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use checker::{Why, Witness};
-use engine::Finding;
 use faulty_disk::model::NameModel;
 use nemesis::{Fault, Kind, Kinds, Time};
+use report::Finding;
 use serde_json::json;
 use system_file::{Files, OutputPatterns, ParseContext};
 use workload::application::{self, Ruling};
@@ -123,7 +123,7 @@ fn contradict(scenario: &mut Scenario) {
     scenario.checked.checks[0].verdict = Verdict::Invalid { witness: Box::new(witness) };
 }
 
-fn node_failure(kind: engine::Kind, signature: &str) -> NodeFailure {
+fn node_failure(kind: report::Kind, signature: &str) -> NodeFailure {
     NodeFailure {
         finding: Finding::new(kind, signature, "the failure"),
         state: "had failed".to_owned(),
@@ -135,7 +135,7 @@ fn node_failure(kind: engine::Kind, signature: &str) -> NodeFailure {
 }
 
 fn crash(scenario: &mut Scenario) {
-    scenario.ending.node_failures.push(node_failure(engine::Kind::Crash, "crash: SIGSEGV in apply"));
+    scenario.ending.node_failures.push(node_failure(report::Kind::Crash, "crash: SIGSEGV in apply"));
     scenario.ending.failings.ended.push("the failure".to_owned());
 }
 
@@ -184,7 +184,7 @@ fn restored_bit_still_explains_the_failed_restart_of_its_node() {
         flip.took_effect = true;
         let repair = Repair { at: Instant::now(), node: NodeId(1), exit: Some("exit 2".to_owned()) };
         run.ending.played.repairs.push(repair);
-        let mut failure = node_failure(engine::Kind::Restart, "failed restart");
+        let mut failure = node_failure(report::Kind::Restart, "failed restart");
         failure.finding.nodes.push("n1".to_owned());
         run.ending.failed_recovery = Some(failure);
     });
@@ -204,7 +204,7 @@ fn failed_restart_names_the_posix_model_only_if_its_node_lost_a_directory_change
                 has_lost_directory_change,
             };
             run.ending.played.power_losses.push(loss);
-            let mut failure = node_failure(engine::Kind::Restart, "failed restart");
+            let mut failure = node_failure(report::Kind::Restart, "failed restart");
             failure.finding.nodes.push("n1".to_owned());
             run.ending.failed_recovery = Some(failure);
         });
@@ -243,7 +243,7 @@ fn run_that_stopped_for_lack_of_memory_keeps_its_verdict_and_says_so() {
 
 #[test]
 fn each_doubt_makes_a_run_unknown_and_says_whether_it_is_suspicious() {
-    use engine::Kind::{Inconclusive, Undecided};
+    use report::Kind::{Inconclusive, Undecided};
     let kind_of = |change: &dyn Fn(&mut Scenario)| {
         let results = results_after(change);
         assert_eq!(results.verdict.word(), "unknown");
@@ -422,7 +422,7 @@ fn optional_kind_of_fault_decides_only_if_strict() {
 
 #[test]
 fn findings_about_nodes_make_a_run_invalid() {
-    let failure = node_failure(engine::Kind::Restart, "failed restart");
+    let failure = node_failure(report::Kind::Restart, "failed restart");
     assert_verdict("invalid", "the failure", |run| run.ending.failed_recovery = Some(failure));
     assert_verdict("invalid", "they differ", |run| {
         run.ending.failings.disagreement = Some("they differ".to_owned());
@@ -433,23 +433,23 @@ fn findings_about_nodes_make_a_run_invalid() {
 fn crash_and_failed_restart_with_the_same_error_are_one_finding() {
     let results = results_after(|run| {
         run.ending.node_failures = vec![
-            node_failure(engine::Kind::Crash, "crash: exit 1: bad log"),
-            node_failure(engine::Kind::Crash, "crash: exit 1: no memory"),
-            node_failure(engine::Kind::Restart, "failed restart: exit 1: bad log"),
+            node_failure(report::Kind::Crash, "crash: exit 1: bad log"),
+            node_failure(report::Kind::Crash, "crash: exit 1: no memory"),
+            node_failure(report::Kind::Restart, "failed restart: exit 1: bad log"),
         ];
     });
     let names: Vec<_> = results.findings.iter().map(|finding| &finding.signature).collect();
     assert_eq!(names, ["failed restart: exit 1: bad log", "crash: exit 1: no memory"]);
-    assert!(results.findings[0].has_name("crash: exit 1: bad log", engine::Naming::Current));
+    assert!(results.findings[0].has_name("crash: exit 1: bad log", report::Naming::Current));
 }
 
 #[test]
 fn exits_of_different_nodes_are_merged_only_if_they_have_a_message() {
     for (cause, node, expected) in [("exit 1", "n1", 1), ("exit 1", "n2", 2), ("exit 1: bad log", "n2", 1)] {
         let results = results_after(|run| {
-            let mut crash = node_failure(engine::Kind::Crash, &format!("crash: {cause}"));
+            let mut crash = node_failure(report::Kind::Crash, &format!("crash: {cause}"));
             crash.finding.nodes.push("n1".to_owned());
-            let mut restart = node_failure(engine::Kind::Restart, &format!("failed restart: {cause}"));
+            let mut restart = node_failure(report::Kind::Restart, &format!("failed restart: {cause}"));
             restart.finding.nodes.push(node.to_owned());
             run.ending.node_failures = vec![crash, restart];
         });
@@ -461,7 +461,7 @@ fn exits_of_different_nodes_are_merged_only_if_they_have_a_message() {
 fn node_that_stays_down_after_a_disk_fault_hides_no_stalled_election() {
     let results = results_after(|run| {
         run.ending.played.elections.stalled = Some((Time::seconds(2), "no node replaced n1".to_owned()));
-        let failure = node_failure(engine::Kind::Restart, "failed restart: exit 1");
+        let failure = node_failure(report::Kind::Restart, "failed restart: exit 1");
         run.ending.node_failures.push(NodeFailure { was_exit_allowed: true, ..failure });
     });
     assert_eq!(signatures(&results.findings), ["failed restart: exit 1", "no leader was elected"]);
@@ -488,7 +488,7 @@ fn each_rule_of_a_watch_is_a_finding_that_keeps_the_former_name() {
         results.findings.iter().map(|finding| (&*finding.signature, finding.ops.clone())).collect();
     assert_eq!(found, [("history: phantom event", vec![2]), ("history: false compaction", vec![0])]);
     assert!(
-        results.findings.iter().all(|finding| finding.has_name("history: watch", engine::Naming::Former))
+        results.findings.iter().all(|finding| finding.has_name("history: watch", report::Naming::Former))
     );
 }
 
@@ -645,7 +645,7 @@ fn failed_restart_names_the_data_that_its_node_has_lost() {
         };
         run.ending.played.power_losses =
             vec![loss(1, "bytes 0 to 9 of nodes.conf"), loss(2, "bytes 0 to 5 of log")];
-        let mut failure = node_failure(engine::Kind::Restart, "failed restart: no ID");
+        let mut failure = node_failure(report::Kind::Restart, "failed restart: no ID");
         failure.finding.nodes.push("n1".to_owned());
         run.ending.failed_recovery = Some(failure);
     });

@@ -22,10 +22,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use checker::{Circumstances, Names, Story};
-use engine::RecordedFault;
 use history::{Attempt, History, Moment, Operation};
 use itertools::Itertools as _;
 use nemesis::{Fault, NodeId, RequestFault, Roles, Time};
+use report::RecordedFault;
 use serde_json::Value;
 use workload::application::{self, OpSpec, Ops};
 

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use checker::{Story, StoryEvent};
-use engine::words::truncate;
 use history::text::count;
 use itertools::Itertools as _;
+use report::words::truncate;
 use serde_json::Value;
 
 use super::ids::Offender;

@@ -1,4 +1,4 @@
-use engine::Crash;
+use report::Crash;
 use serde_json::json;
 
 use super::*;

@@ -14,7 +14,7 @@ mod tests;
 use std::path::Path;
 use std::sync::Arc;
 
-use engine::words::{program, quote};
+use report::words::{program, quote};
 use system_file::ComposeSource;
 
 use crate::containers::{ContainerError, Project};

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use faulty_disk::model::{NameModel, Rules, Sector};
-use frontend::flags::quote;
 use history::text::count;
 use itertools::Itertools as _;
 use nemesis::{NodeId, Role};
+use report::flags::quote;
 use runner::Disk;
 use runner::folder::RunSetup;
 

@@ -1,0 +1,151 @@
+//! Exit codes, and errors that end the program.
+//!
+//! | Code | Meaning |
+//! |---|---|
+//! | 0 | valid, or done |
+//! | 1 | invalid: a guarantee was violated, and the evidence is printed |
+//! | 2 | unknown: for example, a limit was reached, or no requested fault had an effect |
+//! | 254 | wrong arguments or input |
+//! | 255 | the harness or the machine failed |
+
+use std::fmt::Display;
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use crate::{FolderError, RecordError, Verdict, render};
+
+/// The exit code if the harness or the machine failed.
+pub const BROKEN: u8 = 255;
+
+/// The outcome of a command, which determines the process's exit code.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Exit {
+    /// The verdict is valid, or a command without a verdict succeeded.
+    Valid,
+    /// A guarantee was violated.
+    Invalid,
+    /// The verdict is unknown: the test was inconclusive.
+    Unknown,
+    /// Wrong arguments or input.
+    Wrong,
+    /// The harness or the machine failed.
+    Broken,
+}
+
+impl Exit {
+    /// The worse of the two. An error outweighs any verdict.
+    #[must_use]
+    pub fn worse(self, other: Exit) -> Exit {
+        let weight = |exit| match exit {
+            Exit::Valid => 0,
+            Exit::Unknown => 1,
+            Exit::Invalid => 2,
+            Exit::Wrong => 3,
+            Exit::Broken => 4,
+        };
+        if weight(other) > weight(self) { other } else { self }
+    }
+}
+
+impl From<Verdict> for Exit {
+    fn from(verdict: Verdict) -> Exit {
+        match verdict {
+            Verdict::Valid => Exit::Valid,
+            Verdict::Invalid => Exit::Invalid,
+            Verdict::Unknown => Exit::Unknown,
+        }
+    }
+}
+
+impl From<Exit> for ExitCode {
+    fn from(exit: Exit) -> ExitCode {
+        ExitCode::from(match exit {
+            Exit::Valid => 0,
+            Exit::Invalid => 1,
+            Exit::Unknown => 2,
+            Exit::Wrong => 254,
+            Exit::Broken => BROKEN,
+        })
+    }
+}
+
+/// An error message with an exit code. It ends the command, or only the current file if the command processes
+/// several.
+#[derive(Debug)]
+pub struct Refusal {
+    exit: Exit,
+    why: String,
+}
+
+impl Refusal {
+    /// Creates an error for invalid arguments or input (exit code 254).
+    pub fn wrong(why: impl Display) -> Refusal {
+        Refusal { exit: Exit::Wrong, why: why.to_string() }
+    }
+
+    /// Creates an error for a failure of the harness or the machine (exit code 255).
+    pub fn broken(why: impl Display) -> Refusal {
+        Refusal { exit: Exit::Broken, why: why.to_string() }
+    }
+
+    /// Whether arguments or input are to blame.
+    pub fn is_wrong(&self) -> bool {
+        self.exit == Exit::Wrong
+    }
+
+    /// The message.
+    pub fn why(&self) -> &str {
+        &self.why
+    }
+
+    /// Prints the message to standard error, and returns the exit code.
+    pub fn tell(self) -> Exit {
+        // Indent continuation lines, such as a node's output, so that they can't be mistaken for the
+        // harness's own.
+        let why = render::without_controls(&self.why).replace('\n', "\n  ");
+        // Ignore a write error, because the exit code still reports the failure.
+        let _ = writeln!(io::stderr(), "harness: {why}");
+        self.exit
+    }
+
+    /// Prints the message to standard error, and with `json` also as an object to standard output.
+    pub fn tell_all(self, json: bool) -> Exit {
+        if json {
+            print_error(&self.why);
+        }
+        self.tell()
+    }
+}
+
+impl From<RecordError> for Refusal {
+    fn from(error: RecordError) -> Refusal {
+        Refusal::wrong(error)
+    }
+}
+
+impl From<FolderError> for Refusal {
+    fn from(error: FolderError) -> Refusal {
+        if error.is_user_error { Refusal::wrong(error) } else { Refusal::broken(error) }
+    }
+}
+
+/// Prints `{"error": …}`, because `--json` must produce an object even on failure.
+fn print_error(why: &str) {
+    // Ignore a write error, because the exit code and standard error also report the failure.
+    let _ = render::json(&serde_json::json!({ "error": why }));
+}
+
+/// Prints help or an error of the argument parser, and returns the exit code.
+pub fn of_clap(error: &clap::Error, json: bool) -> Exit {
+    // If printing fails, there is nowhere to report it.
+    let _ = error.print();
+    if !error.use_stderr() {
+        return Exit::Valid;
+    }
+    if json {
+        let text = error.render().to_string();
+        let why: Vec<&str> = text.lines().take_while(|line| !line.starts_with("Usage:")).collect();
+        print_error(why.join("\n").trim().trim_start_matches("error: "));
+    }
+    Exit::Wrong
+}
