@@ -29,7 +29,7 @@ use crate::testing::Mutant;
 #[derive(Debug)]
 pub struct Span<'a, O: Operation> {
     /// The full record of the op, including any outcome after the cut.
-    pub attempt: &'a Attempt<O, O::Ret>,
+    pub(crate) attempt: &'a Attempt<O, O::Ret>,
     /// The line of the op's `ok` completion, or `None` if the op is open. Never zero, because the invocation
     /// comes first.
     to: Option<NonZeroU64>,
@@ -53,32 +53,32 @@ impl<'a, O: Operation> Span<'a, O> {
     /// Returns this span without its result, so the op may take effect at any time after its invocation, or
     /// never. This only relaxes constraints: a valid linearization stays valid.
     #[must_use]
-    pub fn opened(self) -> Span<'a, O> {
+    pub(crate) fn opened(self) -> Span<'a, O> {
         Span { to: None, ..self }
     }
 
     /// The line that acknowledges the op, or `None` if the op is open at the cut.
-    pub fn to(&self) -> Option<u64> {
+    pub(crate) fn to(&self) -> Option<u64> {
         self.to.map(NonZeroU64::get)
     }
 
     /// The op's invocation line.
-    pub fn from(&self) -> u64 {
+    pub(crate) fn from(&self) -> u64 {
         self.attempt.invoked.index
     }
 
     /// The op's completion line, or `u64::MAX` if the op is open.
-    pub fn end(&self) -> u64 {
+    pub(crate) fn end(&self) -> u64 {
         self.to().unwrap_or(u64::MAX)
     }
 
     /// The op's result, if it is known at the cut.
-    pub fn ret(&self) -> Option<&'a O::Ret> {
+    pub(crate) fn ret(&self) -> Option<&'a O::Ret> {
         self.to.and(self.attempt.ret())
     }
 
     /// True if the op has no `ok` completion within the history prefix.
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.to.is_none()
     }
 
@@ -89,7 +89,7 @@ impl<'a, O: Operation> Span<'a, O> {
 
 /// The ops of one key, including failed ones, in the order of their invocations.
 pub(crate) struct KeyOps<'a, O: Operation> {
-    pub key: Option<&'a Key>,
+    pub(crate) key: Option<&'a Key>,
     /// The ops of all keys.
     attempts: &'a [Attempt<O, O::Ret>],
     /// The runs of consecutive `attempts` that have this key. A range is the size of one reference, so this

@@ -194,7 +194,7 @@ impl Witness {
 
     /// Returns a trailing clause that names the ops and state that don't affect the contradiction, or an
     /// empty string if there are none.
-    pub fn irrelevant(&self) -> String {
+    pub(crate) fn irrelevant(&self) -> String {
         let key = self.key.as_ref().map_or_else(String::new, |key| format!(" of key {key}"));
         let others = match self.others {
             0 => None,

@@ -14,7 +14,7 @@ use crate::ops::plain::Plain;
 use crate::printable::printable;
 
 /// The result fields that may appear at the top level of a line.
-pub const DETAILS: &[&str] = &["offset", "redelivered", "confirmed"];
+pub(crate) const DETAILS: &[&str] = &["offset", "redelivered", "confirmed"];
 
 /// The names and values of the [`DETAILS`] fields that a line has.
 pub(crate) type Details = Vec<(&'static str, Value)>;

@@ -57,7 +57,8 @@ mod untyped;
 mod writer;
 
 pub use attempt::{Attempt, History, Pairing, Torn};
-pub use details::{DETAILS, Extras, with_details};
+pub(crate) use details::DETAILS;
+pub use details::{Extras, with_details};
 pub use fields::meant_by;
 pub use formats::detect::{Format, Glimpse, Opening};
 pub use formats::edn::{Edn, EdnError, NotEdn};

@@ -4,8 +4,8 @@
 //! injection, because the injection may change which nodes match. The resolved fault is what gets recorded.
 
 pub(crate) mod random;
-pub mod route;
-pub mod shape;
+pub(crate) mod route;
+pub(crate) mod shape;
 
 use std::fmt;
 
@@ -37,10 +37,10 @@ pub enum Who {
 
 impl Who {
     /// The selectors that schedules can refer to by name.
-    pub const ROLES: [Who; 5] = [Who::Leader, Who::One, Who::Minority, Who::Majority, Who::All];
+    pub(crate) const ROLES: [Who; 5] = [Who::Leader, Who::One, Who::Minority, Who::Majority, Who::All];
 
     /// Selects the target nodes, given the current nodes and leader.
-    pub fn resolve(
+    pub(crate) fn resolve(
         &self,
         nodes: &Nodes,
         leader: Option<NodeId>,
@@ -183,7 +183,7 @@ impl Aim {
     }
 
     /// True if the aim always targets the current leader, if there is one.
-    pub fn follows_leader(&self) -> bool {
+    pub(crate) fn follows_leader(&self) -> bool {
         match self {
             Aim::Partition { shape, .. } => matches!(shape, Shape::IsolateLeader | Shape::Majority),
             Aim::Packets { route, .. } => *route == Route::Leader,
@@ -193,7 +193,7 @@ impl Aim {
     }
 
     /// Resolves the aim to a concrete fault, given the current nodes and leader.
-    pub fn resolve(
+    pub(crate) fn resolve(
         &self,
         nodes: &Nodes,
         leader: Option<NodeId>,

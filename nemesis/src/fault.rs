@@ -11,17 +11,17 @@
 //! loses power is a good test of recovery.
 
 pub(crate) mod at_request;
-pub mod claim;
-pub mod conditions;
-pub mod effect;
+pub(crate) mod claim;
+pub(crate) mod conditions;
+pub(crate) mod effect;
 pub mod evidence;
-pub mod grudge;
-pub mod harm;
-pub mod kind;
+pub(crate) mod grudge;
+pub(crate) mod harm;
+pub(crate) mod kind;
 pub(crate) mod quorum;
 pub(crate) mod spec;
 mod table;
-pub mod target;
+pub(crate) mod target;
 mod weaker;
 
 use std::collections::BTreeSet;
@@ -35,11 +35,11 @@ use crate::fault::kind::Kind;
 use crate::fault::spec::Outage;
 use crate::ids::{Link, NodeId, Nodes, list};
 
-pub use claim::Claim;
+pub(crate) use claim::Claim;
 pub use conditions::LinkConditions;
 pub use grudge::{Grudge, Sever};
 pub use harm::{Harm, Pace, Skew};
-pub use quorum::{leave_quorum, leave_quorums};
+pub(crate) use quorum::{leave_quorum, leave_quorums};
 pub use target::{Target, Trouble};
 /// A fault with resolved targets. Injecting it again affects the same nodes and links.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]

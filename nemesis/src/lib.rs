@@ -20,18 +20,19 @@
 //! resizing a cluster is out of scope.
 #![forbid(unsafe_code)]
 
-pub mod aim;
-pub mod duration;
+mod aim;
+mod duration;
 pub mod fault;
 pub mod ids;
 mod request;
 mod roles;
-pub mod schedule;
-pub mod span;
+mod schedule;
+mod span;
 mod traps;
 
 pub use aim::route::Route;
-pub use aim::shape::{Impossible, Shape};
+pub(crate) use aim::shape::Impossible;
+pub use aim::shape::Shape;
 pub use aim::{Aim, Who};
 pub use duration::{DurationError, parse_duration};
 pub use fault::at_request::RequestFault;
@@ -43,9 +44,8 @@ pub use fault::evidence::{
 };
 pub use fault::kind::{Kind, Kinds, UnknownFault};
 pub use fault::spec::{Capability, KindSpec};
-pub use fault::{
-    Claim, Fault, Grudge, Harm, Pace, Sever, Skew, Target, Trouble, leave_quorum, leave_quorums,
-};
+pub(crate) use fault::{Claim, leave_quorum, leave_quorums};
+pub use fault::{Fault, Grudge, Harm, Pace, Sever, Skew, Target, Trouble};
 pub use ids::{Link, NodeId, Nodes, Time, cluster};
 pub use request::{BadFaults, FaultEntry, FaultList, Faults};
 pub use roles::{BadTarget, CallGraph, LinkTraffic, Role, Roles};

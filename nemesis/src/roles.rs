@@ -86,7 +86,7 @@ impl Roles {
 
     /// The target name that selects every role that allows the fault. A real role with this name takes
     /// precedence.
-    pub const ALL: &str = "all-roles";
+    pub(crate) const ALL: &str = "all-roles";
 
     /// Creates a single role that contains all nodes and allows every fault.
     pub fn single(nodes: Nodes) -> Roles {

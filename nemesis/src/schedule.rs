@@ -16,10 +16,10 @@ pub(crate) mod any;
 mod chain;
 pub(crate) mod chain_style;
 pub(crate) mod cue;
-pub mod file;
+pub(crate) mod file;
 pub(crate) mod moment;
-pub mod player;
-pub mod random;
+pub(crate) mod player;
+pub(crate) mod random;
 pub(crate) mod steering;
 pub(crate) mod turn;
 
@@ -103,7 +103,7 @@ fn known_end(start: Start, every: Option<Wait>, end: End) -> Option<Time> {
 
 impl Happening {
     /// All events.
-    pub const ALL: [Happening; 1] = *Happening::VARIANTS.as_array().unwrap();
+    pub(crate) const ALL: [Happening; 1] = *Happening::VARIANTS.as_array().unwrap();
 
     /// The name used in schedules.
     pub fn name(self) -> &'static str {
@@ -225,7 +225,7 @@ impl Schedule {
     /// default conditions for TCP gets the simulator's defaults instead. About half of the other `packets`
     /// faults are regenerated from `seed`.
     #[must_use]
-    pub fn on_packets(mut self, seed: u64) -> Schedule {
+    pub(crate) fn on_packets(mut self, seed: u64) -> Schedule {
         aim_at_packets(self.steps.iter_mut().map(|step| &mut step.aim), seed);
         self
     }

@@ -128,7 +128,7 @@ impl Wait {
 
     /// Returns the fixed duration, or samples a random one. A sample is clamped to between 0.05 and 5 times
     /// the mean, and rounded to whole milliseconds, with a minimum of 1 ms.
-    pub fn draw(self, rng: &mut impl Rng) -> Span {
+    pub(crate) fn draw(self, rng: &mut impl Rng) -> Span {
         match self {
             Wait::Exactly(span) => span,
             Wait::About(mean) => {

@@ -45,26 +45,26 @@ pub(crate) const MAX_REPORTED_STATES: usize = 8;
 
 /// The input of a search.
 pub(crate) struct Task<'a, M: Model> {
-    pub model: &'a M,
+    pub(crate) model: &'a M,
     /// The ops in invocation order, excluding failed ops.
-    pub spans: &'a [Span<'a, M::Op>],
+    pub(crate) spans: &'a [Span<'a, M::Op>],
     /// The possible initial states.
-    pub initial: &'a [M::State],
-    pub setup: Setup,
-    pub meter: &'a Meter,
+    pub(crate) initial: &'a [M::State],
+    pub(crate) setup: Setup,
+    pub(crate) meter: &'a Meter,
     /// The key's position in the checking order. See [`Meter::check`].
-    pub turn: usize,
+    pub(crate) turn: usize,
 }
 
 /// A type-erased task. Ops are identified by their indexes in [`Task::spans`].
 #[derive(Clone, Copy)]
 pub(crate) struct Problem<'a> {
-    pub ops: &'a [Op],
-    pub events: &'a [Event],
-    pub data_type: &'a dyn DataType,
-    pub setup: Setup,
-    pub meter: &'a Meter,
-    pub turn: usize,
+    pub(crate) ops: &'a [Op],
+    pub(crate) events: &'a [Event],
+    pub(crate) data_type: &'a dyn DataType,
+    pub(crate) setup: Setup,
+    pub(crate) meter: &'a Meter,
+    pub(crate) turn: usize,
 }
 
 /// The result of searching for a linearization of a [`Problem`].

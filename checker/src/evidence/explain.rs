@@ -15,28 +15,28 @@ use crate::verdict::{Standing, WitnessOp};
 /// A prefix of one key's ops that is not linearizable.
 pub struct Refuted<'a, M: Model> {
     /// The model that the ops were checked against.
-    pub model: &'a M,
+    pub(crate) model: &'a M,
     /// The key's state before the first op.
-    pub initial: M::State,
+    pub(crate) initial: M::State,
     /// The ops invoked in the prefix, including failed ops, in invocation order. Ops that are acknowledged
     /// after the prefix count as open.
-    pub spans: Vec<Span<'a, M::Op>>,
+    pub(crate) spans: Vec<Span<'a, M::Op>>,
     /// The op whose acknowledgement ends the prefix, as an index into `spans`.
-    pub culprit: usize,
+    pub(crate) culprit: usize,
     /// States that were possible where the search got stuck.
-    pub states: Vec<M::State>,
+    pub(crate) states: Vec<M::State>,
     /// The reduced set of ops that contradict each other. It is `None` in the first call to
     /// [`Model::explain`], which happens before the reduction and suggests the ops to try first.
-    pub contradiction: Option<Contradiction>,
+    pub(crate) contradiction: Option<Contradiction>,
 }
 
 /// A human-readable explanation of why a history is not linearizable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Explanation {
     /// The explanation, as one sentence.
-    pub sentence: String,
+    pub(crate) sentence: String,
     /// The ops that the sentence mentions, as indexes into [`Refuted::spans`].
-    pub named: Vec<usize>,
+    pub(crate) named: Vec<usize>,
 }
 
 impl<'a, M: Model> Refuted<'a, M> {
@@ -54,13 +54,13 @@ impl<'a, M: Model> Refuted<'a, M> {
     }
 
     /// The op whose acknowledgement ends the prefix.
-    pub fn culprit(&self) -> &Span<'a, M::Op> {
+    pub(crate) fn culprit(&self) -> &Span<'a, M::Op> {
         &self.spans[self.culprit]
     }
 
     /// Finds the last acknowledged op that matches `wanted` and completed before the culprit was invoked.
     /// Falls back to the matching op that completed last. Never returns the culprit.
-    pub fn last_before(&self, mut wanted: impl FnMut(&Span<'a, M::Op>) -> bool) -> Option<usize> {
+    pub(crate) fn last_before(&self, mut wanted: impl FnMut(&Span<'a, M::Op>) -> bool) -> Option<usize> {
         self.last_wanted(&mut wanted)
     }
 
@@ -76,7 +76,7 @@ impl<'a, M: Model> Refuted<'a, M> {
     }
 
     /// The possible states as text, joined by "or".
-    pub fn possible_states(&self) -> Option<String> {
+    pub(crate) fn possible_states(&self) -> Option<String> {
         let shown: Vec<String> = self.states.iter().map(|state| self.model.show(state)).collect();
         if shown.is_empty() { None } else { Some(shown.join(" or ")) }
     }

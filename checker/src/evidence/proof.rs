@@ -106,12 +106,12 @@ pub struct Tally {
 
 impl Tally {
     /// Records an invoked op.
-    pub fn asked<O: Operation>(&mut self, op: &O) {
+    pub(crate) fn asked<O: Operation>(&mut self, op: &O) {
         self.asked.add(op);
     }
 
     /// Counts an op that was acknowledged.
-    pub fn acknowledged<O: Operation>(&mut self, op: &O) {
+    pub(crate) fn acknowledged<O: Operation>(&mut self, op: &O) {
         self.acknowledged.add(op);
     }
 
@@ -126,7 +126,7 @@ impl Tally {
 
     /// Returns the reason why the ops so far are inconclusive, such as "no write returned", or `None` if
     /// enough kinds of op succeeded.
-    pub fn missing(self) -> Option<String> {
+    pub(crate) fn missing(self) -> Option<String> {
         let Tally { asked, acknowledged, refused } = self;
         let what = if !asked.any {
             "the history has no op of any client"

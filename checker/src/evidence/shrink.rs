@@ -48,11 +48,11 @@ use crate::testing::Mutant;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Contradiction {
     /// The ops whose results form the contradiction, as ascending indexes into [`Refuted::spans`].
-    pub needed: Vec<usize>,
+    pub(crate) needed: Vec<usize>,
     /// If set, the contradiction doesn't depend on the history before this line.
-    pub since: Option<u64>,
+    pub(crate) since: Option<u64>,
     /// True if ignoring any one of the results is known to remove the contradiction.
-    pub minimal: bool,
+    pub(crate) minimal: bool,
 }
 
 /// The minimum time limit for the reduction, even if the check was fast or has used up its own limit.
@@ -117,9 +117,9 @@ trait Tests {
 
 /// The rules, precheck and search settings that a checker uses.
 pub(crate) struct Methods<M: Model + 'static> {
-    pub rules: &'static [Rule<M>],
-    pub precheck: Option<&'static Precheck<M>>,
-    pub setup: Setup,
+    pub(crate) rules: &'static [Rule<M>],
+    pub(crate) precheck: Option<&'static Precheck<M>>,
+    pub(crate) setup: Setup,
 }
 
 /// Reduces a prefix to as small a contradiction as it can find. Tries the ops in `named` first, and then the

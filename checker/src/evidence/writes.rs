@@ -22,7 +22,7 @@ pub struct Writes {
 impl Writes {
     /// Measures the writes in a history. `is_invalid` is true if the run is invalid. In other runs, a missing
     /// write may be due to a stale read that the model allows.
-    pub fn of<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool) -> Writes {
+    pub(crate) fn of<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool) -> Writes {
         Writes::with_fates(history, is_invalid, None)
     }
 

@@ -33,10 +33,10 @@ pub(super) enum KeyOutcome {
 /// The inputs for checking one key's ops for linearizability. `turn` is the key's position in the checking
 /// order.
 pub(super) struct KeyCheck<'a, M: Model + 'static> {
-    pub checker: &'a Linearizable<M>,
-    pub ops: &'a KeyOps<'a, M::Op>,
-    pub turn: usize,
-    pub meter: &'a Meter,
+    pub(crate) checker: &'a Linearizable<M>,
+    pub(crate) ops: &'a KeyOps<'a, M::Op>,
+    pub(crate) turn: usize,
+    pub(crate) meter: &'a Meter,
 }
 
 /// The result of a rule or a search for one prefix.
@@ -49,25 +49,25 @@ pub(super) enum Decision<S> {
 pub(super) struct Refutation<S> {
     /// The line of the response at which the search got stuck. Every prefix that ends before it is
     /// linearizable.
-    pub stuck: u64,
+    pub(crate) stuck: u64,
     /// The last line of a prefix that is known not to be linearizable.
-    pub bad: u64,
+    pub(crate) bad: u64,
     /// The states in which the search reached `stuck`.
-    pub states: Vec<S>,
-    pub clue: Option<Clue>,
+    pub(crate) states: Vec<S>,
+    pub(crate) clue: Option<Clue>,
 }
 
 /// The location of a contradiction, and the ops that form it if they are known. The general search doesn't
 /// produce a `Clue`, because it only shows that no linearization exists.
 pub(super) struct Clue {
     /// The line of the last response in the contradiction.
-    pub bad: u64,
+    pub(crate) bad: u64,
     /// True if the contradiction is known to depend on that last response.
-    pub blames_last: bool,
+    pub(crate) blames_last: bool,
     /// The lines that invoke the ops which contradict each other, whatever the other ops did. Empty if
     /// unknown.
-    pub needed: Vec<u64>,
-    pub since: Option<u64>,
+    pub(crate) needed: Vec<u64>,
+    pub(crate) since: Option<u64>,
 }
 
 impl<S> From<Found<S>> for Decision<S> {

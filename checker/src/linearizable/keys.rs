@@ -26,10 +26,10 @@ pub(super) type Phase<'a> = &'a (dyn Fn(usize, usize, &Meter) -> KeyOutcome + Sy
 
 /// The result of checking all keys.
 pub(super) struct Checked {
-    pub verdict: Verdict,
-    pub valid_keys: usize,
+    pub(crate) verdict: Verdict,
+    pub(crate) valid_keys: usize,
     /// True if every key that needed a search has passed the precheck.
-    pub passed_precheck: bool,
+    pub(crate) passed_precheck: bool,
 }
 
 /// Checks all keys, given how many ops each has.

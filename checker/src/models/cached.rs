@@ -29,7 +29,7 @@ use crate::verdict::Verdict;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CachedReads {
     /// How long a value may be read after it was replaced.
-    pub most: Duration,
+    pub(crate) most: Duration,
 }
 
 impl Default for CachedReads {

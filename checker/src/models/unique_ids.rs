@@ -67,7 +67,7 @@ impl Operation for Generate {
 
 /// The model of an ID generator. Its state is the set of issued IDs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct UniqueIds;
+pub(crate) struct UniqueIds;
 
 impl Model for UniqueIds {
     type Op = Generate;

@@ -37,7 +37,7 @@ pub(crate) trait Subject {
 pub(crate) struct Step<O> {
     client: usize,
     /// The op to invoke if the process is idle.
-    pub op: O,
+    pub(crate) op: O,
     /// The next event for the process's pending op, if it has one.
     fate: Fate,
 }

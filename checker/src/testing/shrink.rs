@@ -28,15 +28,15 @@ type Content = Option<u64>;
 /// The settings for generating a register history.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
-    pub ops: usize,
-    pub clients: usize,
+    pub(crate) ops: usize,
+    pub(crate) clients: usize,
     /// The number of distinct values to write, or `None` to make every value unique.
-    pub values: Option<u64>,
+    pub(crate) values: Option<u64>,
     /// The percentage of compare-and-sets.
-    pub cas: u32,
+    pub(crate) cas: u32,
     /// The percentage of ops that end with `info`. `failed` is the percentage that end with `fail`.
-    pub lost: u32,
-    pub failed: u32,
+    pub(crate) lost: u32,
+    pub(crate) failed: u32,
 }
 
 /// A client's pending op: its index in the history, and its result once it has taken effect.

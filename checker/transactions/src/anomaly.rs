@@ -114,7 +114,7 @@ impl Kind {
     }
 
     /// The anomaly's name, taken from the literature where possible.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Kind::Unwritten => "garbage read",
             Kind::Duplicate => "duplicate element",

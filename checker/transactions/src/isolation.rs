@@ -29,7 +29,7 @@ pub struct UnknownIsolation(String);
 
 impl Isolation {
     /// All levels, the weakest first.
-    pub const ALL: [Isolation; 5] = [
+    pub(crate) const ALL: [Isolation; 5] = [
         Isolation::ReadCommitted,
         Isolation::RepeatableRead,
         Isolation::SnapshotIsolation,
@@ -49,7 +49,7 @@ impl Isolation {
     }
 
     /// Returns the next strictly weaker level, or `None` for the weakest level.
-    pub fn weaker(self) -> Option<Isolation> {
+    pub(crate) fn weaker(self) -> Option<Isolation> {
         match self {
             Isolation::ReadCommitted => None,
             Isolation::RepeatableRead | Isolation::SnapshotIsolation => Some(Isolation::ReadCommitted),

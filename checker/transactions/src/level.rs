@@ -48,7 +48,7 @@ pub struct UnknownLevel(String);
 impl Level {
     /// All levels, weakest first. No level implies a later one, except that `repeatable-read` and
     /// `snapshot-isolation` are equivalent.
-    pub const ALL: &[Level] = &[
+    pub(crate) const ALL: &[Level] = &[
         Level::new("read-uncommitted", Visibility::Uncommitted, Timing::Free),
         Level::new("read-committed", Visibility::Committed, Timing::Free),
         Level::new("repeatable-read", Visibility::Snapshot, Timing::Free),

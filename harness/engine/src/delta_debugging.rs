@@ -6,7 +6,7 @@
 
 /// Removes as many items as possible while `fails` returns true: chunks first, then single items (Zeller
 /// 1999). Nothing is returned, so `fails` must save the last failing list.
-pub fn minimise<T: Clone>(items: &[T], fails: &mut dyn FnMut(&[T]) -> bool) {
+pub(crate) fn minimise<T: Clone>(items: &[T], fails: &mut dyn FnMut(&[T]) -> bool) {
     let mut items = items.to_vec();
     if items.is_empty() || fails(&[]) {
         return;

@@ -31,7 +31,7 @@ pub fn shows(bug: Bug) -> bool {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Row {
     /// The bug that was enabled.
-    pub bug: Bug,
+    pub(crate) bug: Bug,
     /// The violation, if one was found.
     pub found: Option<Found>,
     /// The number of states visited, summed over all profiles and rounds.

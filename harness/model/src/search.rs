@@ -42,7 +42,7 @@ pub struct Limits<'a> {
 }
 
 /// A flag that is never set: the search is not interrupted.
-pub static NEVER_STOP: AtomicBool = AtomicBool::new(false);
+pub(crate) static NEVER_STOP: AtomicBool = AtomicBool::new(false);
 
 impl Default for Limits<'_> {
     fn default() -> Self {
@@ -60,7 +60,7 @@ pub struct Figures {
     /// The greatest distance from the initial state reached so far, in steps.
     pub depth: usize,
     /// The greatest number of states at any one search depth.
-    pub widest: usize,
+    pub(crate) widest: usize,
 }
 
 /// Why a search ended.

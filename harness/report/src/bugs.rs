@@ -28,7 +28,7 @@ pub fn suites() -> Vec<(&'static str, &'static str)> {
 }
 
 /// The name and description of each suite except [`STORE_SUITE`]. Use [`suites`] for the full list.
-pub const SUITES: [(&str, &str); 3] = [
+pub(crate) const SUITES: [(&str, &str); 3] = [
     (
         "bugs-raft",
         "search for each known Raft bug with the model checker, the simulator or real processes; then test \

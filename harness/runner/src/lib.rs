@@ -31,7 +31,7 @@ mod capture;
 mod classifier;
 pub mod clients;
 pub mod cluster;
-pub mod connection;
+mod connection;
 mod containers;
 mod error;
 mod execute;

@@ -34,7 +34,7 @@ pub fn clients() -> &'static [ClientEntry] {
 }
 
 /// Returns the client with this name.
-pub fn client(name: &str) -> Option<&'static ClientEntry> {
+pub(crate) fn client(name: &str) -> Option<&'static ClientEntry> {
     CLIENTS.iter().find(|entry| entry.name == name)
 }
 
@@ -68,6 +68,6 @@ pub fn places() -> &'static [PlaceEntry] {
 }
 
 /// Returns the network environment with this name.
-pub fn place(name: &str) -> Option<&'static PlaceEntry> {
+pub(crate) fn place(name: &str) -> Option<&'static PlaceEntry> {
     NETWORKS.iter().find(|entry| entry.name() == name)
 }

@@ -160,7 +160,7 @@ pub struct SearchResult {
     /// How many runs there were.
     pub runs: u64,
     /// The virtual time of all runs, in nanoseconds.
-    pub lasted: u128,
+    pub(crate) lasted: u128,
     /// True if the stop flag interrupted the search.
     pub stopped: bool,
 }

@@ -32,7 +32,7 @@ mod durations;
 #[path = "../../model/src/panics.rs"]
 mod panics;
 mod random;
-pub mod run;
+mod run;
 mod shrink;
 mod sweep;
 mod system;

@@ -238,7 +238,7 @@ impl System {
     }
 
     /// Returns the default system for this workload.
-    pub fn of(workload: Name) -> System {
+    pub(crate) fn of(workload: Name) -> System {
         match workload {
             Name::Events | Name::Subscription | Name::Projection => System::EventStore,
             _ => System::Raft,
@@ -246,7 +246,7 @@ impl System {
     }
 
     /// Returns the workloads that this system supports, except for the queue workloads, which have no `Name`.
-    pub fn workloads(self) -> &'static [Name] {
+    pub(crate) fn workloads(self) -> &'static [Name] {
         match self {
             System::Raft => &Name::ETCD,
             System::EventStore => &[Name::Events, Name::Subscription, Name::Projection],
@@ -286,7 +286,7 @@ impl System {
     }
 
     /// The names of these bugs.
-    pub fn names_of(self, bugs: Bugs) -> Vec<&'static str> {
+    pub(crate) fn names_of(self, bugs: Bugs) -> Vec<&'static str> {
         match self {
             System::Raft => kv::bug::names(bugs).collect(),
             System::EventStore => events::Bugs(bugs).names().collect(),

@@ -19,13 +19,13 @@ use crate::store::InvalidResponse;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CachedReads {
     /// The number of frequently used keys, which together receive half of the ops.
-    pub hot: usize,
+    pub(crate) hot: usize,
     /// The number of rarely used keys, which together receive half of the ops. A partitioned node still sends
     /// invalidations for the writes that it receives itself, so stale reads only show up on rarely written
     /// keys.
-    pub quiet: usize,
+    pub(crate) quiet: usize,
     /// How long a cached value may still be read after it was overwritten.
-    pub outdated: Outdated,
+    pub(crate) outdated: Outdated,
 }
 
 impl Default for CachedReads {

@@ -19,11 +19,11 @@ use crate::sql::Table;
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Counters {
     /// The maximum amount of an add. The minimum is 1.
-    pub greatest: u8,
+    pub(crate) greatest: u8,
     /// How ops are spread over keys.
-    pub spread: Spread,
+    pub(crate) spread: Spread,
     /// The op limits at which a key is retired and replaced by a new key.
-    pub share: Share,
+    pub(crate) share: Share,
 }
 
 impl Default for Counters {

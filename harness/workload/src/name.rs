@@ -55,7 +55,7 @@ impl Name {
     };
 
     /// All variants of this enum.
-    pub const EVERY: [Name; 15] = *Name::VARIANTS.as_array().unwrap();
+    pub(crate) const EVERY: [Name; 15] = *Name::VARIANTS.as_array().unwrap();
 
     /// The name used on command lines.
     pub fn as_str(self) -> &'static str {

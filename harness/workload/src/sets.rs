@@ -19,9 +19,9 @@ use crate::sql::Table;
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Sets {
     /// How ops are spread over keys.
-    pub spread: Spread,
+    pub(crate) spread: Spread,
     /// The op limits at which a key is retired and replaced by a new key.
-    pub share: Share,
+    pub(crate) share: Share,
 }
 
 impl Default for Sets {

@@ -40,7 +40,7 @@ pub const PATIENCE: Duration = Duration::from_secs(1);
 /// The backoff after the first `fail` or `info`. It doubles with each consecutive failure.
 pub const FIRST_REST: Duration = Duration::from_millis(50);
 /// The maximum backoff.
-pub const LONGEST_REST: Duration = Duration::from_millis(500);
+pub(crate) const LONGEST_REST: Duration = Duration::from_millis(500);
 
 /// The next action for the runner or the simulator, as returned by `ClientSlots::next`.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -22,9 +22,9 @@ const MAX_ATTEMPTS: u32 = 3;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Transfers {
     /// The number of accounts.
-    pub accounts: u32,
+    pub(crate) accounts: u32,
     /// The number of streams that the transfers are appended to.
-    pub streams: u32,
+    pub(crate) streams: u32,
 }
 
 impl Default for Transfers {

@@ -44,7 +44,7 @@ impl Format {
     ///
     /// JSON and EDN both start with a brace, followed by a string and a colon in JSON, and usually by a
     /// keyword in EDN. Porcupine's maps are also EDN, but have string values and no timestamps.
-    pub fn of_line(line: &[u8]) -> Option<Format> {
+    pub(crate) fn of_line(line: &[u8]) -> Option<Format> {
         let line = line.trim_ascii_start();
         match line.first()? {
             b'{' if begins_as_json(line) => Some(Format::JsonLines),

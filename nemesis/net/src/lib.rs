@@ -13,11 +13,11 @@
 //! `unsafe` is only used for code that runs between `fork` and `exec`. Packet-level faults are in the
 //! `private-net` crate.
 
-pub mod cores;
+mod cores;
 mod group;
 mod guard;
 pub mod open_files;
-pub mod ports;
+mod ports;
 pub mod process;
 pub mod proxy;
 

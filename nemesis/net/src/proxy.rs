@@ -30,7 +30,7 @@ pub mod conditions;
 mod connection;
 pub mod engine;
 mod gate;
-pub mod origin;
+pub(crate) mod origin;
 mod stage;
 pub mod toxic;
 pub mod ways;

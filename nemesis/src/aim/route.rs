@@ -28,7 +28,7 @@ pub enum Route {
 
 impl Route {
     /// All routes.
-    pub const ALL: [Route; 4] = *Route::VARIANTS.as_array().unwrap();
+    pub(crate) const ALL: [Route; 4] = *Route::VARIANTS.as_array().unwrap();
 
     /// The name used in schedules.
     pub fn name(self) -> &'static str {
@@ -36,7 +36,7 @@ impl Route {
     }
 
     /// Selects the target links, given the current nodes and leader.
-    pub fn links(
+    pub(crate) fn links(
         self,
         nodes: &Nodes,
         leader: Option<NodeId>,

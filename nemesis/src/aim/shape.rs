@@ -42,7 +42,7 @@ pub enum Shape {
 
 /// The reason that a fault's targets can't be selected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Impossible {
+pub(crate) enum Impossible {
     /// The shape needs more nodes.
     #[error("a partition of shape `{shape}` needs {} nodes, but there are {nodes}", shape.least())]
     TooFew {
@@ -67,7 +67,7 @@ pub enum Impossible {
 
 impl Shape {
     /// All shapes.
-    pub const ALL: [Shape; 7] = *Shape::VARIANTS.as_array().unwrap();
+    pub(crate) const ALL: [Shape; 7] = *Shape::VARIANTS.as_array().unwrap();
 
     /// The name used in schedules.
     pub fn name(self) -> &'static str {
@@ -75,7 +75,7 @@ impl Shape {
     }
 
     /// Returns the minimum number of nodes for this shape.
-    pub fn least(self) -> usize {
+    pub(crate) fn least(self) -> usize {
         match self {
             Shape::Ring | Shape::Bridge => 3,
             _ => 2,
@@ -84,7 +84,7 @@ impl Shape {
 
     /// Assigns nodes to the shape, and returns the links to cut. If no leader is known, a random node takes
     /// its place, except that [`Shape::IsolateLeader`] returns an error.
-    pub fn grudge(
+    pub(crate) fn grudge(
         self,
         nodes: &Nodes,
         leader: Option<NodeId>,

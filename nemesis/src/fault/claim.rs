@@ -7,7 +7,7 @@ use crate::ids::{Link, NodeId};
 
 /// A resource that only one fault at a time may act on.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Claim {
+pub(crate) enum Claim {
     /// A node's process. Claimed by faults that terminate it, pause it, may make it halt, or replace its
     /// member.
     Life(NodeId),
@@ -25,7 +25,7 @@ pub enum Claim {
 
 impl Fault {
     /// Returns the resources that this fault acts on.
-    pub fn claims(&self) -> BTreeSet<Claim> {
+    pub(crate) fn claims(&self) -> BTreeSet<Claim> {
         match self {
             Fault::Partition { grudge, .. } => grudge.links().into_iter().map(Claim::Link).collect(),
             Fault::Packets { links, .. } => links.iter().copied().map(Claim::Weather).collect(),
@@ -38,7 +38,7 @@ impl Fault {
     }
 
     /// True if the two faults share a claim, and so must not overlap.
-    pub fn clashes_with(&self, other: &Fault) -> bool {
+    pub(crate) fn clashes_with(&self, other: &Fault) -> bool {
         !self.claims().is_disjoint(&other.claims())
     }
 }

@@ -85,7 +85,7 @@ impl Default for LinkConditions {
 
 impl LinkConditions {
     /// True if these conditions have no effect on any message.
-    pub fn is_fine(&self) -> bool {
+    pub(crate) fn is_fine(&self) -> bool {
         LinkConditions { connections: ALL, ..*self } == LinkConditions::default()
     }
 

@@ -110,7 +110,7 @@ impl Kind {
     }
 
     /// Returns a one-sentence description of the fault.
-    pub fn description(self) -> &'static str {
+    pub(crate) fn description(self) -> &'static str {
         self.spec().description
     }
 }

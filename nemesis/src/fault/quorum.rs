@@ -11,7 +11,7 @@ impl Fault {
     /// counting itself.
     ///
     /// Faults that only slow a cluster down (packets, clocks, slow disks) leave a quorum.
-    pub fn leaves_quorum(&self, nodes: &Nodes) -> bool {
+    pub(crate) fn leaves_quorum(&self, nodes: &Nodes) -> bool {
         leave_quorum(&[self], nodes)
     }
 
@@ -30,13 +30,13 @@ impl Fault {
 }
 
 /// Whether concurrent faults together leave a quorum: see [`Fault::leaves_quorum`].
-pub fn leave_quorum(faults: &[&Fault], nodes: &Nodes) -> bool {
+pub(crate) fn leave_quorum(faults: &[&Fault], nodes: &Nodes) -> bool {
     leave_quorums(faults, std::slice::from_ref(nodes))
 }
 
 /// Like [`leave_quorum`], for a cluster with several roles. True if clients can reach a node that can reach a
 /// majority of every role.
-pub fn leave_quorums(faults: &[&Fault], roles: &[Nodes]) -> bool {
+pub(crate) fn leave_quorums(faults: &[&Fault], roles: &[Nodes]) -> bool {
     let disruption = Disruption::new(faults);
     let mut reached = roles.iter().flatten().filter(|node| disruption.connects(NodeId::CLIENTS, **node));
     reached.any(|node| roles.iter().all(|role| disruption.reaches_majority(*node, role)))

@@ -108,7 +108,7 @@ use crate::span::{Span, Wait};
 #[error("line {line}: {problem}")]
 pub struct BadSchedule {
     /// The line number, starting at 1.
-    pub line: usize,
+    pub(crate) line: usize,
     /// A description of the problem.
     pub problem: String,
 }

@@ -24,7 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::types::{Proxy, Toxic};
 
 /// The request timeout. It exceeds the 25 seconds after which a server reports its own timeout.
-pub const TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The largest reply that is read, in bytes.
 const MAX_REPLY: usize = 16 * 1024 * 1024;
@@ -78,16 +78,16 @@ pub enum Error {
 
 /// Changes to a proxy. Fields that are `None` stay unchanged.
 #[derive(Clone, Default, Debug, Serialize)]
-pub struct ProxyUpdate {
+pub(crate) struct ProxyUpdate {
     /// Whether the proxy is enabled. Disabling it closes all its connections.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub enabled: Option<bool>,
+    pub(crate) enabled: Option<bool>,
     /// The address to listen on.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub listen: Option<String>,
+    pub(crate) listen: Option<String>,
     /// The address to forward connections to.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub upstream: Option<String>,
+    pub(crate) upstream: Option<String>,
 }
 
 /// An HTTP client for one Toxiproxy server.
@@ -147,7 +147,7 @@ impl Client {
     }
 
     /// Changes a proxy.
-    pub async fn update(&self, name: &str, update: &ProxyUpdate) -> Result<Proxy, Error> {
+    pub(crate) async fn update(&self, name: &str, update: &ProxyUpdate) -> Result<Proxy, Error> {
         self.post(&["proxies", name], update).await
     }
 

@@ -37,7 +37,7 @@ pub enum Refusal {
 
 impl Refusal {
     /// The HTTP status code.
-    pub fn status(&self) -> u16 {
+    pub(crate) fn status(&self) -> u16 {
         match self {
             Refusal::BadBody(_)
             | Refusal::MissingField(_)

@@ -13,7 +13,7 @@ pub struct Proxy {
     /// The address to listen on, such as `127.0.0.1:6380`. Port 0 selects a free port.
     pub listen: String,
     /// The address to forward connections to, such as `127.0.0.1:6379`.
-    pub upstream: String,
+    pub(crate) upstream: String,
     /// True if the proxy accepts connections. A disabled proxy keeps its toxics.
     #[serde(default = "yes")]
     pub enabled: bool,

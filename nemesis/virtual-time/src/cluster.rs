@@ -31,7 +31,7 @@ const HOSTS: &str = "/etc/hosts";
 pub struct Cluster {
     /// The name of each host, by address. The program passed to `Process::start_cluster` runs on the host
     /// with the highest address.
-    pub names: BTreeMap<Ipv4Addr, String>,
+    pub(crate) names: BTreeMap<Ipv4Addr, String>,
     /// The extra latency between hosts, on top of a base of about 0.1 ms. It doesn't apply to the host with
     /// the highest address, which runs the test's clients.
     pub delay: Duration,

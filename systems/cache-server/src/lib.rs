@@ -43,7 +43,7 @@ mod readiness;
 mod relay;
 mod replicas;
 mod sentinel;
-pub mod server;
+mod server;
 mod shutdown;
 mod status;
 mod strategy;

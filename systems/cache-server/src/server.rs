@@ -70,7 +70,7 @@ const MAX_HANDSHAKES: usize = 2048;
 
 /// The cache server's state, including its listeners, client connections and data.
 #[derive(Debug)]
-pub struct Server {
+pub(crate) struct Server {
     pub(crate) poll: Poll,
     waker: Arc<Waker>,
     /// The listeners for clients. The flag is true for the Sentinel port.
@@ -155,7 +155,7 @@ impl Server {
     ///
     /// # Errors
     /// The address is not available.
-    pub fn listen(address: SocketAddr) -> io::Result<Server> {
+    pub(crate) fn listen(address: SocketAddr) -> io::Result<Server> {
         let mut server = Server::new(node::raise_descriptor_limit())?;
         server.open_port(node::listen(address)?, None, false)?;
         Ok(server)
@@ -293,7 +293,7 @@ impl Server {
     ///
     /// # Errors
     /// Polling fails, or the process cannot stay in its cluster.
-    pub fn run(&mut self) -> io::Result<Infallible> {
+    pub(crate) fn run(&mut self) -> io::Result<Infallible> {
         match self.serve() {
             Err(End::System(error)) => Err(error),
             Err(End::Cluster(stop)) => Err(io::Error::other(stop)),

@@ -77,7 +77,7 @@ pub enum Effect {
 
 impl Effect {
     /// Returns the changed key, or `None` if the effect removes all keys.
-    pub fn key(&self) -> Option<&Bytes> {
+    pub(crate) fn key(&self) -> Option<&Bytes> {
         match self {
             Effect::Put { key, .. }
             | Effect::Append { key, .. }
@@ -93,7 +93,7 @@ impl Effect {
     }
 
     /// Returns the total size of the effect's keys and values, in bytes.
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         match self {
             Effect::Put { key, value, .. } => key.len() + value.len(),
             Effect::Append { key, more }
@@ -136,16 +136,16 @@ impl Journal for () {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Changes {
     /// The keys that commands have changed, in the order of the changes.
-    pub keys: Vec<Bytes>,
+    pub(crate) keys: Vec<Bytes>,
     /// The keys that were removed by expiry or eviction, rather than by a client.
     pub gone: Vec<Bytes>,
     /// Whether all keys were removed.
-    pub is_all: bool,
+    pub(crate) is_all: bool,
 }
 
 impl Changes {
     /// Adds the key of an effect.
-    pub fn add(&mut self, effect: &Effect) {
+    pub(crate) fn add(&mut self, effect: &Effect) {
         match effect {
             Effect::Expired(key) | Effect::Evicted(key) => self.gone.push(key.clone()),
             Effect::Copied { key, from, moves: true } => self.keys.extend([from.clone(), key.clone()]),

@@ -85,7 +85,7 @@ pub struct Map {
     /// The number of forced shard changes, which may leave fewer than `min_in_sync` members (C5).
     pub forced: u64,
     /// The weight and zone of each node that has reported them.
-    pub traits: BTreeMap<NodeId, Traits>,
+    pub(crate) traits: BTreeMap<NodeId, Traits>,
     /// The nodes that are being removed from the cluster.
     pub leaving: BTreeSet<NodeId>,
     /// The nodes that were removed.
@@ -144,7 +144,7 @@ pub struct Placement {
     /// True if rebalancing is paused, so shards don't move to their home nodes.
     pub is_paused: bool,
     /// True if `homes` is still the initial assignment, which was made before zones and weights were known.
-    pub is_first: bool,
+    pub(crate) is_first: bool,
 }
 
 /// A node's entry in the cluster map, which describes its current process.
@@ -521,7 +521,7 @@ impl Map {
     }
 
     /// Returns the weight and zone that a node has reported, or the defaults.
-    pub fn traits_of(&self, node: NodeId) -> Traits {
+    pub(crate) fn traits_of(&self, node: NodeId) -> Traits {
         self.traits.get(&node).cloned().unwrap_or_default()
     }
 

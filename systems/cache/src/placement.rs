@@ -66,10 +66,10 @@ impl Strategy {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct NodeSpec {
     /// The node's share of the shards, relative to other nodes. A node with weight 0 gets none.
-    pub weight: u32,
+    pub(crate) weight: u32,
     /// The failure domain, such as a rack or a data centre. A node without a zone is assumed to fail
     /// independently.
-    pub zone: Option<String>,
+    pub(crate) zone: Option<String>,
 }
 
 impl Default for NodeSpec {

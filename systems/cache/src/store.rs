@@ -32,7 +32,7 @@ use eviction::Eviction;
 pub use eviction::{Limit, Policy, UnknownPolicy};
 use fields::Fields;
 pub use fields::Packing;
-pub use pipeline::read_ahead;
+pub(crate) use pipeline::read_ahead;
 pub(crate) use snapshot::Snapshot;
 use table::Table;
 
@@ -146,12 +146,12 @@ impl Store {
     }
 
     /// How many keys have an expiry time.
-    pub fn expiring(&self) -> usize {
+    pub(crate) fn expiring(&self) -> usize {
         self.tables().map(Table::expiring).sum()
     }
 
     /// Whether there are no keys.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
@@ -178,7 +178,7 @@ impl Store {
     }
 
     /// Returns the value of a key in database 0, even if the key has expired and is waiting to be removed.
-    pub fn value(&self, key: &[u8]) -> Option<&[u8]> {
+    pub(crate) fn value(&self, key: &[u8]) -> Option<&[u8]> {
         Some(self.keys.get(self.keys.find(key)?).value())
     }
 

@@ -25,7 +25,7 @@ use crate::effect::Changes;
 use crate::slots::{SLOTS, slot};
 
 /// The default limit on the number of (key, client) pairs in the table.
-pub const MOST: usize = 1_000_000;
+pub(crate) const MOST: usize = 1_000_000;
 
 /// The maximum number of pending invalidations per client. Beyond that, the client must discard its whole
 /// cache.
@@ -141,7 +141,7 @@ pub struct Client {
 impl Tracking {
     /// Creates a table that is partitioned into `parts` ranges of hash slots. Each part can be
     /// [invalidated](Tracking::move_away) separately when its slots move to another node.
-    pub fn new(parts: usize, hasher: SeedableRandomState) -> Tracking {
+    pub(crate) fn new(parts: usize, hasher: SeedableRandomState) -> Tracking {
         Tracking {
             clients: BTreeMap::new(),
             parts: vec![IndexMap::with_hasher(hasher); parts],
@@ -165,7 +165,7 @@ impl Tracking {
 
     /// Sets the maximum number of (key, client) pairs.
     #[must_use]
-    pub fn with_most(self, most: usize) -> Tracking {
+    pub(crate) fn with_most(self, most: usize) -> Tracking {
         Tracking { most, ..self }
     }
 
@@ -307,7 +307,7 @@ impl Tracking {
     }
 
     /// Queues invalidations for a changed key. `by` is the client that changed it, if known.
-    pub fn changed(&mut self, key: &Bytes, by: Option<ClientId>) {
+    pub(crate) fn changed(&mut self, key: &Bytes, by: Option<ClientId>) {
         let ignores =
             |client: &ClientId, known: &Client| Some(*client) == by && known.modes.contains(&Mode::NoLoop);
         let part = self.part_of(key);

@@ -43,7 +43,7 @@ impl State {
 
 impl Expected {
     /// Whether a stream in this state is as expected.
-    pub fn holds(self, state: State) -> bool {
+    pub(crate) fn holds(self, state: State) -> bool {
         match (self, state) {
             (_, State::Tombstoned) => false,
             (Expected::Any, _)

@@ -74,7 +74,7 @@ impl Filter {
     ///
     /// # Errors
     /// The expression is invalid, needs look-around, or takes too much memory.
-    pub fn expression(field: Field, expression: &str) -> Result<Filter, BadFilter> {
+    pub(crate) fn expression(field: Field, expression: &str) -> Result<Filter, BadFilter> {
         let regex = |text: &str| {
             RegexBuilder::new(text).size_limit(MAX_REGEX_SIZE).build().map_err(|why| {
                 let why = match why {

@@ -22,13 +22,13 @@
 pub mod access;
 pub mod append;
 pub mod audit;
-pub mod bug;
+mod bug;
 mod codec;
-pub mod command;
+mod command;
 pub mod cursor;
 pub mod delete_guard;
 pub mod event;
-pub mod expected;
+mod expected;
 pub mod file;
 pub mod filter;
 mod gaps;

@@ -58,7 +58,7 @@ pub struct WrongClocks {
 
 impl WrongClocks {
     /// Returns the time that a node sees when the true time is `truth`.
-    pub fn read(&self, truth: Both<u64>) -> Both<u64> {
+    pub(crate) fn read(&self, truth: Both<u64>) -> Both<u64> {
         let offsets = self.offsets(truth.mono);
         Both {
             mono: truth.mono.saturating_add_signed(offsets.mono),
@@ -88,7 +88,7 @@ impl WrongClocks {
 
     /// Converts a duration on the drifting monotonic clock to real time. For example, 1 s at half speed takes
     /// 2 s.
-    pub fn true_wait(&self, wait: Duration) -> Duration {
+    pub(crate) fn true_wait(&self, wait: Duration) -> Duration {
         let speed = 100 + self.drift.max(MIN_DRIFT);
         wait * 100 / u32::try_from(speed).unwrap_or(u32::MAX)
     }

@@ -14,6 +14,6 @@ pub mod bugs;
 pub mod cgroup;
 pub mod clock;
 pub mod disk;
-pub mod record;
+mod record;
 
-pub use record::Record;
+pub(crate) use record::Record;

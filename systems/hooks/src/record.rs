@@ -17,19 +17,19 @@ const BACKOFF: Duration = Duration::from_micros(100);
 
 /// A file with a record of `N` numbers.
 #[derive(Debug)]
-pub struct Record<const N: usize> {
+pub(crate) struct Record<const N: usize> {
     file: File,
 }
 
 impl<const N: usize> Record<N> {
     /// Opens a record, and creates an empty file if there is none.
-    pub fn open(path: &Path) -> io::Result<Record<N>> {
+    pub(crate) fn open(path: &Path) -> io::Result<Record<N>> {
         let file = File::options().create(true).truncate(false).read(true).write(true).open(path)?;
         Ok(Record { file })
     }
 
     /// Reads the numbers, or returns `None` if nothing has been written yet.
-    pub fn read(&self) -> io::Result<Option<[u64; N]>> {
+    pub(crate) fn read(&self) -> io::Result<Option<[u64; N]>> {
         let mut bytes = vec![0; 8 * N + 4];
         for attempt in 0..ATTEMPTS {
             thread::sleep(attempt * BACKOFF);
@@ -46,7 +46,7 @@ impl<const N: usize> Record<N> {
     }
 
     /// Replaces the numbers.
-    pub fn write(&self, numbers: [u64; N]) -> io::Result<()> {
+    pub(crate) fn write(&self, numbers: [u64; N]) -> io::Result<()> {
         let mut bytes: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
         self.file.write_all_at(&bytes, 0)

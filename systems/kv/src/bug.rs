@@ -35,7 +35,7 @@ fn all() -> impl Iterator<Item = (&'static str, u64)> {
 }
 
 /// Whether this bug is in the set.
-pub fn has(bugs: Bugs, bug: Bug) -> bool {
+pub(crate) fn has(bugs: Bugs, bug: Bug) -> bool {
     bug.is_in(bugs)
 }
 

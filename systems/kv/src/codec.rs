@@ -15,7 +15,7 @@ use crate::command::{
 use crate::lease::{LeaseCommand, Renewal};
 
 /// The version that this build writes.
-pub const VERSION: u8 = 1;
+pub(crate) const VERSION: u8 = 1;
 
 /// The largest depth of nested transactions. Commands that pass [`check`](crate::check) with the default
 /// limit are within it. With a higher limit, the protobuf decoder rejects requests that nest this deeply.

@@ -279,7 +279,7 @@ impl Txn {
     }
 
     /// True if neither branch contains a write, even in a nested transaction.
-    pub fn is_read_only(&self) -> bool {
+    pub(crate) fn is_read_only(&self) -> bool {
         self.success.iter().chain(&self.failure).all(|step| match step {
             Step::Range(_) => true,
             Step::Put(_) | Step::DeleteRange(_) => false,
@@ -346,7 +346,7 @@ pub enum Comparison {
 
 impl Comparison {
     /// True if the comparison holds, given that `found` is `property.cmp(operand)`.
-    pub fn holds(self, found: Ordering) -> bool {
+    pub(crate) fn holds(self, found: Ordering) -> bool {
         match self {
             Comparison::Equal => found == Ordering::Equal,
             Comparison::NotEqual => found != Ordering::Equal,

@@ -27,7 +27,7 @@ pub(crate) struct Live {
 
 /// The versions of one key, ordered by revision. A history in the store is never empty.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct KeyHistory(Vec<Version>);
+pub(crate) struct KeyHistory(Vec<Version>);
 
 impl KeyHistory {
     /// The latest version, unless the key is deleted.

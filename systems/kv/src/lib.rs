@@ -55,8 +55,9 @@ pub use command::{
     Command, Comparison, Condition, DeleteRange, Keys, LeaseId, Operand, Order, Put, Query, Range, ReadOnly,
     Revision, Sort, SortBy, Step, Txn,
 };
-pub use history::KeyHistory;
-pub use lease::{LONGEST_LEASE, Leadership, Lease, LeaseCommand, LeaseTimers, Renewal};
+pub(crate) use history::KeyHistory;
+pub(crate) use lease::LONGEST_LEASE;
+pub use lease::{Leadership, Lease, LeaseCommand, LeaseTimers, Renewal};
 pub use reply::{Answer, Deleted, Image, KeyValue, Kvs, Refusal, Replaced, Reply, TxnAnswer};
 pub use retention::{Compactor, Retention};
 pub use snapshot::Frozen;

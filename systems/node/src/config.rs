@@ -26,7 +26,7 @@ pub struct Config {
     /// reliable timestamps, but delays real clock corrections.
     pub ignores_jumps: bool,
     /// Addresses of other members, used until the log provides them.
-    pub peers: BTreeMap<NodeId, String>,
+    pub(crate) peers: BTreeMap<NodeId, String>,
     /// Maps a member's address to the one to dial instead, such as that of a proxy.
     pub detours: BTreeMap<String, Uri>,
     /// This node's name and URLs, which it publishes to the other members through the log.
@@ -34,7 +34,7 @@ pub struct Config {
     /// The capacity of the replica's queue of client calls and peer messages.
     pub queue: usize,
     /// The backoff for reconnecting to an unreachable peer.
-    pub retry: Retry,
+    pub(crate) retry: Retry,
 }
 
 /// Determines whether unsynced writes survive when the process is killed.
@@ -49,11 +49,11 @@ pub enum DiskKind {
 
 /// An exponential backoff that doubles after each failure and resets after a success.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Retry {
+pub(crate) struct Retry {
     /// The wait after the first failure.
-    pub first: Duration,
+    pub(crate) first: Duration,
     /// The longest wait.
-    pub longest: Duration,
+    pub(crate) longest: Duration,
 }
 
 impl Config {

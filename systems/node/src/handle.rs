@@ -253,7 +253,7 @@ impl<M: StateMachine> Handle<M> {
 
     /// Transfers leadership to `to` or, if that is `None`, to the recently active voter with the most
     /// complete log. Fails unless this node or `to` is the leader.
-    pub async fn transfer(&self, to: Option<NodeId>) -> Outcome<M::Reply> {
+    pub(crate) async fn transfer(&self, to: Option<NodeId>) -> Outcome<M::Reply> {
         self.call(Call::Transfer(to), Outcome::Unknown(Unknown::Halted)).await
     }
 

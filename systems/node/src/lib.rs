@@ -95,15 +95,17 @@ pub use accept::{
 };
 pub use admin::{Figure, More, serve_figures};
 pub use clock::Clock;
-pub use config::{Config, DiskKind, Listeners, Retry};
+pub(crate) use config::Retry;
+pub use config::{Config, DiskKind, Listeners};
 pub use extension::Extension;
 pub use founding::DraftFolder;
 pub use handle::{Handle, Machine, ReclaimError};
 pub use http::{Connections, Http};
 pub use memory::memory;
 pub use metrics::MetricsPage;
-pub use peers::{URL, URLS};
-pub use roster::{Answers, Roster, Silence, roster, rosters};
+pub(crate) use peers::{URL, URLS};
+pub(crate) use roster::roster;
+pub use roster::{Answers, Roster, Silence, rosters};
 pub use security::{
     Admission, CallerError, Generation, OpenPeerPortError, Password, PeerCredentials, RejectedError,
     Security, Transition, TransitionFlags, TransitionFlagsError, warn_if_exposed,

@@ -35,18 +35,18 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone, PartialEq, Debug)]
 pub struct Roster {
     /// The cluster's name, including any suffix that was added when recovering from a loss of quorum.
-    pub cluster: String,
+    pub(crate) cluster: String,
     /// True if the list comes from a linearizable read.
-    pub fresh: bool,
+    pub(crate) fresh: bool,
     /// All members with their descriptions.
     pub members: BTreeMap<NodeId, About>,
     /// The highest node ID ever assigned.
-    pub last: NodeId,
+    pub(crate) last: NodeId,
 }
 
 impl Roster {
     /// The member with this address, if there is one.
-    pub fn at(&self, peer_url: &str) -> Option<NodeId> {
+    pub(crate) fn at(&self, peer_url: &str) -> Option<NodeId> {
         let here = |about: &About| about.peer_urls.iter().any(|url| url.trim_end_matches('/') == peer_url);
         self.members.iter().find(|(_, about)| here(about)).map(|(node, _)| *node)
     }
@@ -75,7 +75,7 @@ pub(crate) fn check_admitted((rosters, errors): &Answers) -> Result<(), Silence>
 ///
 /// # Errors
 /// No node returned an up-to-date list in time, or all belong to other clusters.
-pub fn roster<'a>(
+pub(crate) fn roster<'a>(
     cluster: &'a str,
     peers: &'a [String],
     detours: &'a BTreeMap<String, Uri>,

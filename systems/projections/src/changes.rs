@@ -127,7 +127,7 @@ impl<'a> Changes<'a> {
     }
 
     /// Appends a value to the list in a record's field. A missing or non-list field counts as an empty list.
-    pub fn append(&mut self, key: impl Into<String>, field: &'a str, value: impl Into<Value>) {
+    pub(crate) fn append(&mut self, key: impl Into<String>, field: &'a str, value: impl Into<Value>) {
         self.push(key.into(), field, Change::Append(value.into()));
     }
 

@@ -66,9 +66,9 @@ impl TryFrom<toml::Value> for EmitFrom {
 #[error("line {line}: {why}")]
 pub struct BadDefinition {
     /// The line with the error, from 1.
-    pub line: usize,
+    pub(crate) line: usize,
     /// A description of what is wrong.
-    pub why: String,
+    pub(crate) why: String,
 }
 
 #[derive(Deserialize)]
@@ -147,7 +147,7 @@ impl Definition {
 
     /// Looks up the definition's Rust projection in `codes`, if it names one.
     #[must_use]
-    pub fn with_code_of(mut self, codes: &Codes) -> Definition {
+    pub(crate) fn with_code_of(mut self, codes: &Codes) -> Definition {
         if let Logic::Code(name, code) = &mut self.logic {
             *code = codes.get(name).cloned();
         }

@@ -85,9 +85,9 @@ pub struct Failure {
     /// The position of the event that cannot be applied.
     pub position: u64,
     /// The event's type.
-    pub kind: String,
+    pub(crate) kind: String,
     /// The event's stream.
-    pub stream: String,
+    pub(crate) stream: String,
     /// The reason why the event can't be applied.
     pub why: String,
 }
@@ -128,14 +128,14 @@ impl Fold {
 
     /// Restricts further changes to the records in `scope`.
     #[must_use]
-    pub fn within(mut self, scope: Scope) -> Fold {
+    pub(crate) fn within(mut self, scope: Scope) -> Fold {
         self.scope = scope.for_definition(&self.version.definition);
         self
     }
 
     /// Sets the minimum number of events between state files.
     #[must_use]
-    pub fn with_files_every(mut self, events: u64) -> Fold {
+    pub(crate) fn with_files_every(mut self, events: u64) -> Fold {
         self.since_file.min_events = events;
         self
     }
@@ -169,7 +169,7 @@ impl Fold {
 
     /// Returns the ID and timestamp of the last applied event. Comparing them with the event store detects a
     /// saved state that was computed from different events.
-    pub fn last(&self) -> (EventId, Wall) {
+    pub(crate) fn last(&self) -> (EventId, Wall) {
         self.last
     }
 
@@ -235,14 +235,14 @@ impl Fold {
 
     /// True if it is time to save the state to a file. The decision depends only on the events, so every node
     /// saves at the same positions.
-    pub fn is_file_due(&self) -> bool {
+    pub(crate) fn is_file_due(&self) -> bool {
         let Scanned { events, bytes, last_file, min_events } = self.since_file;
         events >= min_events && bytes >= MIN_SIZE_RATIO * last_file
     }
 
     /// Starts counting toward the next state file. `size` is the size of the file that was due, even if
     /// writing it failed.
-    pub fn count_file(&mut self, size: u64) {
+    pub(crate) fn count_file(&mut self, size: u64) {
         self.since_file = Scanned { events: 0, bytes: 0, last_file: size, ..self.since_file };
     }
 

@@ -53,7 +53,7 @@ mod pattern;
 mod rebuild;
 pub mod registry;
 mod rule;
-pub mod runner;
+mod runner;
 mod scavenge;
 mod scope;
 mod selection;

@@ -100,7 +100,7 @@ impl Change {
 
     /// Decodes a change, or returns `None` for any other event. The stream can contain arbitrary events,
     /// because earlier releases let clients append to it.
-    pub fn read(event: &Event) -> Option<Change> {
+    pub(crate) fn read(event: &Event) -> Option<Change> {
         let data = std::str::from_utf8(&event.sent.data).ok()?;
         let named = || serde_json::from_str(data).ok();
         match &event.sent.kind[..] {
@@ -207,7 +207,7 @@ impl Registry {
     }
 
     /// Replaced versions that may have events left to emit.
-    pub fn retired(&self) -> impl Iterator<Item = &Version> {
+    pub(crate) fn retired(&self) -> impl Iterator<Item = &Version> {
         self.retired.values()
     }
 
@@ -223,7 +223,7 @@ impl Registry {
 
     /// True if the registry has read past this version's creation and no longer lists it, because it was
     /// replaced or deleted.
-    pub fn is_gone(&self, name: &str, version: u64) -> bool {
+    pub(crate) fn is_gone(&self, name: &str, version: u64) -> bool {
         let is_it = |known: &Version| known.number == version && known.definition.name() == name;
         version <= self.next && !self.versions().any(is_it)
     }

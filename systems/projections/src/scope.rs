@@ -15,7 +15,7 @@ pub enum Scope {
 
 impl Scope {
     /// True if `key` is in the scope.
-    pub fn has(&self, key: &str) -> bool {
+    pub(crate) fn has(&self, key: &str) -> bool {
         match self {
             Scope::All => true,
             Scope::Key(only) => key == only,
@@ -30,7 +30,7 @@ impl Scope {
     }
 
     /// Returns a lower bound for the keys in the scope.
-    pub fn first(&self) -> &str {
+    pub(crate) fn first(&self) -> &str {
         match self {
             Scope::All => "",
             Scope::Key(first) | Scope::Prefix(first) => first,

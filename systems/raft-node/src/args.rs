@@ -32,18 +32,18 @@ pub(crate) const MIN_HEARTBEATS: u64 = 5;
 #[derive(Parser, Clone, Debug)]
 #[command(name = "raft-node", version, after_help = AFTER_HELP, max_term_width = 110, args_override_self = true)]
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
-pub struct CommandLine {
+pub(crate) struct CommandLine {
     /// An offline command; none to run a node.
     #[command(subcommand)]
-    pub command: Option<Offline>,
+    pub(crate) command: Option<Offline>,
     /// The node to run.
     #[command(flatten)]
-    pub args: Args,
+    pub(crate) args: Args,
 }
 
 /// Commands that work on data while no node uses it.
 #[derive(Subcommand, Clone, Debug)]
-pub enum Offline {
+pub(crate) enum Offline {
     /// Recover from lost quorum: start a new cluster from the data of an old one.
     ///
     /// Use this when a cluster has permanently lost more than half of its voters. It reads the data directory
@@ -55,10 +55,10 @@ pub enum Offline {
 
 /// The flags of a node.
 #[derive(Parser, Clone, Debug)]
-pub struct Args {
+pub(crate) struct Args {
     /// This node's name in --initial-cluster
     #[arg(long, value_name = "NAME", default_value = "default")]
-    pub name: String,
+    pub(crate) name: String,
 
     /// All nodes of the cluster and their peer addresses
     ///
@@ -67,62 +67,62 @@ pub struct Args {
     /// that already has data uses the members in its log instead. [default: a single-node cluster at
     /// --initial-advertise-peer-urls]
     #[arg(long, value_name = "NAME=URL,…")]
-    pub initial_cluster: Option<String>,
+    pub(crate) initial_cluster: Option<String>,
 
     /// Cluster name; nodes with different cluster names reject each other's connections
     #[arg(long, value_name = "TEXT", default_value = "etcd-cluster")]
-    pub initial_cluster_token: String,
+    pub(crate) initial_cluster_token: String,
 
     /// Whether to bootstrap a new cluster or join an existing one; only used on the first start
     #[arg(long, value_name = "STATE", default_value = "new")]
-    pub initial_cluster_state: ClusterState,
+    pub(crate) initial_cluster_state: ClusterState,
 
     /// Addresses to listen on for client traffic
     #[arg(long, value_name = "URL,…", value_delimiter = ',', default_value = "http://127.0.0.1:2379")]
-    pub listen_client_urls: Vec<String>,
+    pub(crate) listen_client_urls: Vec<String>,
 
     /// Addresses of this node to advertise to clients [default: same as --listen-client-urls]
     #[arg(long, value_name = "URL,…", value_delimiter = ',')]
-    pub advertise_client_urls: Vec<String>,
+    pub(crate) advertise_client_urls: Vec<String>,
 
     /// Address to listen on for peer traffic
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:2380")]
-    pub listen_peer_urls: String,
+    pub(crate) listen_peer_urls: String,
 
     /// Addresses of this node to advertise to its peers [default: its entry in --initial-cluster, or
     /// --listen-peer-urls without that flag]
     #[arg(long, value_name = "URL,…", value_delimiter = ',')]
-    pub initial_advertise_peer_urls: Vec<String>,
+    pub(crate) initial_advertise_peer_urls: Vec<String>,
 
     /// Address to listen on for HTTP metrics and health checks [default: none]
     #[arg(long, value_name = "URL")]
-    pub listen_metrics_urls: Option<String>,
+    pub(crate) listen_metrics_urls: Option<String>,
 
     /// This node's data directory, which is created if missing [default: NAME.raft]
     #[arg(long, value_name = "DIR")]
-    pub data_dir: Option<PathBuf>,
+    pub(crate) data_dir: Option<PathBuf>,
 
     /// Interval between a leader's heartbeats, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 50, value_parser = clap::value_parser!(u64).range(1..=60_000))]
-    pub heartbeat_interval: u64,
+    pub(crate) heartbeat_interval: u64,
 
     /// Delay to add to every disk sync, in milliseconds; for benchmarks only
     #[arg(long, value_name = "MS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=10_000))]
-    pub sync_delay: u64,
+    pub(crate) sync_delay: u64,
 
     /// What happens to unsynced writes when this process is killed; for tests
     #[arg(long, value_name = "KIND", default_value = "real")]
-    pub disk: Disk,
+    pub(crate) disk: Disk,
 
     /// Directory through which a test harness injects clock and disk faults; for tests
     #[arg(long, value_name = "DIR", hide = true)]
-    pub fault_dir: Option<PathBuf>,
+    pub(crate) fault_dir: Option<PathBuf>,
 
     /// Time without a leader before a node starts an election, in milliseconds; the actual timeout is
     /// randomized between this value and twice this value. If --heartbeat-interval is above 60, the default
     /// is 1000 or five heartbeats, whichever is longer
     #[arg(long, value_name = "MS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(5..=600_000))]
-    pub election_timeout: u64,
+    pub(crate) election_timeout: u64,
 
     /// Serve reads under a leader lease, assuming that no clock drifts by more than this many parts per
     /// thousand
@@ -130,73 +130,73 @@ pub struct Args {
     /// The leader then does not need to contact a quorum for each read. All nodes must have the same
     /// --election-timeout, and their clocks must stay within this bound. [default: no leases]
     #[arg(long, value_name = "THOUSANDTHS", value_parser = clap::value_parser!(u32).range(0..=400))]
-    pub read_lease: Option<u32>,
+    pub(crate) read_lease: Option<u32>,
 
     /// Number of log entries between snapshots; older entries are removed after each snapshot. 0 selects the
     /// default
     #[arg(long, value_name = "ENTRIES", default_value_t = SNAPSHOT_COUNT)]
-    pub snapshot_count: u64,
+    pub(crate) snapshot_count: u64,
 
     /// Number of log entries to retain before a snapshot, so that a node that was down briefly can catch up
     /// without fetching the snapshot
     #[arg(long, value_name = "ENTRIES", default_value_t = 5_000)]
-    pub snapshot_catchup_entries: u64,
+    pub(crate) snapshot_catchup_entries: u64,
 
     /// Chunk size for snapshot transfers, in bytes; chunks below 128 KiB are fetched one at a time
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 10, value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
-    pub snapshot_piece: u32,
+    pub(crate) snapshot_piece: u32,
 
     /// Store size at which writes are rejected and the NOSPACE alarm is raised, in bytes; a negative value is
     /// unlimited, and 0 selects 2 GiB, or no limit in a cluster that release 0.1.6 or earlier created
     #[arg(long, value_name = "BYTES", default_value_t = 0, allow_negative_numbers = true)]
-    pub quota_backend_bytes: i64,
+    pub(crate) quota_backend_bytes: i64,
 
     /// Maximum size of a write request, in bytes
     #[arg(long, value_name = "BYTES", default_value_t = MAX_REQUEST)]
     #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=32 << 20))]
-    pub max_request_bytes: usize,
+    pub(crate) max_request_bytes: usize,
 
     /// Maximum number of operations in a transaction
     #[arg(long, value_name = "COUNT", default_value_t = kv::check::MAX_OPS)]
-    pub max_txn_ops: usize,
+    pub(crate) max_txn_ops: usize,
 
     /// Whether the client port also serves the API as JSON over HTTP
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_value = "true", default_missing_value = "true")]
     #[arg(action = ArgAction::Set, value_parser = BoolishValueParser::new(), hide_possible_values = true)]
-    pub enable_grpc_gateway: bool,
+    pub(crate) enable_grpc_gateway: bool,
 
     /// Whether --auto-compaction-retention is a duration or a number of revisions
     #[arg(long, value_name = "MODE", default_value = "periodic")]
-    pub auto_compaction_mode: CompactionMode,
+    pub(crate) auto_compaction_mode: CompactionMode,
 
     /// How much history to retain: a duration such as 30m (a bare number means hours), or a number of
     /// revisions; 0 retains everything
     #[arg(long, value_name = "AMOUNT", default_value = "0")]
-    pub auto_compaction_retention: String,
+    pub(crate) auto_compaction_retention: String,
 
     /// Interval between progress notifications, for watches that request them
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = duration)]
     #[arg(alias = "experimental-watch-progress-notify-interval")]
-    pub watch_progress_notify_interval: Duration,
+    pub(crate) watch_progress_notify_interval: Duration,
 
     /// Connect to a peer at this address instead of its address in --initial-cluster; repeatable
     #[arg(long, value_name = "NAME=URL")]
-    pub peer_dial: Vec<String>,
+    pub(crate) peer_dial: Vec<String>,
 
     /// Enable a known bug, to check that tests detect it; repeatable
     #[arg(long, value_name = "NAME")]
-    pub bug: Vec<String>,
+    pub(crate) bug: Vec<String>,
 
     /// Log level; logs go to standard error
     ///
     /// One of off, error, warn, info, debug and trace, optionally per module: `info,raft_node=debug`. The
     /// `RUST_LOG` environment variable takes precedence.
     #[arg(long, value_name = "LEVEL", default_value = "info")]
-    pub log_level: String,
+    pub(crate) log_level: String,
 
     /// Log format
     #[arg(long, value_name = "FORMAT", default_value = "text")]
-    pub log_format: LogFormat,
+    pub(crate) log_format: LogFormat,
 }
 
 const AFTER_HELP: &str = "\
@@ -216,7 +216,7 @@ Examples:
 
 /// Whether the cluster is new.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum ClusterState {
+pub(crate) enum ClusterState {
     /// All listed nodes form a new cluster.
     New,
     /// Join a running cluster that has already added this node as a member.
@@ -225,7 +225,7 @@ pub enum ClusterState {
 
 /// What the amount of history that is kept means.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum CompactionMode {
+pub(crate) enum CompactionMode {
     /// A duration.
     Periodic,
     /// A number of revisions.
@@ -234,7 +234,7 @@ pub enum CompactionMode {
 
 /// What a kill does to unsynced writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum Disk {
+pub(crate) enum Disk {
     /// The kernel keeps them, as usual.
     Real,
     /// They are lost, which reveals a missing fsync.
@@ -243,7 +243,7 @@ pub enum Disk {
 
 /// The format of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum LogFormat {
+pub(crate) enum LogFormat {
     /// Plain text.
     Text,
     /// One JSON object per line.
@@ -252,72 +252,72 @@ pub enum LogFormat {
 
 /// A node's settings, validated as far as possible without I/O.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// This node's ID. It is only meaningful when bootstrapping a new cluster.
-    pub node: NodeId,
+    pub(crate) node: NodeId,
     /// This node's name.
-    pub name: String,
+    pub(crate) name: String,
     /// Whether the cluster is new.
-    pub state: ClusterState,
+    pub(crate) state: ClusterState,
     /// The initial members of a new cluster, or the nodes to contact in order to join an existing cluster.
-    pub members: Members,
+    pub(crate) members: Members,
     /// Listen addresses for clients.
-    pub client_listen: Vec<Listen>,
+    pub(crate) client_listen: Vec<Listen>,
     /// The addresses that are advertised to clients.
-    pub client_urls: Vec<String>,
+    pub(crate) client_urls: Vec<String>,
     /// Listen address for the other nodes.
-    pub peer_listen: Listen,
+    pub(crate) peer_listen: Listen,
     /// The addresses that are advertised to peers.
-    pub peer_urls: Vec<String>,
+    pub(crate) peer_urls: Vec<String>,
     /// The overrides from `--peer-dial`, which map a peer's advertised address to the address to dial.
-    pub detours: BTreeMap<String, Uri>,
+    pub(crate) detours: BTreeMap<String, Uri>,
     /// An artificial delay that is added to every disk sync.
-    pub sync_delay: Duration,
+    pub(crate) sync_delay: Duration,
     /// Whether unsynced writes survive when the process is killed.
-    pub disk: Disk,
+    pub(crate) disk: Disk,
     /// The directory through which a testbed injects clock and disk faults.
-    pub fault_dir: Option<PathBuf>,
+    pub(crate) fault_dir: Option<PathBuf>,
     /// Listen address for metrics and health.
-    pub metrics_listen: Option<Listen>,
+    pub(crate) metrics_listen: Option<Listen>,
     /// The data directory.
-    pub data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
     /// The interval between a leader's heartbeats.
-    pub heartbeat: Duration,
+    pub(crate) heartbeat: Duration,
     /// The shortest and the longest election timeout.
-    pub election: (Duration, Duration),
+    pub(crate) election: (Duration, Duration),
     /// The leader lease for reads, or `None` if each read is confirmed with a quorum.
-    pub lease: Option<Lease>,
+    pub(crate) lease: Option<Lease>,
     /// The number of entries after which a snapshot is taken.
-    pub snapshot_every: u64,
+    pub(crate) snapshot_every: u64,
     /// The number of log entries to keep behind the latest snapshot, so that a lagging follower can catch up
     /// from the log.
-    pub tail: u64,
+    pub(crate) tail: u64,
     /// The size in bytes of the chunks in which a snapshot is transferred to a follower.
-    pub snapshot_piece: usize,
+    pub(crate) snapshot_piece: usize,
     /// The limits on the size of the store and of requests.
-    pub limits: Limits,
+    pub(crate) limits: Limits,
     /// True if the client port serves the API as JSON too.
-    pub has_gateway: bool,
+    pub(crate) has_gateway: bool,
     /// The amount of history that automatic compaction keeps, or `None` to keep all history.
-    pub retention: Option<Retention>,
+    pub(crate) retention: Option<Retention>,
     /// The interval between a watch's progress notifications.
-    pub progress_every: Duration,
+    pub(crate) progress_every: Duration,
     /// The bugs to enable.
-    pub bugs: Bugs,
+    pub(crate) bugs: Bugs,
 }
 
 /// A listen address, and the flag's value that it came from.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Listen {
+pub(crate) struct Listen {
     /// The URL as it was given on the command line.
-    pub url: String,
+    pub(crate) url: String,
     /// The socket address to bind.
-    pub address: SocketAddr,
+    pub(crate) address: SocketAddr,
 }
 
 /// An invalid flag.
 #[derive(Debug, thiserror::Error)]
-pub enum BadArgs {
+pub(crate) enum BadArgs {
     /// The list of nodes is invalid.
     #[error("--initial-cluster: {0}")]
     Members(#[from] BadMembers),
@@ -408,7 +408,7 @@ fn log_level(given: &str) -> Result<(), BadArgs> {
 impl Args {
     /// Checks the flags, as far as that is possible without I/O. The caller must check `https://` URLs
     /// against the TLS flags.
-    pub fn plan(&self) -> Result<Plan, BadArgs> {
+    pub(crate) fn plan(&self) -> Result<Plan, BadArgs> {
         if !Identity::is_token(&self.initial_cluster_token) {
             return Err(BadArgs::Token(self.initial_cluster_token.clone()));
         }

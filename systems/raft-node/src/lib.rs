@@ -33,8 +33,8 @@ use crate::serve::ServeError;
 use crate::storage::StorageFlags;
 use crate::tls::TlsFlags;
 
-pub mod api;
-pub mod args;
+mod api;
+mod args;
 mod auth;
 mod calls;
 #[cfg(feature = "commands")]
@@ -44,22 +44,22 @@ mod connection;
 mod direct;
 mod gateway;
 /// The ids of clusters and members in etcd's protocol.
-pub mod ids {
-    pub use node::operators::Ids;
+mod ids {
+    pub(crate) use node::operators::Ids;
 }
 mod leader;
-pub mod limits;
-pub mod mapping;
-pub mod members;
+mod limits;
+mod mapping;
+mod members;
 mod metrics;
 mod outgoing;
-pub mod place;
+mod place;
 mod probes;
-pub mod recover;
-pub mod refusal;
+mod recover;
+mod refusal;
 pub mod request_id;
 pub mod saved;
-pub mod serve;
+mod serve;
 mod services;
 mod space;
 mod storage;
@@ -67,7 +67,7 @@ mod tls;
 mod upkeep;
 mod watches;
 
-pub use services::VERSION;
+pub(crate) use services::VERSION;
 
 /// The exit code for invalid flags, a port in use, or another node's data directory.
 const USAGE: u8 = 254;

@@ -5,13 +5,13 @@ const DEFAULT_QUOTA: u64 = 2 << 30;
 
 /// The limits that a node applies to the requests of its own clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// The store size at which writes are rejected.
-    pub quota: Quota,
+    pub(crate) quota: Quota,
     /// The maximum size of a command, in bytes.
-    pub request_bytes: usize,
+    pub(crate) request_bytes: usize,
     /// The maximum number of conditions in a transaction, and of steps in each branch.
-    pub txn_ops: usize,
+    pub(crate) txn_ops: usize,
 }
 
 impl Limits {
@@ -29,7 +29,7 @@ impl Limits {
 
 /// The setting of `--quota-backend-bytes`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Quota {
+pub(crate) enum Quota {
     /// 2 GiB if the cluster has a [default quota](node::default_quota), and otherwise unlimited.
     Default,
     /// No limit.

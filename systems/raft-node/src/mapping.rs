@@ -19,7 +19,7 @@ use crate::refusal::Rejected;
 // --- requests -----------------------------------------------------------------------------------
 
 /// Converts a range request. The caller must handle its `serializable` flag.
-pub fn range(request: pb::RangeRequest) -> Result<Range, Rejected> {
+pub(crate) fn range(request: pb::RangeRequest) -> Result<Range, Rejected> {
     Ok(Range {
         revision: Revision(request.revision),
         limit: request.limit,
@@ -54,7 +54,7 @@ fn sort(order: i32, target: i32) -> Result<Option<Sort>, Rejected> {
 }
 
 /// Converts a put request.
-pub fn put(request: pb::PutRequest) -> Result<Put, Rejected> {
+pub(crate) fn put(request: pb::PutRequest) -> Result<Put, Rejected> {
     let value = match (request.ignore_value, request.value) {
         (true, value) if !value.is_empty() => return Err(Rejected::ValueProvided),
         (true, _) => None,
@@ -69,12 +69,12 @@ pub fn put(request: pb::PutRequest) -> Result<Put, Rejected> {
 }
 
 /// Converts a delete request.
-pub fn delete_range(request: pb::DeleteRangeRequest) -> DeleteRange {
+pub(crate) fn delete_range(request: pb::DeleteRangeRequest) -> DeleteRange {
     DeleteRange { keys: Keys::new(request.key, request.range_end), previous: request.prev_kv }
 }
 
 /// Converts a transaction. The protobuf decoder limits its nesting depth.
-pub fn txn(request: pb::TxnRequest) -> Result<Txn, Rejected> {
+pub(crate) fn txn(request: pb::TxnRequest) -> Result<Txn, Rejected> {
     Ok(Txn {
         conditions: request.compare.into_iter().map(condition).collect::<Result<_, _>>()?,
         success: request.success.into_iter().map(step).collect::<Result<_, _>>()?,
@@ -83,7 +83,7 @@ pub fn txn(request: pb::TxnRequest) -> Result<Txn, Rejected> {
 }
 
 /// True if the transaction contains only reads that allow stale results.
-pub fn is_serializable(request: &pb::TxnRequest) -> bool {
+pub(crate) fn is_serializable(request: &pb::TxnRequest) -> bool {
     use pb::request_op::Request;
     request.success.iter().chain(&request.failure).all(|op| match &op.request {
         Some(Request::RequestRange(range)) => range.serializable,
@@ -138,7 +138,7 @@ fn operand(target: i32, given: Option<pb::compare::TargetUnion>) -> Result<Opera
 // --- responses ----------------------------------------------------------------------------------
 
 /// Converts the result of a range request.
-pub fn range_response(header: pb::ResponseHeader, kvs: Kvs) -> pb::RangeResponse {
+pub(crate) fn range_response(header: pb::ResponseHeader, kvs: Kvs) -> pb::RangeResponse {
     pb::RangeResponse {
         header: Some(header),
         kvs: kvs.kvs.into_iter().map(key_value).collect(),
@@ -148,12 +148,12 @@ pub fn range_response(header: pb::ResponseHeader, kvs: Kvs) -> pb::RangeResponse
 }
 
 /// Converts the result of a put request.
-pub fn put_response(header: pb::ResponseHeader, replaced: Replaced) -> pb::PutResponse {
+pub(crate) fn put_response(header: pb::ResponseHeader, replaced: Replaced) -> pb::PutResponse {
     pb::PutResponse { header: Some(header), prev_kv: replaced.previous.map(key_value) }
 }
 
 /// Converts the result of a delete request.
-pub fn delete_range_response(header: pb::ResponseHeader, deleted: Deleted) -> pb::DeleteRangeResponse {
+pub(crate) fn delete_range_response(header: pb::ResponseHeader, deleted: Deleted) -> pb::DeleteRangeResponse {
     pb::DeleteRangeResponse {
         header: Some(header),
         deleted: deleted.count,
@@ -162,7 +162,7 @@ pub fn delete_range_response(header: pb::ResponseHeader, deleted: Deleted) -> pb
 }
 
 /// Converts the result of a transaction.
-pub fn txn_response(header: pb::ResponseHeader, answer: TxnAnswer) -> pb::TxnResponse {
+pub(crate) fn txn_response(header: pb::ResponseHeader, answer: TxnAnswer) -> pb::TxnResponse {
     pb::TxnResponse {
         header: Some(header),
         succeeded: answer.succeeded,

@@ -1,3 +1,4 @@
 //! The initial members of a cluster, from `--initial-cluster`.
 
-pub use node::members::{BadMembers, Member, Members};
+pub(crate) use node::members::BadMembers;
+pub use node::members::{Member, Members};

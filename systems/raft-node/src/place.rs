@@ -1,7 +1,7 @@
 //! Determines which member of which cluster this node is.
 
 use node::Security;
-pub use node::place::{Misplaced, Place};
+pub(crate) use node::place::{Misplaced, Place};
 
 use crate::args::{ClusterState, Plan};
 

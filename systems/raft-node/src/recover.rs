@@ -30,32 +30,32 @@ use crate::saved::{self, Backup, BadFile};
 
 /// The flags of `raft-node recover`.
 #[derive(Flags, Clone, Debug)]
-pub struct Recover {
+pub(crate) struct Recover {
     /// Data directory of a surviving node, or a snapshot file
     #[arg(long, value_name = "PATH")]
-    pub from: PathBuf,
+    pub(crate) from: PathBuf,
 
     /// The new node's data directory, which must not exist [default: only show the last entry]
     #[arg(long, value_name = "DIR")]
-    pub data_dir: Option<PathBuf>,
+    pub(crate) data_dir: Option<PathBuf>,
 
     /// The new node's name
     #[arg(long, value_name = "NAME", default_value = "default")]
-    pub name: String,
+    pub(crate) name: String,
 
     /// Addresses that other members will use for the new node
     #[arg(long, value_name = "URL,…", value_delimiter = ',', default_value = "http://127.0.0.1:2380")]
-    pub initial_advertise_peer_urls: Vec<String>,
+    pub(crate) initial_advertise_peer_urls: Vec<String>,
 
     /// Skip this many revisions and compact the history, because clients may have seen later revisions; with
     /// 0, the history is kept, but watchers can miss writes and fencing tokens can repeat
     #[arg(long, value_name = "COUNT", default_value_t = 1_000_000_000)]
     #[arg(value_parser = clap::value_parser!(u64).range(..=1 << 60))]
-    pub bump_revision: u64,
+    pub(crate) bump_revision: u64,
 
     /// Compact the history even with --bump-revision 0
     #[arg(long)]
-    pub mark_compacted: bool,
+    pub(crate) mark_compacted: bool,
 }
 
 /// The data of the old cluster.
@@ -67,7 +67,7 @@ struct Source {
 
 /// Why a recovery failed.
 #[derive(Debug, thiserror::Error)]
-pub enum RecoverError {
+pub(crate) enum RecoverError {
     /// A flag is invalid.
     #[error(transparent)]
     Args(#[from] BadArgs),
@@ -130,7 +130,7 @@ pub enum RecoverError {
 
 impl RecoverError {
     /// True if the error is caused by the command-line arguments.
-    pub fn is_usage(&self) -> bool {
+    pub(crate) fn is_usage(&self) -> bool {
         !matches!(self, RecoverError::Io { .. } | RecoverError::Open { .. } | RecoverError::Write { .. })
     }
 }
@@ -139,7 +139,7 @@ impl RecoverError {
 ///
 /// # Errors
 /// See [`RecoverError`]. A failed recovery leaves no new directory behind.
-pub fn recover(flags: &Recover) -> Result<String, RecoverError> {
+pub(crate) fn recover(flags: &Recover) -> Result<String, RecoverError> {
     for url in &flags.initial_advertise_peer_urls {
         host_and_port("initial-advertise-peer-urls", url)?;
     }

@@ -34,11 +34,11 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 
 /// The default for the largest command that is accepted, in bytes: 1.5 MiB, as in etcd.
-pub const MAX_REQUEST: usize = 1536 * 1024;
+pub(crate) const MAX_REQUEST: usize = 1536 * 1024;
 
 /// Why a request is rejected before it reaches the replica. It had no effect.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Rejected {
+pub(crate) enum Rejected {
     /// The request sets both `ignore_value` and a value.
     #[error("etcdserver: value is provided")]
     ValueProvided,
@@ -78,7 +78,7 @@ impl From<Rejected> for Status {
 
 /// Returns the error for a request that the store rejected. All nodes reject it identically, so it had no
 /// effect.
-pub fn refused(why: &kv::Refusal) -> Status {
+pub(crate) fn refused(why: &kv::Refusal) -> Status {
     use kv::Refusal as R;
     let code = match why {
         R::EmptyKey | R::KeyNotFound | R::TooManyOps | R::DuplicateKey => Code::InvalidArgument,

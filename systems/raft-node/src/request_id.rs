@@ -26,7 +26,7 @@ pub(crate) fn scoped_to(id: RequestId, user: &str) -> RequestId {
 ///
 /// # Errors
 /// The ID under [`KEY`] is malformed.
-pub fn read(metadata: &MetadataMap) -> Result<Option<RequestId>, Rejected> {
+pub(crate) fn read(metadata: &MetadataMap) -> Result<Option<RequestId>, Rejected> {
     let Some(value) = metadata.get(KEY) else { return Ok(None) };
     let text = String::from_utf8_lossy(value.as_encoded_bytes());
     parse(&text).map(Some).ok_or_else(|| Rejected::RequestId(text.into_owned()))

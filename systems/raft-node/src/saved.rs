@@ -31,7 +31,7 @@ pub struct Piece {
     /// The chunk's content.
     pub blob: Bytes,
     /// 0 for the last chunk and 1 for all others, because the total size isn't known in advance.
-    pub remaining_bytes: u64,
+    pub(crate) remaining_bytes: u64,
 }
 
 /// An iterator over the chunks of a snapshot file.
@@ -118,7 +118,7 @@ pub struct Backup {
     /// The store and its users.
     pub state: AuthStore,
     /// True if the cluster has a [default quota](node::default_quota).
-    pub has_default_quota: bool,
+    pub(crate) has_default_quota: bool,
 }
 
 /// Decodes a file from `etcdctl snapshot save`.

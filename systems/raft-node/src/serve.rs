@@ -55,7 +55,7 @@ const GRACE: Duration = Duration::from_secs(1);
 
 /// An error that prevents the server from starting, or stops it.
 #[derive(Debug, thiserror::Error)]
-pub enum ServeError {
+pub(crate) enum ServeError {
     /// A port can't be bound, or the peer port is unprotected while authentication is enabled.
     #[error("cannot listen on {url}: {source}")]
     Listen {

@@ -18,7 +18,7 @@ use crate::message::{Envelope, Message};
 use crate::quorum::Voters;
 
 /// The version that this build writes and reads.
-pub const VERSION: u8 = 1;
+pub(crate) const VERSION: u8 = 1;
 
 /// A decoding error.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -113,7 +113,7 @@ impl Entry {
     }
 
     /// Returns the session that this entry opens, if any.
-    pub fn opens(&self) -> Option<SessionId> {
+    pub(crate) fn opens(&self) -> Option<SessionId> {
         match (&self.payload, &self.request) {
             (Payload::OpenSession, Some(request)) => Some(request.id.session),
             _ => None,
@@ -164,17 +164,17 @@ impl Suffix {
     }
 
     /// The ID of the last entry; `after` if there are none.
-    pub fn last(&self) -> EntryId {
+    pub(crate) fn last(&self) -> EntryId {
         self.entries.last().map_or(self.after, |entry| entry.id)
     }
 
     /// The index of the first entry.
-    pub fn first_index(&self) -> Index {
+    pub(crate) fn first_index(&self) -> Index {
         self.after.index.next()
     }
 
     /// True if the suffix has no entries.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 

@@ -25,11 +25,11 @@ pub struct Term(pub u64);
 impl Term {
     /// The first invalid term. No cluster gets this far, so messages with this or a higher term are dropped.
     /// Accepting the maximum term would make further elections impossible.
-    pub const BEYOND: Term = Term(1 << 63);
+    pub(crate) const BEYOND: Term = Term(1 << 63);
 
     /// The term after this one, in which a candidate runs.
     #[must_use]
-    pub fn next(self) -> Term {
+    pub(crate) fn next(self) -> Term {
         Term(self.0 + 1)
     }
 }

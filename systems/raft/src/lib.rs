@@ -29,22 +29,22 @@
 #![forbid(unsafe_code)]
 
 pub mod bug;
-pub mod checkpoint;
+mod checkpoint;
 pub mod codec;
-pub mod entry;
-pub mod ids;
-pub mod interface;
+mod entry;
+mod ids;
+mod interface;
 pub mod invariants;
-pub mod lease;
-pub mod log;
+mod lease;
+mod log;
 pub mod machine;
-pub mod membership;
-pub mod message;
-pub mod progress;
-pub mod quorum;
+mod membership;
+mod message;
+mod progress;
+mod quorum;
 #[cfg(feature = "script")]
 pub mod script;
-pub mod snapshot;
+mod snapshot;
 
 mod change;
 pub mod chunks;

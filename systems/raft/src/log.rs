@@ -103,12 +103,12 @@ impl Log {
     }
 
     /// Returns the ID at `index`, or `None` if the index is before the base or past the end.
-    pub fn id_at(&self, index: Index) -> Option<EntryId> {
+    pub(crate) fn id_at(&self, index: Index) -> Option<EntryId> {
         if index == self.base.id.index { Some(self.base.id) } else { self.get(index).map(|entry| entry.id) }
     }
 
     /// Returns the term at `index`, or `None` if the index is before the base or past the end.
-    pub fn term_at(&self, index: Index) -> Option<Term> {
+    pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
         self.id_at(index).map(|id| id.term)
     }
 
@@ -118,7 +118,7 @@ impl Log {
     }
 
     /// Returns the timestamp at `index`, or `None` if the index is before the base or past the end.
-    pub fn stamp_at(&self, index: Index) -> Option<Wall> {
+    pub(crate) fn stamp_at(&self, index: Index) -> Option<Wall> {
         if index == self.base.id.index { Some(self.base.stamp) } else { Some(self.get(index)?.stamp) }
     }
 
@@ -139,12 +139,12 @@ impl Log {
     }
 
     /// The number of membership entries after `index`.
-    pub fn memberships_behind(&self, index: Index) -> usize {
+    pub(crate) fn memberships_behind(&self, index: Index) -> usize {
         self.memberships.iter().rev().take_while(|(since, _)| *since > index).count()
     }
 
     /// True if the log has a membership entry that `request` created.
-    pub fn changes_members_for(&self, request: RequestId) -> bool {
+    pub(crate) fn changes_members_for(&self, request: RequestId) -> bool {
         let mut asked = self.memberships.iter().filter_map(|(index, _)| self.get(*index)?.request);
         asked.any(|asked| asked.id == request)
     }
@@ -171,7 +171,7 @@ impl Log {
 
     /// Returns up to `bytes` bytes of entries following `after`. The first entry is included even if it
     /// exceeds the limit. Returns `None` if `after` is before the base or past the end.
-    pub fn suffix(&self, after: Index, bytes: usize) -> Option<Suffix> {
+    pub(crate) fn suffix(&self, after: Index, bytes: usize) -> Option<Suffix> {
         let id = self.id_at(after)?;
         let mut room = bytes;
         let mut taken = Vec::new();
@@ -188,12 +188,12 @@ impl Log {
 
     /// Returns the index of the first entry in `suffix` that the log lacks, which is where a write must
     /// begin. Returns `None` if the log has all the entries.
-    pub fn first_new(&self, suffix: &Suffix) -> Option<Index> {
+    pub(crate) fn first_new(&self, suffix: &Suffix) -> Option<Index> {
         suffix.entries().iter().find(|entry| !self.has(entry.id)).map(|entry| entry.id.index)
     }
 
     /// Truncates the log after `suffix.after()`, which must be in the log, and appends `suffix`.
-    pub fn replace(&mut self, suffix: Suffix) {
+    pub(crate) fn replace(&mut self, suffix: Suffix) {
         assert!(self.has(suffix.after()), "a log has the entry before a new suffix");
         let first = suffix.first_index();
         let keep = self.offset(first).expect("the base is never replaced");
@@ -248,14 +248,14 @@ impl Log {
     }
 
     /// Returns the number of writes to the log, for use with [`Log::touched_since`].
-    pub fn writes(&self) -> u64 {
+    pub(crate) fn writes(&self) -> u64 {
         self.writes.0.count
     }
 
     /// Returns the lowest index that has changed since the write count was `count`, or `None` if there have
     /// been no writes. Only the last few writes are tracked. If there were more, any entry may have changed,
     /// so the result is the log's first index.
-    pub fn touched_since(&self, count: u64) -> Option<Index> {
+    pub(crate) fn touched_since(&self, count: u64) -> Option<Index> {
         let Uncompared(writes) = &self.writes;
         let remembered = writes.from.len() as u64;
         if count > writes.count || writes.count - count > remembered {
@@ -266,7 +266,7 @@ impl Log {
 
     /// Returns the last entry that could match a log that contains `other`. This is the last entry whose
     /// index and term don't exceed `other`'s. Returns the base if there is no such entry after it.
-    pub fn agree(&self, other: EntryId) -> EntryId {
+    pub(crate) fn agree(&self, other: EntryId) -> EntryId {
         let within = self.between(self.base.id.index, other.index);
         let count = within.partition_point(|entry| entry.id.term <= other.term);
         if count == 0 { self.base.id } else { within[count - 1].id }

@@ -42,7 +42,7 @@ use crate::ids::{Index, NodeId};
 use crate::quorum::Voters;
 
 /// The maximum number of members in a cluster. The leader sends the log to every member.
-pub const MEMBERS: usize = 64;
+pub(crate) const MEMBERS: usize = 64;
 
 /// The members of a cluster.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -124,7 +124,7 @@ impl Membership {
     }
 
     /// Builds a membership from decoded parts. Returns `None` if the parts are inconsistent.
-    pub fn from_parts(
+    pub(crate) fn from_parts(
         voters: Voters,
         before: Option<Voters>,
         learners: BTreeSet<NodeId>,
@@ -145,7 +145,7 @@ impl Membership {
     }
 
     /// The old voters, if the membership is joint.
-    pub fn before(&self) -> Option<&Voters> {
+    pub(crate) fn before(&self) -> Option<&Voters> {
         self.before.as_ref()
     }
 
@@ -207,7 +207,7 @@ impl Membership {
 
     /// Returns the highest value that a quorum has reached, where `of` gives each voter's value. For example,
     /// if three voters have stored the log up to indexes 9, 7 and 5, the result is 7.
-    pub fn reached<T: Ord + Default>(&self, of: impl Fn(NodeId) -> T) -> T {
+    pub(crate) fn reached<T: Ord + Default>(&self, of: impl Fn(NodeId) -> T) -> T {
         self.sets().map(|voters| voters.reached(&of)).min().unwrap_or_default()
     }
 

@@ -12,13 +12,13 @@ use crate::ids::Index;
 
 /// The replication state of a follower (Figure 2, `nextIndex` and `matchIndex`).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Progress {
+pub(crate) struct Progress {
     /// The last index known to match the leader's log and to be on the follower's disk (`matchIndex`).
-    pub matched: Index,
+    pub(crate) matched: Index,
     /// The next index to send (`nextIndex`).
-    pub next: Index,
+    pub(crate) next: Index,
     /// The latest heartbeat round that the follower has acknowledged.
-    pub heard: u64,
+    pub(crate) heard: u64,
     /// True if the follower has acknowledged an append since the last call to [`silent`](Progress::silent).
     answered: bool,
     /// Whether the follower sent a message in the (current, previous) check-quorum period.
@@ -52,7 +52,7 @@ pub struct Window {
 impl Progress {
     /// Creates the initial state, which assumes that the follower has the leader's log through `last` (Figure
     /// 2).
-    pub fn new(last: Index) -> Progress {
+    pub(crate) fn new(last: Index) -> Progress {
         let flow = Flow::Probe { waiting: false };
         Progress {
             matched: Index(0),
@@ -66,13 +66,13 @@ impl Progress {
     }
 
     /// Records that a message arrived from the follower.
-    pub fn seen(&mut self) {
+    pub(crate) fn seen(&mut self) {
         self.present.0 = true;
         self.known = true;
     }
 
     /// Starts a new check-quorum period. Returns true if the follower was present in the previous period.
-    pub fn look(&mut self) -> bool {
+    pub(crate) fn look(&mut self) -> bool {
         self.present = (false, self.present.0);
         self.present.1
     }
@@ -80,18 +80,18 @@ impl Progress {
     /// True if the follower sent a message in the last one to two election timeouts, or was added too
     /// recently to have responded. Use [`heard_lately`](Progress::heard_lately) to count followers toward a
     /// quorum.
-    pub fn present(&self) -> bool {
+    pub(crate) fn present(&self) -> bool {
         self.present.0 || self.present.1
     }
 
     /// True if the follower sent a message in the last one to two election timeouts.
-    pub fn heard_lately(&self) -> bool {
+    pub(crate) fn heard_lately(&self) -> bool {
         self.known && self.present()
     }
 
     /// Switches to snapshot mode, because the follower needs compacted entries. The snapshot ends at `upto`.
     /// Returns true if the leader needs to send the offer.
-    pub fn fetches(&mut self, upto: Index) -> bool {
+    pub(crate) fn fetches(&mut self, upto: Index) -> bool {
         let (upto, offered) = match self.flow {
             Flow::Snapshot { upto, offered } => (upto, offered),
             _ => (upto, false),
@@ -102,7 +102,7 @@ impl Progress {
 
     /// While the follower is fetching a snapshot, returns the last index of the first snapshot that it was
     /// offered.
-    pub fn fetching(&self) -> Option<Index> {
+    pub(crate) fn fetching(&self) -> Option<Index> {
         match self.flow {
             Flow::Snapshot { upto, .. } => Some(upto),
             _ => None,
@@ -110,7 +110,7 @@ impl Progress {
     }
 
     /// Whether another append or snapshot offer may be sent now.
-    pub fn open(&self, limit: Window) -> bool {
+    pub(crate) fn open(&self, limit: Window) -> bool {
         match &self.flow {
             Flow::Probe { waiting } => !waiting,
             Flow::Snapshot { offered, .. } => !offered,
@@ -122,12 +122,12 @@ impl Progress {
     }
 
     /// Whether appends are pipelined.
-    pub fn replicates(&self) -> bool {
+    pub(crate) fn replicates(&self) -> bool {
         matches!(self.flow, Flow::Replicate { .. })
     }
 
     /// Records that the leader sent an append that ends at `last`.
-    pub fn sent(&mut self, last: Index, bytes: usize) {
+    pub(crate) fn sent(&mut self, last: Index, bytes: usize) {
         match &mut self.flow {
             Flow::Probe { waiting } => *waiting = true,
             Flow::Snapshot { .. } => {}
@@ -141,7 +141,7 @@ impl Progress {
     }
 
     /// Records that the follower acknowledged `upto`. The leader's log begins after `base`.
-    pub fn matched(&mut self, upto: Index, base: Index) {
+    pub(crate) fn matched(&mut self, upto: Index, base: Index) {
         self.answered = true;
         self.matched = self.matched.max(upto);
         self.next = self.next.max(self.matched.next());
@@ -163,7 +163,7 @@ impl Progress {
     /// Handles the rejection of the append that followed index `rejected`. `candidate` is the last index at
     /// which the logs may match. Returns true if the leader should probe again, or false if the rejection is
     /// stale.
-    pub fn diverged(&mut self, rejected: Index, candidate: Index) -> bool {
+    pub(crate) fn diverged(&mut self, rejected: Index, candidate: Index) -> bool {
         let current = match self.flow {
             Flow::Probe { .. } => rejected.next() == self.next,
             Flow::Replicate { .. } => rejected > self.matched,
@@ -178,12 +178,12 @@ impl Progress {
     }
 
     /// True if the follower has acknowledged nothing since the last call, so appends may have been lost.
-    pub fn silent(&mut self) -> bool {
+    pub(crate) fn silent(&mut self) -> bool {
         !std::mem::take(&mut self.answered)
     }
 
     /// Allows a probe or snapshot offer to be resent, in case it was lost. Called on a heartbeat reply.
-    pub fn retry(&mut self) {
+    pub(crate) fn retry(&mut self) {
         match &mut self.flow {
             Flow::Probe { waiting } => *waiting = false,
             Flow::Snapshot { offered, .. } => *offered = false,

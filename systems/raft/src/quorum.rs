@@ -34,12 +34,12 @@ impl Voters {
     }
 
     /// How many voters make a quorum.
-    pub fn quorum(&self) -> usize {
+    pub(crate) fn quorum(&self) -> usize {
         self.quorum
     }
 
     /// Whether these nodes contain a quorum.
-    pub fn decide(&self, nodes: &BTreeSet<NodeId>) -> bool {
+    pub(crate) fn decide(&self, nodes: &BTreeSet<NodeId>) -> bool {
         self.nodes.intersection(nodes).count() >= self.quorum()
     }
 
@@ -62,7 +62,7 @@ impl Voters {
     }
 
     /// All voters except `than`, in order.
-    pub fn others(&self, than: NodeId) -> impl Iterator<Item = NodeId> + '_ {
+    pub(crate) fn others(&self, than: NodeId) -> impl Iterator<Item = NodeId> + '_ {
         self.iter().filter(move |node| *node != than)
     }
 

@@ -33,12 +33,12 @@
 mod attachments;
 mod fetch_window;
 mod fetching;
-pub mod interface;
+mod interface;
 mod reclaim;
 pub mod recover;
 mod replica;
 pub mod sessions;
-pub mod snapshots;
+mod snapshots;
 mod timers;
 mod waiting;
 

@@ -48,7 +48,7 @@ struct Session<R> {
 
 /// The result of checking a request against the session table.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Verdict<R> {
+pub(crate) enum Verdict<R> {
     /// The request is new. Execute it, and [`Sessions::record`] the reply.
     Execute,
     /// The request was already executed, with this reply.
@@ -59,13 +59,13 @@ pub enum Verdict<R> {
 
 impl<R: Clone> Sessions<R> {
     /// An empty table for up to `limit` sessions.
-    pub fn new(limit: usize) -> Sessions<R> {
+    pub(crate) fn new(limit: usize) -> Sessions<R> {
         Sessions { open: BTreeMap::new(), limit }
     }
 
     /// Decides whether to execute a committed request. `stamp` and `index` come from its log entry. A
     /// session's first request opens the session.
-    pub fn admit(&mut self, request: &Request, stamp: Wall, index: u64) -> Verdict<R> {
+    pub(crate) fn admit(&mut self, request: &Request, stamp: Wall, index: u64) -> Verdict<R> {
         let RequestId { session, seq } = request.id;
         if seq == 1 && !self.open.contains_key(&session) {
             self.make_room();
@@ -85,7 +85,7 @@ impl<R: Clone> Sessions<R> {
     }
 
     /// Whether [`Sessions::admit`] would decide to execute this request if its entry came next.
-    pub fn would_execute(&self, id: RequestId) -> bool {
+    pub(crate) fn would_execute(&self, id: RequestId) -> bool {
         match self.open.get(&id.session) {
             Some(session) => id.seq >= session.floor && !session.replies.contains_key(&id.seq),
             None => id.seq == 1,
@@ -93,7 +93,7 @@ impl<R: Clone> Sessions<R> {
     }
 
     /// Records the reply to an executed request.
-    pub fn record(&mut self, id: RequestId, reply: Option<R>) {
+    pub(crate) fn record(&mut self, id: RequestId, reply: Option<R>) {
         let session = self
             .open
             .get_mut(&id.session)
@@ -109,7 +109,7 @@ impl<R: Clone> Sessions<R> {
     }
 
     /// Whether this session is open.
-    pub fn knows(&self, session: SessionId) -> bool {
+    pub(crate) fn knows(&self, session: SessionId) -> bool {
         self.open.contains_key(&session)
     }
 
@@ -119,13 +119,13 @@ impl<R: Clone> Sessions<R> {
     }
 
     /// Whether no session is open.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
 
     /// Serializes the table for a snapshot, in pieces of about 64 KiB. A session is never split across
     /// pieces.
-    pub fn pieces(&self, encode: impl Fn(&R, &mut Vec<u8>)) -> Vec<Bytes> {
+    pub(crate) fn pieces(&self, encode: impl Fn(&R, &mut Vec<u8>)) -> Vec<Bytes> {
         let mut pieces = Vec::new();
         let mut out = Vec::new();
         for (id, session) in &self.open {
@@ -155,7 +155,7 @@ impl<R: Clone> Sessions<R> {
     ///
     /// # Errors
     /// The bytes are not a valid piece.
-    pub fn load(
+    pub(crate) fn load(
         &mut self,
         mut piece: Bytes,
         decode: impl Fn(&mut Bytes) -> Result<R, Unreadable>,

@@ -99,7 +99,7 @@ impl Sums {
     }
 
     /// Returns the length and hash of the file's content.
-    pub fn attachment(&self) -> Attachment {
+    pub(crate) fn attachment(&self) -> Attachment {
         self.attachment
     }
 

@@ -24,7 +24,7 @@ pub struct FileId(pub u64);
 
 /// The filename suffix of a *draft*, a temporary file that nothing depends on yet. If writing or syncing a
 /// draft fails, the draft is abandoned and the disk remains usable. Any other failure is fatal.
-pub const DRAFT: &str = ".part";
+pub(crate) const DRAFT: &str = ".part";
 
 /// A request to change the disk, in a form that can be queued.
 #[derive(Clone, Debug)]

@@ -109,11 +109,11 @@ pub fn is_for_lack_of_room(kind: io::ErrorKind) -> bool {
 #[error("{what}: {error}")]
 pub struct Failure {
     /// A description of the failed operation, such as "creating taken.part".
-    pub what: String,
+    pub(crate) what: String,
     /// The operating system's error message.
-    pub error: String,
+    pub(crate) error: String,
     /// The kind of error.
-    pub kind: io::ErrorKind,
+    pub(crate) kind: io::ErrorKind,
 }
 
 impl Failure {

@@ -48,16 +48,16 @@ pub struct Mark {
     pub synced: Position,
     /// The last group of writes that had completed when the mark was set. Records after `synced` are stale
     /// unless they belong to a later group.
-    pub group: GroupNumber,
+    pub(crate) group: GroupNumber,
 }
 
 /// The state that is stored in each of the `hard` file's two slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Hard {
     /// The sequence number, which increases with each write.
-    pub sequence: u64,
+    pub(crate) sequence: u64,
     /// The term and the vote.
-    pub state: HardState,
+    pub(crate) state: HardState,
     /// The position up to which the log was synced.
     pub mark: Mark,
 }
@@ -68,19 +68,19 @@ pub const FILE: &str = "hard";
 /// damage both.
 const SLOT_DISTANCE: u64 = 4096;
 /// The fixed size of the `hard` file in bytes: one page for each of its two slots.
-pub const LENGTH: usize = 2 * 4096;
+pub(crate) const LENGTH: usize = 2 * 4096;
 const SLOT_LENGTH: usize = 64;
 const MAGIC: [u8; 4] = *b"hard";
 const VERSION: u8 = 1;
 
 impl Hard {
     /// Returns the file offset of this state's slot. Consecutive states use different slots.
-    pub fn offset(&self) -> u64 {
+    pub(crate) fn offset(&self) -> u64 {
         (self.sequence % 2) * SLOT_DISTANCE
     }
 
     /// Encodes this state, with a checksum, for one of the `hard` file's two slots.
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let mut slot = Vec::with_capacity(SLOT_LENGTH);
         slot.put_slice(&MAGIC);
         slot.put_u8(VERSION);
@@ -116,7 +116,7 @@ impl Hard {
     }
 
     /// True if both slots of `file` are valid, and either could be lost without losing acknowledged state.
-    pub fn is_held_twice(file: &[u8]) -> bool {
+    pub(crate) fn is_held_twice(file: &[u8]) -> bool {
         match Hard::slots(file) {
             [Some(one), Some(other)] if one.sequence > other.sequence => !one.invalidates(&other),
             [Some(one), Some(other)] => !other.invalidates(&one),

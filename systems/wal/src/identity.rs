@@ -46,7 +46,7 @@ impl Identity {
     }
 
     /// The number of times that the cluster has been recovered from quorum loss.
-    pub fn epoch(&self) -> u64 {
+    pub(crate) fn epoch(&self) -> u64 {
         let (_, behind) = self.cluster.rsplit_once(RECOVERED).unwrap_or_default();
         let epoch = behind.split_once('-').map_or(behind, |(epoch, _)| epoch);
         epoch.parse().unwrap_or(0)
@@ -81,7 +81,7 @@ impl Identity {
     }
 
     /// Returns the hash of the cluster's name that is stored in segment and snapshot headers.
-    pub fn cluster_hash(&self) -> [u8; 16] {
+    pub(crate) fn cluster_hash(&self) -> [u8; 16] {
         let digest = Sha256::digest(self.cluster.as_bytes());
         let mut short = [0; 16];
         short.copy_from_slice(&digest[..16]);

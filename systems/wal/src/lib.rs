@@ -43,13 +43,13 @@ mod hardware;
 mod histogram;
 mod identity;
 mod log;
-pub mod lossy;
+mod lossy;
 mod memory;
-pub mod record;
+mod record;
 pub mod recovery;
-pub mod segment;
+mod segment;
 mod sha256;
-pub mod snapshot;
+mod snapshot;
 
 pub use directory::{FolderDisk, FolderError, SyncTimes};
 pub use disk::{Disk, FileId, Ticket};

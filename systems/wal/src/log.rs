@@ -459,7 +459,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// The disk that the log uses.
-    pub fn disk(&self) -> &D {
+    pub(crate) fn disk(&self) -> &D {
         &self.disk
     }
 

@@ -44,7 +44,7 @@ use crate::failures::Failures;
 use crate::hardware::Hardware;
 
 /// The name of the file that holds the number of unsynced bytes, as decimal text.
-pub const COUNT: &str = ".unsynced";
+pub(crate) const COUNT: &str = ".unsynced";
 /// The prefix of the temporary name that a new file has until the directory is synced.
 const TEMP_PREFIX: &str = ".unnamed-";
 

@@ -21,29 +21,29 @@ use crate::error::Reason;
 use crate::log::GroupNumber;
 
 /// The size of a record's header in bytes.
-pub const HEADER: usize = 24;
+pub(crate) const HEADER: usize = 24;
 /// The magic number that `search` looks for. Its last byte is the record type.
 const MAGIC: [u8; 4] = *b"rec\x01";
 
 /// A record whose checksum is correct.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Record<'a> {
+pub(crate) struct Record<'a> {
     /// The group (batched write) that the record was part of.
-    pub group: GroupNumber,
+    pub(crate) group: GroupNumber,
     /// The offset of the group's first record in this segment.
-    pub group_start: u64,
+    pub(crate) group_start: u64,
     /// The encoded entry.
-    pub encoded: &'a [u8],
+    pub(crate) encoded: &'a [u8],
 }
 
 impl Record<'_> {
     /// The size of the record in bytes.
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         HEADER + self.encoded.len()
     }
 
     /// Decodes the entry. The bytes are copied, so that the entry doesn't keep the whole segment in memory.
-    pub fn entry(&self) -> Result<Entry, Reason> {
+    pub(crate) fn entry(&self) -> Result<Entry, Reason> {
         let mut bytes = Bytes::copy_from_slice(self.encoded);
         let entry = codec::decode_entry(&mut bytes)?;
         if bytes.has_remaining() {
@@ -55,7 +55,7 @@ impl Record<'_> {
 
 /// Appends a record for the `encoded` entry to `out`. `offset` is the position that the record will have in
 /// its segment, which the checksum covers.
-pub fn put(encoded: &[u8], offset: u64, group: GroupNumber, group_start: u64, out: &mut Vec<u8>) {
+pub(crate) fn put(encoded: &[u8], offset: u64, group: GroupNumber, group_start: u64, out: &mut Vec<u8>) {
     let begin = out.len();
     out.put_u32_le(0);
     out.put_slice(&MAGIC);
@@ -72,7 +72,7 @@ pub fn put(encoded: &[u8], offset: u64, group: GroupNumber, group_start: u64, ou
 
 /// Decodes the record at the start of `bytes`, or returns `None` if it is invalid. `offset` is the position
 /// of `bytes` in the segment, which the checksum covers.
-pub fn read(bytes: &[u8], offset: u64) -> Option<Record<'_>> {
+pub(crate) fn read(bytes: &[u8], offset: u64) -> Option<Record<'_>> {
     let record = parse(bytes)?;
     let whole = &bytes[..record.size()];
     let expected = u32::from_le_bytes(*whole.first_chunk()?);
@@ -96,7 +96,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Record<'_>> {
 
 /// Returns all valid records in `bytes`, with their offsets. They need not be contiguous or aligned, so
 /// recovery can find records after a damaged region.
-pub fn search(bytes: &[u8], offset: u64) -> impl Iterator<Item = (u64, Record<'_>)> {
+pub(crate) fn search(bytes: &[u8], offset: u64) -> impl Iterator<Item = (u64, Record<'_>)> {
     let mut place = 0;
     std::iter::from_fn(move || {
         while let Some(distance) = next_magic(bytes.get(place..)?) {
@@ -118,7 +118,7 @@ const BLANK: [u8; PAGE + 7] = [0; PAGE + 7];
 const PAGE: usize = 4096;
 
 /// Whether all bytes are zero. Compares whole pages, because most of a new segment is blank.
-pub fn is_blank(bytes: &[u8]) -> bool {
+pub(crate) fn is_blank(bytes: &[u8]) -> bool {
     bytes.chunks(PAGE).all(|page| page == &BLANK[..page.len()])
 }
 

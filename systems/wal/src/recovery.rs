@@ -55,9 +55,9 @@ pub struct Recovered {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Cut {
     /// The name of the segment file.
-    pub file: String,
+    pub(crate) file: String,
     /// The position in the file.
-    pub offset: u64,
+    pub(crate) offset: u64,
 }
 
 /// The location of a log entry: its ID, and the position at which its record ends.

@@ -33,12 +33,12 @@ pub struct SegmentNumber(pub u64);
 impl SegmentNumber {
     /// The next segment.
     #[must_use]
-    pub fn next(self) -> SegmentNumber {
+    pub(crate) fn next(self) -> SegmentNumber {
         SegmentNumber(self.0 + 1)
     }
 
     /// Returns the segment's file name, such as `00000012.seg`.
-    pub fn file_name(self) -> String {
+    pub(crate) fn file_name(self) -> String {
         format!("{self}.seg")
     }
 
@@ -61,7 +61,7 @@ pub struct Chain(pub [u8; 32]);
 
 impl Chain {
     /// Returns the initial hash for a log that is reset to start after `id`.
-    pub fn behind(id: EntryId) -> Chain {
+    pub(crate) fn behind(id: EntryId) -> Chain {
         if id == EntryId::default() {
             return Chain::default();
         }
@@ -70,7 +70,7 @@ impl Chain {
 
     /// Extends the chain with an encoded entry.
     #[must_use]
-    pub fn with(self, entry: &[u8]) -> Chain {
+    pub(crate) fn with(self, entry: &[u8]) -> Chain {
         Chain(Sha256::digest(&[&self.0, entry]))
     }
 }
@@ -91,11 +91,11 @@ impl fmt::Debug for Chain {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Header {
     /// A hash of the cluster's name.
-    pub cluster: [u8; 16],
+    pub(crate) cluster: [u8; 16],
     /// The first entry of the segment.
-    pub first: EntryId,
+    pub(crate) first: EntryId,
     /// The running hash of all log entries before `first`.
-    pub chain: Chain,
+    pub(crate) chain: Chain,
 }
 
 const MAGIC: [u8; 8] = *b"raft-log";
@@ -105,10 +105,10 @@ const KIND_LOG: u16 = 1;
 
 impl Header {
     /// The length of a header.
-    pub const LENGTH: usize = 128;
+    pub(crate) const LENGTH: usize = 128;
 
     /// Encodes the header.
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(Header::LENGTH);
         out.put_slice(&MAGIC);
         out.put_u16_le(VERSION);
@@ -125,7 +125,7 @@ impl Header {
     }
 
     /// Decodes a header from the start of `bytes`.
-    pub fn decode(bytes: &[u8]) -> Result<Header, Reason> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Header, Reason> {
         let bytes = bytes.get(..Header::LENGTH).ok_or(Reason::Header)?;
         let (body, mut checksum) = bytes.split_at(Header::LENGTH - 4);
         if body[..8] != MAGIC || checksum.get_u32_le() != crc32c::crc32c(body) {

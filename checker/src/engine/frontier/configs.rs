@@ -28,12 +28,12 @@ const END_OF_GROUP: At = At::MAX;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Config<const W: usize> {
     /// Which of the open ops took effect.
-    pub bits: [u64; W],
-    pub state: StateId,
-    pub used: UsedId,
+    pub(crate) bits: [u64; W],
+    pub(crate) state: StateId,
+    pub(crate) used: UsedId,
     /// This configuration's node in the trace tree, which records the order of the applied ops. Only
     /// meaningful while reconstructing a linearization.
-    pub node: u32,
+    pub(crate) node: u32,
 }
 
 /// A configuration, as a node in its group's linked list.
@@ -50,10 +50,10 @@ struct Entry<const W: usize> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Keep {
     /// Whether to drop dominated configurations.
-    pub dominance: bool,
+    pub(crate) dominance: bool,
     /// The maximum number of configurations with the same bits and state. Further ones are rejected.
-    pub most: usize,
-    pub mutant: Mutant,
+    pub(crate) most: usize,
+    pub(crate) mutant: Mutant,
 }
 
 pub(crate) struct Configs<'m, const W: usize> {

@@ -7,16 +7,16 @@ use crate::engine::numbering::ClassId;
 /// and result.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Slot {
-    pub span: u32,
-    pub class: ClassId,
+    pub(crate) span: u32,
+    pub(crate) class: ClassId,
 }
 
 /// A group of interchangeable ops with unknown outcomes, such as all timed-out writes of 3.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Unanswered {
-    pub class: ClassId,
+    pub(crate) class: ClassId,
     /// The number of these ops invoked so far.
-    pub count: u32,
+    pub(crate) count: u32,
 }
 
 /// The ops that have been invoked but not acknowledged. Each op that will be acknowledged gets a bit in the
@@ -24,11 +24,11 @@ pub(crate) struct Unanswered {
 #[derive(Clone, Debug)]
 pub(crate) struct Open<const W: usize> {
     /// The op assigned to each bit. An entry is valid only if its bit is set in `taken`.
-    pub slots: Vec<Slot>,
-    pub taken: [u64; W],
+    pub(crate) slots: Vec<Slot>,
+    pub(crate) taken: [u64; W],
     /// The bits of the ops that take effect as soon as their result matches the state.
-    pub eager: [u64; W],
-    pub unanswered: Vec<Unanswered>,
+    pub(crate) eager: [u64; W],
+    pub(crate) unanswered: Vec<Unanswered>,
 }
 
 impl<const W: usize> Open<W> {

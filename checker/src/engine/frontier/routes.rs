@@ -17,12 +17,12 @@ use crate::evidence::certificate::small;
 /// A sequence of unanswered ops, stored as its last step and a link to the earlier steps.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Route {
-    pub state: StateId,
-    pub used: UsedId,
+    pub(crate) state: StateId,
+    pub(crate) used: UsedId,
     /// The last step's op, as an index into `Open::unanswered`.
-    pub class: u32,
+    pub(crate) class: u32,
     /// The index of the route that holds the earlier steps, or `None` if this is the first step.
-    pub via: Option<u32>,
+    pub(crate) via: Option<u32>,
 }
 
 /// The cache is cleared when it has more entries than this.

@@ -74,14 +74,14 @@ struct Fits<const W: usize> {
 
 /// The frontier, with the caches and scratch buffers used to advance it.
 pub(crate) struct Sweep<'a, const W: usize> {
-    pub transitions: Transitions<'a>,
-    pub used_sets: UsedSets<'a>,
-    pub open: Open<W>,
+    pub(crate) transitions: Transitions<'a>,
+    pub(crate) used_sets: UsedSets<'a>,
+    pub(crate) open: Open<W>,
     /// For each entry of `open.unanswered`, the indexes of its ops in invocation order.
-    pub unanswered_spans: Vec<Vec<u32>>,
-    pub now: Configs<'a, W>,
+    pub(crate) unanswered_spans: Vec<Vec<u32>>,
+    pub(crate) now: Configs<'a, W>,
     /// The trace tree, or `None` if tracing is off.
-    pub nodes: Option<Nodes>,
+    pub(crate) nodes: Option<Nodes>,
     /// The bytes charged to the memory budget for `nodes`.
     traced: usize,
     next: Configs<'a, W>,

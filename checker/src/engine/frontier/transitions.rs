@@ -7,7 +7,7 @@ use crate::engine::meter::Stop;
 use crate::engine::numbering::{ClassId, Next, StateId, States};
 
 pub(crate) struct Transitions<'a> {
-    pub states: Box<dyn States + 'a>,
+    pub(crate) states: Box<dyn States + 'a>,
     /// Known transitions: a row for each state, a column for each class.
     dense: Vec<u32>,
     /// How many classes each row has room for.

@@ -31,9 +31,9 @@ use crate::testing::Mutant;
 #[derive(Default)]
 pub(super) struct Chain {
     /// The cluster ID of each op, or [`NONE`] if the op is in no cluster.
-    pub of: Vec<u32>,
+    pub(crate) of: Vec<u32>,
     /// The clusters, indexed by ID.
-    pub clusters: Vec<Cluster>,
+    pub(crate) clusters: Vec<Cluster>,
 }
 
 /// The op that wrote a value, together with the ops that read that value.
@@ -41,20 +41,20 @@ pub(super) struct Chain {
 pub(super) struct Cluster {
     /// The index of the op that wrote the value. [`NONE`] for the initial value and for a value that was
     /// never written.
-    pub writer: u32,
+    pub(crate) writer: u32,
     /// The line on which `writer` was invoked.
-    pub made: u32,
+    pub(crate) made: u32,
     /// The first completion and last invocation among the cluster's ops, including the write.
-    pub zone: Zone,
+    pub(crate) zone: Zone,
     /// The cluster that this value was derived from, or [`NONE`].
-    pub before: u32,
+    pub(crate) before: u32,
     /// The cluster that was derived from this value, or [`NONE`].
-    pub after: u32,
+    pub(crate) after: u32,
     /// The index of an acknowledged op whose result proves that the key held this value or a value derived
     /// from it. If this is [`NONE`], the write may never have taken effect.
-    pub shown_by: u32,
+    pub(crate) shown_by: u32,
     /// The number of ops in the cluster.
-    pub size: u32,
+    pub(crate) size: u32,
 }
 
 impl Cluster {

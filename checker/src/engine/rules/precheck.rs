@@ -17,12 +17,12 @@ use crate::verdict::By;
 
 /// A linear-time test of a property that is weaker than linearizability.
 pub(crate) struct Precheck<M: Model> {
-    pub name: &'static str,
+    pub(crate) name: &'static str,
     /// The reason why the property must hold. Reports print it as "checked by NAME, since REASON".
-    pub since: &'static str,
+    pub(crate) since: &'static str,
     /// A description of the property. Reports print it after "verified: ".
-    pub property: &'static str,
-    pub find: Find<M>,
+    pub(crate) property: &'static str,
+    pub(crate) find: Find<M>,
 }
 
 /// Finds a violation, given the model, the initial state and one key's ops. Fails only if memory runs out.
@@ -33,12 +33,12 @@ type Find<M> =
 /// in the checked slice.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Violation {
-    pub culprit: u32,
+    pub(crate) culprit: u32,
     /// The acknowledged ops that contradict the culprit, whatever the remaining ops did.
-    pub others: Vec<u32>,
+    pub(crate) others: Vec<u32>,
     /// The line before which the history is irrelevant to the violation. See
     /// [`Witness::since`](crate::Witness::since).
-    pub since: Option<u64>,
+    pub(crate) since: Option<u64>,
 }
 
 impl<M: Model> Precheck<M> {

@@ -28,11 +28,11 @@ pub(crate) enum Ruling {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Clash {
     /// Indexes into the spans, in the order of the invocations.
-    pub ops: Vec<u32>,
+    pub(crate) ops: Vec<u32>,
     /// The last line that the contradiction depends on. Later results are not needed.
-    pub bad: u64,
+    pub(crate) bad: u64,
     /// True if the history is known to be linearizable before line `bad`.
-    pub earliest: bool,
+    pub(crate) earliest: bool,
 }
 
 impl<M: Model> Rule<M> {
@@ -50,11 +50,11 @@ impl<M: Model> fmt::Debug for Rule<M> {
 /// A fast linearizability check for histories that satisfy an assumption, such as unique written values.
 pub(crate) struct Rule<M: Model> {
     /// The name shown in reports.
-    pub name: &'static str,
+    pub(crate) name: &'static str,
     /// The assumption, as a clause for reports, such as "every value is written once".
-    pub assumes: &'static str,
+    pub(crate) assumes: &'static str,
     /// The function that implements the rule.
-    pub decide: Decide<M>,
+    pub(crate) decide: Decide<M>,
 }
 
 /// A search specialized for one data type. It runs after the rules and before the general search, and may
@@ -64,8 +64,8 @@ pub(crate) struct Rule<M: Model> {
 /// that reduce a witness.
 #[derive(Debug)]
 pub(crate) struct OwnSearch<M: Model> {
-    pub by: By,
-    pub decide: DecideFrom<M>,
+    pub(crate) by: By,
+    pub(crate) decide: DecideFrom<M>,
 }
 
 /// The function behind an [`OwnSearch`]. It takes the model, the initial state, one key's ops and the

@@ -33,11 +33,11 @@ use crate::testing::Mutant;
 pub(super) struct Zone {
     /// The line of the first completion. [`NEVER`] if no op completed, in which case the value may never have
     /// been written.
-    pub first_end: u32,
+    pub(crate) first_end: u32,
     /// The line on which the last op began.
-    pub last_start: u32,
+    pub(crate) last_start: u32,
     /// The op that began last; [`NONE`] if there is none.
-    pub last: u32,
+    pub(crate) last: u32,
 }
 
 /// The completion line of an op that never completes.

@@ -58,7 +58,7 @@ pub struct ReportedFinding {
     /// Decides which figure the report draws.
     pub kind: FindingKind,
     /// The headline and the explanation.
-    pub synopsis: Synopsis,
+    pub(crate) synopsis: Synopsis,
     /// The time at which the problem was observed, on the history's clock.
     pub at: Option<Duration>,
     /// The IDs of the nodes involved. The report prefers their log lines.

@@ -204,11 +204,11 @@ pub enum Balances {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Gain {
     /// The net change so far, which may be negative.
-    pub now: i64,
+    pub(crate) now: i64,
     /// The lowest value that `now` has had. Without overdrafts, the opening balance was at least `-least`.
-    pub least: i64,
+    pub(crate) least: i64,
     /// An exclusive upper bound on the opening balance, implied by rejected transfers.
-    pub below: Option<i64>,
+    pub(crate) below: Option<i64>,
 }
 
 impl Bank {

@@ -34,14 +34,14 @@ fn find(_: &Counter, initial: &i64, spans: &[Span<'_, Op>], _: &Meter) -> Result
 
 /// A read whose sum is impossible. Ops are indexes into the spans.
 pub(super) struct OutOfBounds {
-    pub read: u32,
-    pub is_too_low: bool,
+    pub(crate) read: u32,
+    pub(crate) is_too_low: bool,
     /// The earlier read from which the bounds follow. `None` if they follow from the initial value.
-    pub earlier: Option<u32>,
+    pub(crate) earlier: Option<u32>,
     /// The earlier sum plus the adds that definitely took effect between it and the read.
-    pub certain: i128,
-    pub least: i128,
-    pub greatest: i128,
+    pub(crate) certain: i128,
+    pub(crate) least: i128,
+    pub(crate) greatest: i128,
 }
 
 impl OutOfBounds {

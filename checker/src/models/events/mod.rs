@@ -208,7 +208,7 @@ pub struct Seen {
 
 impl Expected {
     /// Whether a stream with this last revision satisfies the condition.
-    pub fn holds(self, last: Option<u64>) -> bool {
+    pub(crate) fn holds(self, last: Option<u64>) -> bool {
         match self {
             Expected::Any => true,
             Expected::NoStream => last.is_none(),

@@ -66,8 +66,8 @@ const NEVER: u64 = 1 << 40;
 // --- registers ------------------------------------------------------------------------------------
 
 pub(super) struct Registers {
-    pub cas: bool,
-    pub values: Values,
+    pub(crate) cas: bool,
+    pub(crate) values: Values,
 }
 
 impl Subject for Registers {
@@ -136,7 +136,7 @@ impl Subject for Registers {
 // --- strings --------------------------------------------------------------------------------------
 
 pub(super) struct Strings {
-    pub values: Values,
+    pub(crate) values: Values,
 }
 
 impl Strings {
@@ -199,7 +199,7 @@ impl Subject for Strings {
 // --- logs -----------------------------------------------------------------------------------------
 
 pub(super) struct Logs {
-    pub values: Values,
+    pub(crate) values: Values,
 }
 
 impl Logs {

@@ -51,33 +51,33 @@ const SETTLE_TIME: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug)]
 pub(crate) struct Failover {
     /// The number of times to kill a node. Each node is restarted before the next kill.
-    pub kills: usize,
+    pub(crate) kills: usize,
     /// The directory for the nodes' data.
-    pub out: PathBuf,
+    pub(crate) out: PathBuf,
 }
 
 /// The failover benchmark's results: how long keys were unwritable after each kill.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub(crate) struct Outages {
     /// The number of kills.
-    pub kills: usize,
+    pub(crate) kills: usize,
     /// The outages of keys whose primary was the killed node.
-    pub killed: Outage,
+    pub(crate) killed: Outage,
     /// The outages of keys whose primary was another node.
-    pub others: Outage,
+    pub(crate) others: Outage,
 }
 
 /// Outage statistics for a group of keys.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub(crate) struct Outage {
     /// Each outage in milliseconds, in the order of the kills.
-    pub millis: Vec<f64>,
+    pub(crate) millis: Vec<f64>,
     /// The median outage, or `None` if there are no samples.
-    pub median_ms: Option<f64>,
+    pub(crate) median_ms: Option<f64>,
     /// The 90th percentile.
-    pub p90_ms: Option<f64>,
+    pub(crate) p90_ms: Option<f64>,
     /// The longest outage.
-    pub max_ms: Option<f64>,
+    pub(crate) max_ms: Option<f64>,
 }
 
 /// Runs the benchmark, reporting progress to `progress` after each kill.

@@ -27,31 +27,31 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub(crate) struct Invalidations {
     /// The number of writes to measure. Each write causes one invalidation.
-    pub changes: usize,
+    pub(crate) changes: usize,
     /// The directory for the nodes' data.
-    pub out: PathBuf,
+    pub(crate) out: PathBuf,
 }
 
 /// Latencies, measured from when each write was sent.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub(crate) struct Delays {
     /// The number of writes that were measured.
-    pub changes: usize,
+    pub(crate) changes: usize,
     /// The time until the reader received the invalidation.
-    pub invalidation: Delay,
+    pub(crate) invalidation: Delay,
     /// The time until the writer received its response.
-    pub reply: Delay,
+    pub(crate) reply: Delay,
 }
 
 /// Latency statistics in milliseconds.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
 pub(crate) struct Delay {
     /// The median.
-    pub median_ms: f64,
+    pub(crate) median_ms: f64,
     /// The 99th percentile.
-    pub p99_ms: f64,
+    pub(crate) p99_ms: f64,
     /// The maximum.
-    pub max_ms: f64,
+    pub(crate) max_ms: f64,
 }
 
 /// Starts a `cache-server` cluster and measures its invalidation latency.

@@ -20,31 +20,31 @@ const SETTLE_TIME: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(crate) struct Memory {
     /// The number of keys.
-    pub keys: u32,
+    pub(crate) keys: u32,
     /// The directory for the nodes' output.
-    pub out: PathBuf,
+    pub(crate) out: PathBuf,
 }
 
 /// The results of the memory benchmark.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub(crate) struct Memories {
     /// The number of keys.
-    pub keys: u32,
+    pub(crate) keys: u32,
     /// The results for `cache-server` and Redis, in that order.
-    pub systems: Vec<Resident>,
+    pub(crate) systems: Vec<Resident>,
 }
 
 /// One system's memory usage before and after the keys were written.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub(crate) struct Resident {
     /// The name of the system.
-    pub system: &'static str,
+    pub(crate) system: &'static str,
     /// Anonymous resident memory of the empty server.
-    pub before_bytes: u64,
+    pub(crate) before_bytes: u64,
     /// Anonymous resident memory after all keys were written.
-    pub after_bytes: u64,
+    pub(crate) after_bytes: u64,
     /// The increase in memory, divided by the number of keys.
-    pub bytes_per_key: f64,
+    pub(crate) bytes_per_key: f64,
 }
 
 /// Runs the benchmark, reporting progress to `progress` before each system.

@@ -17,15 +17,15 @@ pub(super) const VALUE: usize = 64;
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
 pub(crate) struct Sample {
     /// Completed commands per second.
-    pub commands_per_second: f64,
+    pub(crate) commands_per_second: f64,
     /// The median latency of a pipelined batch.
-    pub p50_us: f64,
+    pub(crate) p50_us: f64,
     /// The 99th percentile latency of a pipelined batch.
-    pub p99_us: f64,
+    pub(crate) p99_us: f64,
     /// The total CPU time of all server processes per command, in microseconds.
-    pub cpu_per_command_us: f64,
+    pub(crate) cpu_per_command_us: f64,
     /// The clients' CPU time per command, in microseconds.
-    pub client_cpu_per_command_us: f64,
+    pub(crate) client_cpu_per_command_us: f64,
 }
 
 impl Sample {
@@ -55,25 +55,25 @@ impl Sample {
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub(crate) struct Measured {
     /// The name of the system.
-    pub system: &'static str,
+    pub(crate) system: &'static str,
     /// The median of each metric.
-    pub medians: Sample,
+    pub(crate) medians: Sample,
     /// The individual measurements, one per round.
-    pub turns: Vec<Sample>,
+    pub(crate) turns: Vec<Sample>,
 }
 
 /// The results for one command and pipeline depth.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub(crate) struct Row {
     /// The measured command, `SET` or `GET`.
-    pub command: Command,
+    pub(crate) command: Command,
     /// The number of commands per pipelined batch.
-    pub pipeline: usize,
+    pub(crate) pipeline: usize,
     /// The results of `cache-server`, and then those of the systems that it is compared with.
-    pub systems: Vec<Measured>,
+    pub(crate) systems: Vec<Measured>,
     /// The first system's metrics divided by the second's, as the median over all rounds. `None` if there is
     /// only one system.
-    pub ratio: Option<Sample>,
+    pub(crate) ratio: Option<Sample>,
 }
 
 impl Row {
@@ -98,18 +98,18 @@ impl Row {
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub(crate) struct Table {
     /// The number of nodes of `cache-server`.
-    pub nodes: u16,
+    pub(crate) nodes: u16,
     /// The number of connections.
-    pub clients: usize,
+    pub(crate) clients: usize,
     /// The number of distinct keys that the clients accessed.
-    pub keys: u32,
+    pub(crate) keys: u32,
     /// The duration of each measurement.
     #[serde(rename = "turn_seconds", serialize_with = "crate::turns::as_seconds")]
-    pub turn: Duration,
+    pub(crate) turn: Duration,
     /// The number of measurements per system for each row.
-    pub rounds: usize,
+    pub(crate) rounds: usize,
     /// One row for each combination of command and pipeline depth.
-    pub rows: Vec<Row>,
+    pub(crate) rows: Vec<Row>,
 }
 
 impl fmt::Display for Table {

@@ -11,8 +11,8 @@ use super::output::number;
 /// A named checker configuration.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Variant {
-    pub name: &'static str,
-    pub setup: Setup,
+    pub(crate) name: &'static str,
+    pub(crate) setup: Setup,
 }
 
 /// Returns the checker configurations to measure. The baseline is `frontier`, which has all search
@@ -60,24 +60,24 @@ plain       the Wing-Gong-Lowe search
 /// The results of one benchmark case under each checker configuration.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Ablated {
-    pub name: String,
+    pub(crate) name: String,
     /// One result per configuration, or `None` if that measurement failed.
-    pub cells: Vec<Option<Cell>>,
+    pub(crate) cells: Vec<Option<Cell>>,
 }
 
 /// The result of one benchmark case under one checker configuration.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Cell {
-    pub ms: f64,
+    pub(crate) ms: f64,
     /// The number of histories whose check ran out of time or memory.
-    pub unknown: usize,
+    pub(crate) unknown: usize,
 }
 
 /// The ablation results, with one row per benchmark case and one column per checker configuration.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Table {
-    pub variants: Vec<&'static str>,
-    pub rows: Vec<Ablated>,
+    pub(crate) variants: Vec<&'static str>,
+    pub(crate) rows: Vec<Ablated>,
 }
 
 /// Prints each case's times in milliseconds, and below them the ratios to the baseline. Ends with the legend.

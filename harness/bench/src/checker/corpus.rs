@@ -24,8 +24,8 @@ pub type ReadHistory = fn(&Path) -> Result<Option<TypedHistory>, Refusal>;
 /// The histories in one directory.
 #[derive(Debug)]
 pub(super) struct HistoryDir {
-    pub name: String,
-    pub files: Vec<RecordedHistory>,
+    pub(crate) name: String,
+    pub(crate) files: Vec<RecordedHistory>,
     /// The number of files that were skipped because their data type has no benchmark.
     skipped: usize,
 }
@@ -34,9 +34,9 @@ pub(super) struct HistoryDir {
 #[derive(Debug)]
 pub(super) struct RecordedHistory {
     /// The history's path, relative to the directory of `INDEX.tsv`.
-    pub file: String,
-    pub history: TypedHistory,
-    pub expected: Option<Verdict>,
+    pub(crate) file: String,
+    pub(crate) history: TypedHistory,
+    pub(crate) expected: Option<Verdict>,
 }
 
 impl RecordedHistory {

@@ -13,11 +13,11 @@ use super::typed_history::TypedHistory;
 /// The checker's configuration and limits, and the number of times to repeat each check.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Options {
-    pub setup: Setup,
-    pub budget: Budget,
-    pub runs: usize,
+    pub(crate) setup: Setup,
+    pub(crate) budget: Budget,
+    pub(crate) runs: usize,
     /// True to use only the first seed and measure only the check time.
-    pub brief: bool,
+    pub(crate) brief: bool,
 }
 
 impl Options {
@@ -33,11 +33,11 @@ impl Options {
 /// The checker's verdict for one history, and the time that it took.
 #[derive(Clone, Debug)]
 pub(super) struct TimedCheck {
-    pub verdict: Verdict,
+    pub(crate) verdict: Verdict,
     /// The median wall-clock time of the runs, in milliseconds.
-    pub ms: f64,
+    pub(crate) ms: f64,
     /// CPU time in milliseconds, which excludes time spent waiting on a busy machine.
-    pub processor_ms: f64,
+    pub(crate) processor_ms: f64,
 }
 
 impl TimedCheck {

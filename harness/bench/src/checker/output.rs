@@ -10,21 +10,21 @@ use serde::{Deserialize, Serialize};
 /// The results of one benchmark case.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct RowReport {
-    pub name: String,
+    pub(crate) name: String,
     /// A description of the case's histories.
-    pub description: String,
-    pub histories: usize,
+    pub(crate) description: String,
+    pub(crate) histories: usize,
     /// The total number of ops in all histories.
-    pub ops: usize,
+    pub(crate) ops: usize,
     /// The number of histories by verdict.
-    pub verdicts: BTreeMap<String, usize>,
+    pub(crate) verdicts: BTreeMap<String, usize>,
     /// One message for each verdict that contradicts the expected verdict.
-    pub wrong: Vec<String>,
+    pub(crate) wrong: Vec<String>,
     /// The checking algorithms that produced the verdicts, each with the reason that it was chosen.
-    pub by: Vec<By>,
-    pub figures: Vec<Figure>,
+    pub(crate) by: Vec<By>,
+    pub(crate) figures: Vec<Figure>,
     /// Extra lines to print after the metrics, such as the name of the slowest file.
-    pub notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 impl RowReport {
@@ -73,13 +73,13 @@ impl RowReport {
 /// A measured metric. If it has a `target`, `holds` is true when the value doesn't exceed that target.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Figure {
-    pub name: String,
-    pub value: f64,
-    pub unit: String,
+    pub(crate) name: String,
+    pub(crate) value: f64,
+    pub(crate) unit: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub target: Option<f64>,
+    pub(crate) target: Option<f64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub holds: Option<bool>,
+    pub(crate) holds: Option<bool>,
 }
 
 impl fmt::Display for RowReport {

@@ -36,8 +36,8 @@ use super::typed_history::TypedHistory;
 /// An external checker to compare with, parsed from `--against NAME=BINARY`.
 #[derive(Clone, Debug)]
 pub(super) struct Peer {
-    pub name: String,
-    pub program: PathBuf,
+    pub(crate) name: String,
+    pub(crate) program: PathBuf,
 }
 
 impl FromStr for Peer {
@@ -63,12 +63,12 @@ struct Answer {
 /// The verdicts and times of our checker and the external checker for one history.
 #[derive(Clone, Debug)]
 pub(super) struct Compared {
-    pub ours: Verdict,
-    pub theirs: Verdict,
-    pub our_ms: f64,
-    pub peer_ms: f64,
+    pub(crate) ours: Verdict,
+    pub(crate) theirs: Verdict,
+    pub(crate) our_ms: f64,
+    pub(crate) peer_ms: f64,
     /// The external checker's time divided by ours, as the median over all runs.
-    pub ratio: f64,
+    pub(crate) ratio: f64,
 }
 
 /// The input files for the external checker: the same history as JSON Lines and in Porcupine's format.

@@ -10,10 +10,10 @@ use super::typed_history::DataType;
 /// A benchmark case, which produces one row of the results.
 #[derive(Clone, Debug)]
 pub(super) struct Row {
-    pub name: &'static str,
+    pub(crate) name: &'static str,
     /// A description of the case's histories, for the report.
-    pub description: &'static str,
-    pub what: Measurement,
+    pub(crate) description: &'static str,
+    pub(crate) what: Measurement,
 }
 
 #[derive(Clone, Debug)]
@@ -27,12 +27,12 @@ pub(super) enum Measurement {
 /// A set of histories that are generated with the same settings, one per seed.
 #[derive(Clone, Debug)]
 pub(super) struct Checks {
-    pub data_type: DataType,
+    pub(crate) data_type: DataType,
     /// The settings for the history generator. The seed is replaced by each value in `0..seeds`.
-    pub plan: Plan,
-    pub seeds: u64,
-    pub expected: Expected,
-    pub targets: Targets,
+    pub(crate) plan: Plan,
+    pub(crate) seeds: u64,
+    pub(crate) expected: Expected,
+    pub(crate) targets: Targets,
 }
 
 /// The verdict that a generated history has by construction.
@@ -59,9 +59,9 @@ impl Expected {
 /// Performance targets, as upper limits on the check's time and memory.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(super) struct Targets {
-    pub check_ms: Option<f64>,
-    pub bytes_per_op: Option<f64>,
-    pub search_mib: Option<f64>,
+    pub(crate) check_ms: Option<f64>,
+    pub(crate) bytes_per_op: Option<f64>,
+    pub(crate) search_mib: Option<f64>,
 }
 
 /// Returns all benchmark cases. With `quick`, the histories are much shorter and have no performance targets.

@@ -59,22 +59,22 @@ pub(crate) struct Bench {
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub(crate) struct Table {
     /// The number of nodes of the event store.
-    pub nodes: u16,
+    pub(crate) nodes: u16,
     /// One row per measured load, such as single-event appends or reading all events.
-    pub rows: Vec<Row>,
+    pub(crate) rows: Vec<Row>,
 }
 
 /// The medians for one load, in events per second.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub(crate) struct Row {
     /// A description of the load, such as `reading all events`.
-    pub load: String,
+    pub(crate) load: String,
     /// The event store's throughput.
-    pub event_store: f64,
+    pub(crate) event_store: f64,
     /// Redis's throughput, if it was measured.
-    pub redis: Option<f64>,
+    pub(crate) redis: Option<f64>,
     /// The event store's throughput divided by Redis's, as the median over back-to-back measurements.
-    pub ratio: Option<f64>,
+    pub(crate) ratio: Option<f64>,
 }
 
 /// A load of `open` concurrent appends with `events` events each.

@@ -30,7 +30,7 @@ pub enum Kind {
 
 impl Kind {
     /// All request kinds that can be benchmarked.
-    pub const ALL: [Kind; 3] = [Kind::Put, Kind::Read, Kind::SerializableRead];
+    pub(crate) const ALL: [Kind; 3] = [Kind::Put, Kind::Read, Kind::SerializableRead];
 }
 
 impl fmt::Display for Kind {

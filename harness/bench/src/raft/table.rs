@@ -14,16 +14,16 @@ use super::{Contender, Kind};
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
 pub struct Sample {
     /// The throughput during the measurement window.
-    pub ops_per_second: f64,
+    pub(crate) ops_per_second: f64,
     /// The median latency of requests that began in the window.
     #[serde(rename = "p50_us", serialize_with = "micros")]
-    pub p50: Duration,
+    pub(crate) p50: Duration,
     /// The 99th percentile latency.
     #[serde(rename = "p99_us", serialize_with = "micros")]
     pub p99: Duration,
     /// CPU time of all nodes per request.
     #[serde(rename = "cpu_per_op_us", serialize_with = "micros")]
-    pub cpu_per_op: Duration,
+    pub(crate) cpu_per_op: Duration,
     /// The total anonymous resident memory of all nodes at the end of the measurement, in bytes. It includes
     /// the data that earlier measurements wrote.
     #[serde(rename = "memory_bytes")]
@@ -38,9 +38,9 @@ fn micros<S: serde::Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct DiscardedTurn {
     /// The name of the measured system.
-    pub system: String,
+    pub(crate) system: String,
     /// The round in which the measurement was taken, counting from 1.
-    pub round: usize,
+    pub(crate) round: usize,
     /// The reason that the measurement was discarded.
     pub why: String,
 }
@@ -49,16 +49,16 @@ pub struct DiscardedTurn {
 #[derive(Clone, Debug, Serialize)]
 pub struct Row {
     /// The kind of request.
-    pub kind: Kind,
+    pub(crate) kind: Kind,
     /// The number of clients.
-    pub clients: usize,
+    pub(crate) clients: usize,
     /// The median of each metric per system, or `None` if all of the system's measurements were discarded.
     pub medians: Vec<Option<Sample>>,
     /// The first system's metrics divided by the second's, as the median over all rounds. `None` if there is
     /// only one system.
     pub ratio: Option<Ratio>,
     /// The samples by system and round. `None` means that every attempt was discarded.
-    pub turns: Vec<Vec<Option<Sample>>>,
+    pub(crate) turns: Vec<Vec<Option<Sample>>>,
     /// The measurements that were discarded, for example because the leader changed.
     #[serde(rename = "spoilt")]
     pub discarded: Vec<DiscardedTurn>,
@@ -71,11 +71,11 @@ pub struct Ratio {
     /// Throughput: more is better.
     pub throughput: Option<f64>,
     /// Median latency: less is better.
-    pub p50: Option<f64>,
+    pub(crate) p50: Option<f64>,
     /// Tail latency: less is better.
-    pub p99: Option<f64>,
+    pub(crate) p99: Option<f64>,
     /// CPU time: less is better.
-    pub cpu: Option<f64>,
+    pub(crate) cpu: Option<f64>,
 }
 
 impl Row {
@@ -133,9 +133,9 @@ pub struct Table {
     pub systems: Vec<Contender>,
     /// The duration of each measurement.
     #[serde(rename = "turn_seconds", serialize_with = "crate::turns::as_seconds")]
-    pub turn: Duration,
+    pub(crate) turn: Duration,
     /// The number of measurements per system for each row.
-    pub rounds: usize,
+    pub(crate) rounds: usize,
     /// One row for each combination of request kind and client count.
     pub rows: Vec<Row>,
 }

@@ -59,7 +59,7 @@ struct Delivery {
 
 /// The watch benchmark results for one system.
 #[derive(Clone, Debug, Serialize)]
-pub struct WatchFigures {
+pub(crate) struct WatchFigures {
     system: String,
     bytes_per_idle_watch: u64,
     deliveries: Vec<Delivery>,
@@ -92,7 +92,7 @@ impl fmt::Display for WatchFigures {
 
 /// Runs the watch benchmark on one system at a time. Each scenario measures event latency for
 /// `bench.turn * bench.rounds`.
-pub fn watches<'a>(
+pub(crate) fn watches<'a>(
     bench: &'a Bench,
     progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Vec<WatchFigures>, Error>> {

@@ -20,17 +20,17 @@ const LOG_BUDGET: usize = 64 << 20;
 
 /// The messages and log lines of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Journal {
+pub(crate) struct Journal {
     /// The entries, in chronological order.
-    pub entries: Vec<Entry>,
+    pub(crate) entries: Vec<Entry>,
     /// The number of entries omitted because a memory budget was used up.
-    pub left_out: u64,
+    pub(crate) left_out: u64,
     /// The messages with a client at either end.
-    pub clients: Traffic,
+    pub(crate) clients: Traffic,
     /// All other messages, including messages to and from services.
-    pub servers: Traffic,
+    pub(crate) servers: Traffic,
     /// How many messages a fault has dropped, delayed or duplicated.
-    pub disturbed: u64,
+    pub(crate) disturbed: u64,
     /// The number of messages sent in the second half of the wait before the final reads, when the nodes
     /// should be idle.
     pub(crate) unsettled: u64,
@@ -44,17 +44,17 @@ pub struct Journal {
 
 /// Counts of messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
-pub struct Traffic {
+pub(crate) struct Traffic {
     /// The number of messages sent.
-    pub sent: u64,
+    pub(crate) sent: u64,
     /// The number of messages delivered.
-    pub received: u64,
+    pub(crate) received: u64,
 }
 
 /// An entry of the journal.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(untagged)]
-pub enum Entry {
+pub(crate) enum Entry {
     /// A message.
     Message(Sent),
     /// A line on the standard error of a node.
@@ -63,34 +63,34 @@ pub enum Entry {
 
 /// A message and its delivery status. A duplicate gets its own entry with the same `id`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Sent {
+pub(crate) struct Sent {
     /// When it was sent.
-    pub time: u64,
+    pub(crate) time: u64,
     /// The message's sequence number in the run.
-    pub id: u64,
+    pub(crate) id: u64,
     /// The actual sender. It differs from `src` if a node forwards a request under the client's name.
-    pub from: Arc<str>,
+    pub(crate) from: Arc<str>,
     /// The sender according to the message's `src` field.
-    pub src: Arc<str>,
+    pub(crate) src: Arc<str>,
     /// Its receiver.
-    pub dest: Arc<str>,
+    pub(crate) dest: Arc<str>,
     /// The `type` in its body.
     #[serde(rename = "type")]
-    pub kind: Arc<str>,
+    pub(crate) kind: Arc<str>,
     /// The JSON body, truncated if it is long.
-    pub body: String,
+    pub(crate) body: String,
     /// The delivery status.
-    pub fate: Fate,
+    pub(crate) fate: Fate,
     /// When it reached its receiver, or would have.
-    pub arrived: Option<u64>,
+    pub(crate) arrived: Option<u64>,
     /// For a client request or its reply, the history index of the op's invocation.
-    pub op: Option<u64>,
+    pub(crate) op: Option<u64>,
 }
 
 /// The delivery status of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Fate {
+pub(crate) enum Fate {
     /// The run ended before it arrived.
     InFlight,
     /// It was delivered.
@@ -107,18 +107,18 @@ pub enum Fate {
 
 /// A line that a node wrote to its standard error.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct LogLine {
+pub(crate) struct LogLine {
     /// The time at which the harness read the line.
-    pub time: u64,
+    pub(crate) time: u64,
     /// The node that wrote the line.
-    pub node: NodeId,
+    pub(crate) node: NodeId,
     /// The line, truncated if it is long.
-    pub text: String,
+    pub(crate) text: String,
 }
 
 impl Entry {
     /// Returns the time at which the message was sent, or the log line was read.
-    pub fn time(&self) -> u64 {
+    pub(crate) fn time(&self) -> u64 {
         match self {
             Entry::Message(sent) => sent.time,
             Entry::Log(line) => line.time,
@@ -128,7 +128,7 @@ impl Entry {
 
 impl Journal {
     /// The entries that are messages.
-    pub fn messages(&self) -> impl Iterator<Item = &Sent> {
+    pub(crate) fn messages(&self) -> impl Iterator<Item = &Sent> {
         self.entries.iter().filter_map(|entry| match entry {
             Entry::Message(sent) => Some(sent),
             Entry::Log(_) => None,

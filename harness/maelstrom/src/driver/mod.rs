@@ -35,18 +35,18 @@ mod tests;
 mod variation;
 mod workloads;
 
-pub use check::{Counts, Results, SetFigures, Stall, Verdict, check, is_write};
-pub use journal::{Entry, Fate, Journal, LogLine, Sent, Traffic};
-pub use place::{Event, Notice, Observer, Place};
-pub use record::{Complaint, Ending, Finding, PlainHistory, Record, lines};
-pub use run::run;
-pub use script::{Fault, PlannedFault, PlannedOp, Script};
-pub use settings::{Distribution, FaultKind, Settings};
-pub use variation::{Choice, Variation};
-pub use workloads::{Topology, Workload};
+pub(crate) use check::{Counts, Results, SetFigures, Stall, Verdict, check, is_write};
+pub(crate) use journal::{Entry, Fate, Journal, LogLine, Sent, Traffic};
+pub(crate) use place::{Event, Notice, Observer, Place};
+pub(crate) use record::{Complaint, Ending, Finding, PlainHistory, Record, lines};
+pub(crate) use run::run;
+pub(crate) use script::{Fault, PlannedFault, PlannedOp, Script};
+pub(crate) use settings::{Distribution, FaultKind, Settings};
+pub(crate) use variation::{Choice, Variation};
+pub(crate) use workloads::{Topology, Workload};
 
 /// Nanoseconds in a millisecond. Times in this module are in nanoseconds, unless stated otherwise.
-pub const MILLISECOND: u64 = 1_000_000;
+pub(crate) const MILLISECOND: u64 = 1_000_000;
 
 /// Nanoseconds in a second.
-pub const SECOND: u64 = 1_000 * MILLISECOND;
+pub(crate) const SECOND: u64 = 1_000 * MILLISECOND;

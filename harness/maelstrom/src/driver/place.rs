@@ -11,7 +11,7 @@ use crate::driver::script::Fault;
 /// Dropping a `Place` kills all of its nodes.
 ///
 /// [`Settings::nodes`]: crate::driver::Settings::nodes
-pub trait Place {
+pub(crate) trait Place {
     /// Returns the nanoseconds since this `Place` was created.
     fn now(&self) -> u64;
 
@@ -45,7 +45,7 @@ pub trait Place {
 
 /// Output from a node, or its exit.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Event {
+pub(crate) enum Event {
     /// The node wrote these bytes to standard output. They may contain partial lines.
     Stdout(Vec<u8>),
     /// The node wrote these bytes to standard error. They may contain partial lines.
@@ -59,7 +59,7 @@ pub enum Event {
 }
 
 /// Receives progress updates during a run. The implementation for `()` ignores them.
-pub trait Observer {
+pub(crate) trait Observer {
     /// Reports an event and the time at which it happened.
     fn notice(&mut self, _time: u64, _notice: Notice<'_>) {}
 
@@ -73,7 +73,7 @@ impl Observer for () {}
 
 /// An event that is reported to an [`Observer`].
 #[derive(Clone, Copy, Debug)]
-pub enum Notice<'a> {
+pub(crate) enum Notice<'a> {
     /// A phase begins, such as `final reads`.
     Phase(&'a str),
     /// A client has invoked an op.

@@ -10,35 +10,35 @@ use crate::driver::journal::Journal;
 use crate::driver::script::Script;
 
 /// A history whose ops and results are untyped JSON values.
-pub type PlainHistory = History<Plain, Answered>;
+pub(crate) type PlainHistory = History<Plain, Answered>;
 
 /// The error codes that nodes returned to clients, by the index of the op's invocation.
 pub(crate) type ErrorCodes = BTreeMap<u64, i64>;
 
 /// Everything recorded during a run. Timestamps come from the clock of the [`Place`](crate::driver::Place).
 #[derive(Clone, PartialEq, Debug)]
-pub struct Record {
+pub(crate) struct Record {
     /// The client ops and the faults. As in Maelstrom, errors 20 (key absent) and 22 (value differs) are
     /// recorded as `fail`.
-    pub history: PlainHistory,
+    pub(crate) history: PlainHistory,
     /// The messages, and the nodes' own output.
-    pub journal: Journal,
+    pub(crate) journal: Journal,
     /// The ops and faults as they happened, for replay.
-    pub script: Script,
+    pub(crate) script: Script,
     /// When all nodes were initialized: time 0 of the script.
-    pub began: u64,
+    pub(crate) began: u64,
     /// Why the run ended.
-    pub ending: Ending,
+    pub(crate) ending: Ending,
     /// Protocol errors that did not end the run.
-    pub complaints: Vec<Complaint>,
+    pub(crate) complaints: Vec<Complaint>,
     /// Describes the kind of op or the node that never recovered after the last fault, if any.
-    pub outage: Option<String>,
+    pub(crate) outage: Option<String>,
     pub(crate) error_codes: ErrorCodes,
 }
 
 /// Why a run ended.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Ending {
+pub(crate) enum Ending {
     /// The run finished normally.
     Complete,
     /// A node crashed, or broke the protocol.
@@ -49,26 +49,26 @@ pub enum Ending {
 
 /// A violation of one of the checked rules, such as a crash or a non-linearizable history.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Finding {
+pub(crate) struct Finding {
     /// The name of the rule, such as `crash` or `linearizability`.
-    pub rule: &'static str,
+    pub(crate) rule: &'static str,
     /// A description of what happened and what was expected.
-    pub sentence: String,
+    pub(crate) sentence: String,
     /// The ops that demonstrate the violation.
-    pub witness: Option<Box<Witness>>,
+    pub(crate) witness: Option<Box<Witness>>,
     /// The last lines of the node's standard error, if they may help to explain the finding.
-    pub output: Vec<String>,
+    pub(crate) output: Vec<String>,
     /// The node that ended the run by breaking the rule.
-    pub node: Option<NodeId>,
+    pub(crate) node: Option<NodeId>,
     /// The time at which `node` broke the rule.
-    pub time: Option<u64>,
+    pub(crate) time: Option<u64>,
     /// The cause, if the node crashed.
     pub(crate) crash: Option<Box<Crash>>,
 }
 
 impl Finding {
     /// A finding without further evidence.
-    pub fn new(rule: &'static str, sentence: String) -> Finding {
+    pub(crate) fn new(rule: &'static str, sentence: String) -> Finding {
         Finding { rule, sentence, witness: None, output: Vec::new(), node: None, time: None, crash: None }
     }
 
@@ -79,7 +79,7 @@ impl Finding {
 
     /// Returns the rule, followed by the cause of a crash. Two runs fail in the same way if their signatures
     /// are equal.
-    pub fn signature(&self) -> String {
+    pub(crate) fn signature(&self) -> String {
         match &self.crash {
             Some(crash) => format!("{}: {}", self.rule, crash.signature()),
             None => self.rule.to_owned(),
@@ -87,26 +87,26 @@ impl Finding {
     }
 
     /// Returns the signature that release 0.1.5 gave this finding, if it was different.
-    pub fn former_signature(&self) -> Option<String> {
+    pub(crate) fn former_signature(&self) -> Option<String> {
         Some(format!("{}: {}", self.rule, self.crash.as_ref()?.former_signature()?))
     }
 }
 
 /// All occurrences of one kind of protocol error in messages to clients or services.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Complaint {
+pub(crate) struct Complaint {
     /// The name of the violated rule.
-    pub rule: &'static str,
+    pub(crate) rule: &'static str,
     /// A description of the first occurrence.
-    pub sentence: String,
+    pub(crate) sentence: String,
     /// The number of occurrences.
-    pub count: u64,
+    pub(crate) count: u64,
     /// The history indexes of the invocations whose replies had this protocol error.
     pub(crate) ops: BTreeSet<u64>,
 }
 
 /// The lines of a history, in their order.
-pub fn lines(history: &PlainHistory) -> impl Iterator<Item = Line<Plain, Answered>> {
+pub(crate) fn lines(history: &PlainHistory) -> impl Iterator<Item = Line<Plain, Answered>> {
     // Sort indexes instead of lines, because a long run's results are too large to copy.
     let mut order: Vec<(u64, Source)> = Vec::new();
     for (position, attempt) in history.attempts.iter().enumerate() {

@@ -43,7 +43,7 @@ const CALM_END: u64 = 2 * SECOND;
 impl Script {
     /// Generates a schedule from all configured fault kinds, at their default intensity. The workload
     /// generates the ops.
-    pub fn draw(settings: &Settings) -> Script {
+    pub(crate) fn draw(settings: &Settings) -> Script {
         let kinds = settings.nemesis.clone();
         let mix = Mix {
             kinds,
@@ -61,7 +61,7 @@ impl Script {
 
     /// Generates a schedule from a random subset of the fault kinds, with random intensity and variants. One
     /// fault can mask a bug that another would reveal, so this finds more bugs over many seeds.
-    pub fn draw_mixed(settings: &Settings) -> Script {
+    pub(crate) fn draw_mixed(settings: &Settings) -> Script {
         let rng = &mut Stream::Faults.of(settings.seed);
         let mut kinds = settings.nemesis.clone();
         kinds.shuffle(rng);

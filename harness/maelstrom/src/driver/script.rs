@@ -13,47 +13,47 @@ use crate::driver::MILLISECOND;
 /// The ops and faults of a run. [`Script::draw`] generates a script from the seed.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Script {
+pub(crate) struct Script {
     /// The ops before the final reads, in time order. `None` if the workload generates them.
-    pub ops: Option<Vec<PlannedOp>>,
+    pub(crate) ops: Option<Vec<PlannedOp>>,
     /// The faults. They may overlap, and any that are still active at the time limit are healed.
-    pub faults: Vec<PlannedFault>,
+    pub(crate) faults: Vec<PlannedFault>,
 }
 
 /// A scheduled invocation. If its client is busy at that time, the op is invoked as soon as the client is
 /// idle.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct PlannedOp {
+pub(crate) struct PlannedOp {
     /// The scheduled invocation time, in nanoseconds since all nodes were initialized.
-    pub time: u64,
+    pub(crate) time: u64,
     /// The client, counted from 0.
-    pub client: usize,
+    pub(crate) client: usize,
     /// The key, in the workload `lin-kv`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub key: Option<Key>,
+    pub(crate) key: Option<Key>,
     /// The name of the op.
-    pub f: String,
+    pub(crate) f: String,
     /// Its argument.
     #[serde(default, skip_serializing_if = "Value::is_null")]
-    pub value: Value,
+    pub(crate) value: Value,
 }
 
 /// A fault, and how long it lasts.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct PlannedFault {
+pub(crate) struct PlannedFault {
     /// When it begins.
-    pub from: u64,
+    pub(crate) from: u64,
     /// When it is healed.
-    pub until: u64,
+    pub(crate) until: u64,
     /// The fault to inject.
-    pub fault: Fault,
+    pub(crate) fault: Fault,
 }
 
 impl PlannedFault {
     /// Schedules a fault for the given interval.
-    pub fn new(from: u64, until: u64, fault: Fault) -> PlannedFault {
+    pub(crate) fn new(from: u64, until: u64, fault: Fault) -> PlannedFault {
         PlannedFault { from, until, fault }
     }
 }
@@ -63,7 +63,7 @@ impl PlannedFault {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 #[strum(serialize_all = "kebab-case")]
-pub enum Fault {
+pub(crate) enum Fault {
     /// Messages between different blocks are dropped.
     Partition {
         /// The groups of nodes.
@@ -122,7 +122,7 @@ pub enum Fault {
 
 impl Fault {
     /// Returns the name of this kind of fault, such as `partition`.
-    pub fn name(&self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         self.into()
     }
 

@@ -11,68 +11,68 @@ use crate::driver::workloads::{Topology, Workload};
 /// The parameters that determine a run, apart from the program under test. Times are in nanoseconds.
 #[derive(Clone, PartialEq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a setting of its own")]
-pub struct Settings {
+pub(crate) struct Settings {
     /// The seed for all random choices.
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// The workload, which defines the ops and how their results are checked.
-    pub workload: Workload,
+    pub(crate) workload: Workload,
     /// The nodes; at least one.
-    pub nodes: Vec<NodeId>,
+    pub(crate) nodes: Vec<NodeId>,
     /// How many clients there are; at least one. Client i talks to node i mod n.
-    pub concurrency: usize,
+    pub(crate) concurrency: usize,
     /// How long clients invoke ops, from the moment at which all nodes are initialized.
-    pub time_limit: u64,
+    pub(crate) time_limit: u64,
     /// How long the nodes get to converge after the faults and ops end, before the final reads.
-    pub settle: u64,
+    pub(crate) settle: u64,
     /// Ops per second, of all clients together.
-    pub rate: f64,
+    pub(crate) rate: f64,
     /// The mean latency of a message between two servers.
-    pub latency: u64,
+    pub(crate) latency: u64,
     /// How latencies vary around their mean.
-    pub distribution: Distribution,
+    pub(crate) distribution: Distribution,
     /// The kinds of faults that [`Script::draw`](crate::driver::Script::draw) may use.
-    pub nemesis: Vec<FaultKind>,
+    pub(crate) nemesis: Vec<FaultKind>,
     /// The mean duration of a fault, and of the quiet period after it.
-    pub nemesis_interval: u64,
+    pub(crate) nemesis_interval: u64,
     /// The neighbours that the workload `broadcast` suggests.
-    pub topology: Topology,
+    pub(crate) topology: Topology,
     /// The share of ops that must succeed.
-    pub availability: Option<f64>,
+    pub(crate) availability: Option<f64>,
     /// The isolation levels that transactions must have.
-    pub levels: Vec<Level>,
+    pub(crate) levels: Vec<Level>,
     /// The number of keys that the transaction and `kafka` workloads use concurrently.
-    pub key_count: usize,
+    pub(crate) key_count: usize,
     /// The maximum number of steps in a transaction.
-    pub max_txn_length: usize,
+    pub(crate) max_txn_length: usize,
     /// The number of writes after which the transaction and log workloads retire a key.
-    pub max_writes_per_key: u64,
+    pub(crate) max_writes_per_key: u64,
     /// The message limit at which the run stops. The default depends on the number of ops.
-    pub max_messages: Option<u64>,
+    pub(crate) max_messages: Option<u64>,
     /// True if malformed messages, dead threads and unanswered final reads make the run invalid (`--strict`).
-    pub strict: bool,
+    pub(crate) strict: bool,
     /// False if the violations of safety that Maelstrom misses are ignored (`--maelstrom-rules`).
-    pub needs_safety: bool,
+    pub(crate) needs_safety: bool,
     /// Whether each kind of op must succeed once.
-    pub needs_successes: bool,
+    pub(crate) needs_successes: bool,
     /// True if each kind of op must still be served at the end of the run. Clients continue past the time
     /// limit to wait for that.
-    pub needs_progress: bool,
+    pub(crate) needs_progress: bool,
     /// True if clients continue after the time limit until the cluster has recovered from its faults.
-    pub awaits_recovery: bool,
+    pub(crate) awaits_recovery: bool,
     /// The settings that [`Settings::varied`] randomizes.
-    pub choices: Vec<Choice>,
+    pub(crate) choices: Vec<Choice>,
     /// True if `lin-kv` writes only unique values, and reads its keys back after faults to expose lost
     /// writes.
-    pub reads_back: bool,
+    pub(crate) reads_back: bool,
     /// The minimum client timeout.
-    pub min_timeout: u64,
+    pub(crate) min_timeout: u64,
     /// The delay between starting the last node and sending its first `init`.
-    pub init_delay: u64,
+    pub(crate) init_delay: u64,
 }
 
 impl Settings {
     /// The defaults for this workload on the nodes `n0`, `n1` and so on.
-    pub fn new(workload: Workload, node_count: u16) -> Settings {
+    pub(crate) fn new(workload: Workload, node_count: u16) -> Settings {
         Settings {
             seed: 0,
             workload,
@@ -120,7 +120,7 @@ impl Settings {
 )]
 #[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
-pub enum Distribution {
+pub(crate) enum Distribution {
     /// All latencies are equal, so messages stay in order.
     Constant,
     /// From 0 to twice the mean.
@@ -134,7 +134,7 @@ pub enum Distribution {
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::Display, strum::EnumString, strum::VariantNames,
 )]
 #[strum(serialize_all = "kebab-case")]
-pub enum FaultKind {
+pub(crate) enum FaultKind {
     /// The network is partitioned, in one of the four shapes that Maelstrom uses. `Script::draw_mixed` may
     /// also isolate every node.
     Partition,
@@ -154,6 +154,6 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// The faults that `all` selects. Every correct solution tolerates them.
-    pub const ALL: &[FaultKind] =
+    pub(crate) const ALL: &[FaultKind] =
         &[FaultKind::Partition, FaultKind::Isolate, FaultKind::Loss, FaultKind::Late, FaultKind::Pause];
 }

@@ -15,7 +15,7 @@ use crate::driver::{MILLISECOND, SECOND};
 
 /// A setting that can be generated from the seed if no flag sets it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Choice {
+pub(crate) enum Choice {
     /// The number of nodes in the cluster.
     NodeCount,
     /// [`Settings::concurrency`].
@@ -38,7 +38,7 @@ pub enum Choice {
 /// case.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Variation {
+pub(crate) struct Variation {
     node_count: u8,
     concurrency: u16,
     rate: u16,
@@ -51,7 +51,7 @@ pub struct Variation {
 impl Variation {
     /// Samples every setting from the seed, even those that a flag fixes, so that such a flag doesn't shift
     /// the other random choices.
-    pub fn draw(settings: &Settings) -> Variation {
+    pub(crate) fn draw(settings: &Settings) -> Variation {
         let rng = &mut Stream::Settings.of(settings.seed);
         let drawn_count = one_of(rng, [3, 3, 3, 5]);
         let is_open = settings.choices.contains(&Choice::NodeCount);
@@ -82,7 +82,7 @@ impl Variation {
     }
 
     /// Applies the generated values to the settings that are listed in [`Settings::choices`].
-    pub fn apply(&self, settings: &mut Settings) {
+    pub(crate) fn apply(&self, settings: &mut Settings) {
         for choice in settings.choices.clone() {
             match choice {
                 Choice::NodeCount => settings.nodes.truncate(self.node_count.max(1).into()),
@@ -109,7 +109,7 @@ impl Variation {
 impl Settings {
     /// Returns a copy in which each setting in [`Settings::choices`] is generated from the seed.
     #[must_use]
-    pub fn varied(&self) -> Settings {
+    pub(crate) fn varied(&self) -> Settings {
         let mut varied = self.clone();
         Variation::draw(self).apply(&mut varied);
 

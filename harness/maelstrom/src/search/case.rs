@@ -29,7 +29,7 @@ type RealRun<'a> = &'a (dyn Fn(&Case) -> io::Result<Record> + Sync);
 
 /// The program under test, and the configuration that all runs of a search share.
 #[derive(Clone, Copy)]
-pub struct Subject<'a> {
+pub(crate) struct Subject<'a> {
     program: &'a Program,
     scratch: &'a Path,
     check: &'a (dyn Fn(&Settings, &Record) -> Results + Sync),
@@ -42,7 +42,7 @@ impl<'a> Subject<'a> {
     /// Creates a subject whose nodes run `program`. Each run gets an empty working directory in `scratch`, so
     /// that runs can't see each other's files. `check` computes a run's verdict. Setting `stop` interrupts
     /// all runs.
-    pub fn new(
+    pub(crate) fn new(
         program: &'a Program,
         scratch: &'a Path,
         check: &'a (dyn Fn(&Settings, &Record) -> Results + Sync),
@@ -54,19 +54,19 @@ impl<'a> Subject<'a> {
     /// Limits the system calls and messages of each virtual-time run, so that one expensive run can't stall a
     /// search.
     #[must_use]
-    pub fn with_budget(self) -> Subject<'a> {
+    pub(crate) fn with_budget(self) -> Subject<'a> {
         Subject { has_budget: true, ..self }
     }
 
     /// Executes runs in real time, by calling `run`.
     #[must_use]
-    pub fn in_real_time(self, run: RealRun<'a>) -> Subject<'a> {
+    pub(crate) fn in_real_time(self, run: RealRun<'a>) -> Subject<'a> {
         Subject { real_run: Some(run), ..self }
     }
 
     /// Creates an empty working directory for the nodes of one run. Dropping the result removes the
     /// directory.
-    pub fn working_directory(&self) -> io::Result<TempDir> {
+    pub(crate) fn working_directory(&self) -> io::Result<TempDir> {
         tempfile::tempdir_in(self.scratch)
     }
 }
@@ -114,37 +114,37 @@ impl Observer for Budget<'_> {
 
 /// The settings, ops and faults of a run.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Case {
+pub(crate) struct Case {
     /// The settings, including the seed.
-    pub settings: Settings,
+    pub(crate) settings: Settings,
     /// The ops and faults.
-    pub script: Script,
+    pub(crate) script: Script,
 }
 
 /// A finished run.
-pub struct Run {
+pub(crate) struct Run {
     /// The record of the run.
-    pub record: Record,
+    pub(crate) record: Record,
     /// The verdict and statistics.
-    pub results: Results,
+    pub(crate) results: Results,
     /// How often the nodes used each source of nondeterminism that virtual time can't control, such as
     /// `socket`.
-    pub leaks: BTreeMap<&'static str, u64>,
+    pub(crate) leaks: BTreeMap<&'static str, u64>,
     /// The number of traced system calls.
-    pub calls: u64,
+    pub(crate) calls: u64,
     /// The run's cost, measured in traced calls so that it doesn't depend on the machine's speed.
     pub(crate) cost: u64,
     /// True if the system call tracer killed a stuck node. The verdict is then unknown. Detecting a stuck
     /// node takes seconds of real time.
-    pub was_stuck: bool,
+    pub(crate) was_stuck: bool,
     /// True if the run was stopped for exceeding its budget. Such a run has no verdict.
-    pub was_too_costly: bool,
+    pub(crate) was_too_costly: bool,
 }
 
 impl Case {
     /// Generates the case for a seed. The seed picks a mix of the configured faults, and values for the
     /// settings that aren't fixed.
-    pub fn of_seed(settings: &Settings, seed: u64) -> Case {
+    pub(crate) fn of_seed(settings: &Settings, seed: u64) -> Case {
         let mut settings = settings.clone();
         settings.seed = seed;
         let settings = settings.varied();
@@ -152,12 +152,12 @@ impl Case {
     }
 
     /// A case with exactly these settings, ops and faults.
-    pub fn new(settings: Settings, script: Script) -> Case {
+    pub(crate) fn new(settings: Settings, script: Script) -> Case {
         Case { settings, script }
     }
 
     /// Runs the case on this thread.
-    pub fn run(&self, subject: Subject<'_>) -> io::Result<Run> {
+    pub(crate) fn run(&self, subject: Subject<'_>) -> io::Result<Run> {
         if let Some(real_run) = subject.real_run {
             let record = real_run(self)?;
             let results = (subject.check)(&self.settings, &record);
@@ -208,7 +208,7 @@ impl Case {
 
 impl Run {
     /// Creates a `Run` for a real-time execution, which has no tracer statistics.
-    pub fn untraced(record: Record, results: Results) -> Run {
+    pub(crate) fn untraced(record: Record, results: Results) -> Run {
         Run {
             record,
             results,
@@ -221,7 +221,7 @@ impl Run {
     }
 
     /// Returns the violation behind the verdict, or `None` if the run is not invalid.
-    pub fn finding(&self) -> Option<&Finding> {
+    pub(crate) fn finding(&self) -> Option<&Finding> {
         match &self.results.verdict {
             Verdict::Invalid(finding) => Some(finding),
             _ => None,
@@ -229,7 +229,7 @@ impl Run {
     }
 
     /// Returns the finding with this signature.
-    pub fn finding_named(&self, signature: &str) -> Option<&Finding> {
+    pub(crate) fn finding_named(&self, signature: &str) -> Option<&Finding> {
         self.results.findings().find(|finding| finding.signature() == signature)
     }
 }

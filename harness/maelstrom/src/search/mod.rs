@@ -11,6 +11,6 @@ mod case;
 mod place;
 mod shrink;
 
-pub use case::{Case, Run, Subject};
-pub use shrink::{Shrunk, shrink};
-pub use virtual_time::{Program, check_machine};
+pub(crate) use case::{Case, Run, Subject};
+pub(crate) use shrink::{Shrunk, shrink};
+pub(crate) use virtual_time::{Program, check_machine};

@@ -36,13 +36,13 @@ const SMALL_ENOUGH: usize = 8;
 const PRECISION: u64 = 100 * MILLISECOND;
 
 /// The result of a reduction: the smallest failing case that was found.
-pub struct Shrunk {
+pub(crate) struct Shrunk {
     /// The reduced case.
-    pub case: Case,
+    pub(crate) case: Case,
     /// The failing run of the reduced case.
-    pub run: Run,
+    pub(crate) run: Run,
     /// True if the reduction completed, rather than running out of budget or being interrupted.
-    pub is_finished: bool,
+    pub(crate) is_finished: bool,
 }
 
 /// Reduces an invalid run while preserving `finding`, and calls `progress` with each smaller case.
@@ -50,7 +50,7 @@ pub struct Shrunk {
 /// Returns `None` if there is nothing to remove, or if replaying the recorded ops doesn't reproduce the
 /// failure. Also returns `None` if the failure is a lack of progress, which removing ops would cause
 /// trivially.
-pub fn shrink(
+pub(crate) fn shrink(
     subject: Subject<'_>,
     case: &Case,
     failed: &Run,
@@ -75,7 +75,7 @@ pub fn shrink(
 
 impl Case {
     /// Returns the case that repeats the ops and faults of a run, including the ops after its time limit.
-    pub fn replaying(settings: &Settings, record: &Record) -> Case {
+    pub(crate) fn replaying(settings: &Settings, record: &Record) -> Case {
         let mut case = Case { settings: settings.clone(), script: record.script.clone() };
         for planned in &mut case.script.faults {
             planned.until = planned.until.min(settings.time_limit);
@@ -87,7 +87,7 @@ impl Case {
 
     /// Returns the scripted ops, which exclude the final reads. Empty if the workload generates the ops
     /// during the run.
-    pub fn ops(&self) -> &[PlannedOp] {
+    pub(crate) fn ops(&self) -> &[PlannedOp] {
         self.script.ops.as_deref().unwrap_or_default()
     }
 

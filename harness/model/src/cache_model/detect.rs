@@ -16,18 +16,18 @@ const ROUNDS: [u64; 2] = [20_000, 300_000];
 
 /// The result of the search for one bug.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Row {
+pub(crate) struct Row {
     /// The bug that was enabled.
-    pub bug: Bug,
+    pub(crate) bug: Bug,
     /// The violation that the bug causes, if one was found. Its profile is named `walks` if a random walk
     /// found it.
-    pub found: Option<Finding>,
+    pub(crate) found: Option<Finding>,
     /// The duration of the search.
-    pub took: Duration,
+    pub(crate) took: Duration,
 }
 
 /// Searches for a violation caused by `bug`, until it finds one or reaches a limit.
-pub fn detect(bug: Bug, limits: Limits<'_>) -> Row {
+pub(crate) fn detect(bug: Bug, limits: Limits<'_>) -> Row {
     let started = Instant::now();
     let bugs = only(bug);
     let budget = || limits.time.map(|time| time.saturating_sub(started.elapsed()));

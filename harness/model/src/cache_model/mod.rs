@@ -35,7 +35,7 @@ use raft::{Index, NodeId};
 use crate::check::Checked;
 use crate::ops::{Ops, Value};
 use crate::panics;
-pub use detect::{Row, detect};
+pub(crate) use detect::{Row, detect};
 pub use milestone::Milestone;
 use milestone::Reached;
 pub use profile::{Budget, CI, DEEP, Profile};
@@ -122,7 +122,7 @@ impl CacheModel {
     }
 
     /// Returns the profile, which bounds the search.
-    pub fn profile(&self) -> &Profile {
+    pub(crate) fn profile(&self) -> &Profile {
         &self.profile
     }
 

@@ -23,9 +23,9 @@ pub struct Walks {
     /// The number of random walks that were run.
     pub paths: u64,
     /// The total number of steps in all paths.
-    pub steps: u64,
+    pub(crate) steps: u64,
     /// The total duration of the walks.
-    pub took: Duration,
+    pub(crate) took: Duration,
     /// The failure, if one was found.
     pub found: Option<Finding>,
 }
@@ -34,11 +34,11 @@ pub struct Walks {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
     /// The profile in which the path was found.
-    pub profile: Profile,
+    pub(crate) profile: Profile,
     /// The steps that lead to the failure.
-    pub path: Vec<Step>,
+    pub(crate) path: Vec<Step>,
     /// The property violation.
-    pub failure: Failure,
+    pub(crate) failure: Failure,
 }
 
 /// The base profile for all walks. Each walk samples its own budget.

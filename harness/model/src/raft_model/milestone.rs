@@ -80,7 +80,7 @@ pub enum Milestone {
 
 impl Milestone {
     /// All milestones.
-    pub const ALL: [Milestone; 22] = *Milestone::VARIANTS.as_array().unwrap();
+    pub(crate) const ALL: [Milestone; 22] = *Milestone::VARIANTS.as_array().unwrap();
 
     /// A short description.
     pub fn name(self) -> &'static str {

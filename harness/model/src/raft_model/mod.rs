@@ -176,7 +176,7 @@ impl RaftModel {
     }
 
     /// Returns the profile, which bounds the search.
-    pub fn profile(&self) -> &Profile {
+    pub(crate) fn profile(&self) -> &Profile {
         &self.profile
     }
 
@@ -186,17 +186,17 @@ impl RaftModel {
     }
 
     /// Returns the profile's required coverage goals that no visited state has reached so far.
-    pub fn unreached(&self) -> Vec<Milestone> {
+    pub(crate) fn unreached(&self) -> Vec<Milestone> {
         self.profile.must_reach.iter().copied().filter(|milestone| !self.has_reached(*milestone)).collect()
     }
 
     /// Whether any visited state has reached this milestone.
-    pub fn has_reached(&self, milestone: Milestone) -> bool {
+    pub(crate) fn has_reached(&self, milestone: Milestone) -> bool {
         self.reached.so_far().has(milestone)
     }
 
     /// Returns the name and size of the interning pools and memoization caches.
-    pub fn counts(&self) -> [(&'static str, usize); 5] {
+    pub(crate) fn counts(&self) -> [(&'static str, usize); 5] {
         [
             ("nodes", self.nodes.len()),
             ("messages", self.messages.len()),

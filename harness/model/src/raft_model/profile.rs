@@ -52,11 +52,11 @@ pub struct Budget {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Clocks {
     /// The shortest election timeout, in milliseconds.
-    pub election_min: u64,
+    pub(crate) election_min: u64,
     /// The maximum assumed clock drift, in thousandths.
-    pub drift: u32,
+    pub(crate) drift: u32,
     /// The milliseconds that one tick adds to a clock, as (n1, every other node).
-    pub rates: (u64, u64),
+    pub(crate) rates: (u64, u64),
 }
 
 impl Clocks {
@@ -172,7 +172,7 @@ pub struct Bounds {
     /// The set's name, as passed to `--bounds`.
     pub name: &'static str,
     /// A short description of the time and memory that the search needs.
-    pub description: &'static str,
+    pub(crate) description: &'static str,
     /// The profiles, in the order in which they are searched.
     pub profiles: &'static [Profile],
 }

@@ -189,7 +189,7 @@ impl Coverage {
     }
 
     /// Returns each workload of a search, with its number of runs.
-    pub fn workloads(&self) -> impl Iterator<Item = (&str, u64)> {
+    pub(crate) fn workloads(&self) -> impl Iterator<Item = (&str, u64)> {
         self.workloads.iter().map(|(name, runs)| (name.as_str(), *runs))
     }
 
@@ -259,7 +259,7 @@ impl Coverage {
     }
 
     /// True if the leader was replaced, in a real or a simulated cluster.
-    pub fn has_failover(&self) -> bool {
+    pub(crate) fn has_failover(&self) -> bool {
         let simulated = self.situations.get(LEADER_CHANGE.name).copied();
         self.count(Fact::FAILOVER).or(simulated).is_some_and(|times| times > 0)
     }
@@ -281,7 +281,7 @@ impl Coverage {
     }
 
     /// Returns the name and count of each *situation*, which is an event inside a simulated node.
-    pub fn situations(&self) -> impl Iterator<Item = (&str, u64)> {
+    pub(crate) fn situations(&self) -> impl Iterator<Item = (&str, u64)> {
         self.situations.iter().map(|(name, times)| (name.as_str(), *times))
     }
 
@@ -345,7 +345,7 @@ impl Coverage {
     }
 
     /// Returns phrases such as `the workloads lease, watch` and `never killed: worker`.
-    pub fn untried_workloads_and_roles(&self) -> Vec<String> {
+    pub(crate) fn untried_workloads_and_roles(&self) -> Vec<String> {
         let untried = self.workloads().filter(|(_, runs)| *runs == 0).map(|(name, _)| name).collect_vec();
         let mut phrases = match untried[..] {
             [] => Vec::new(),

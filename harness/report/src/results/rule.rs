@@ -26,7 +26,7 @@ use crate::results::totals::{Example, Group, Inconclusive, Note, Tally, Totals};
 use crate::results::verdict::Verdict;
 
 /// The default value of [`Rule::enough_runs`].
-pub const ENOUGH_RUNS: u64 = 100;
+pub(crate) const ENOUGH_RUNS: u64 = 100;
 /// The value of [`Rule::enough_runs`] if the user has named the kinds of fault. Each seed samples only some
 /// of them, so a single run, which usually repeats a failure, can't be required to have them all.
 pub const ENOUGH_RUNS_FOR_NAMED_KINDS: u64 = 2;

@@ -25,7 +25,7 @@ pub struct Totals {
     /// The sum of the checksums of the runs.
     pub checksum: u32,
     /// How often each requested kind of fault took effect. A kind that never did has a count of 0.
-    pub faults: BTreeMap<String, Tally>,
+    pub(crate) faults: BTreeMap<String, Tally>,
     /// Counts of internal events, such as leader changes, by name. Possible events that never occurred have a
     /// count of 0.
     pub situations: BTreeMap<String, Tally>,
@@ -34,7 +34,7 @@ pub struct Totals {
     pub coverage: Coverage,
     /// Notes to show even if the series is valid, by signature.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub notes: BTreeMap<String, Note>,
+    pub(crate) notes: BTreeMap<String, Note>,
     /// The invalid runs, by the signature of their finding.
     pub failures: BTreeMap<String, Group>,
     /// The saved findings listed with `--known`, keyed by their directory.
@@ -42,7 +42,7 @@ pub struct Totals {
     pub known: BTreeMap<String, Known>,
     /// The number of runs that failed only with findings that the user listed with `--known`.
     #[serde(default, skip_serializing_if = "is_zero")]
-    pub known_runs: u64,
+    pub(crate) known_runs: u64,
     /// The number of valid runs that requested no faults. Only counted if the rule sets `min_valid_runs`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) fault_free_runs: u64,
@@ -64,10 +64,10 @@ pub struct Inconclusive {
     pub sentence: String,
     /// The command that repeats the run. Empty if the engine or an earlier release didn't record one.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub repeat: String,
+    pub(crate) repeat: String,
     /// What the user should change, if the engine knows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hint: Option<String>,
+    pub(crate) hint: Option<String>,
 }
 
 /// How often a kind of fault or event occurred in a series of runs.
@@ -81,13 +81,13 @@ pub struct Tally {
 
 /// A note that one or more runs reported under the same signature.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Note {
+pub(crate) struct Note {
     /// The number of runs that reported this note.
-    pub runs: u64,
+    pub(crate) runs: u64,
     /// The lowest seed of a run that reported this note.
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// The text of the note, as reported by the run with `seed`.
-    pub sentence: String,
+    pub(crate) sentence: String,
 }
 
 /// The runs whose findings have the same signature.
@@ -144,7 +144,7 @@ pub struct Example {
 
 impl Tally {
     /// Returns the tally of a single run in which the event occurred `times` times.
-    pub fn of_run(times: u64) -> Tally {
+    pub(crate) fn of_run(times: u64) -> Tally {
         Tally { runs: (times > 0).into(), times }
     }
 }
@@ -189,12 +189,12 @@ impl Totals {
     }
 
     /// The number of invalid runs.
-    pub fn invalid_runs(&self) -> u64 {
+    pub(crate) fn invalid_runs(&self) -> u64 {
         count_seeds(&self.failures)
     }
 
     /// The number of runs that make their series unknown.
-    pub fn unknown_runs(&self) -> u64 {
+    pub(crate) fn unknown_runs(&self) -> u64 {
         count_seeds(&self.unknown)
     }
 

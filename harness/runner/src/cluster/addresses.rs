@@ -14,15 +14,15 @@ use crate::folder::Folder;
 #[derive(Clone, Debug)]
 pub struct ClusterMap {
     /// The cluster's name, different in every run.
-    pub token: String,
+    pub(crate) token: String,
     /// The addresses of every node.
-    pub nodes: BTreeMap<NodeId, Endpoints>,
+    pub(crate) nodes: BTreeMap<NodeId, Endpoints>,
     /// For each link, the address that its source node dials to reach its target. This is the link's proxy,
     /// if there are proxies. With [`Links::PerDestination`], all links to a node have the same address.
-    pub dial: BTreeMap<Link, SocketAddr>,
+    pub(crate) dial: BTreeMap<Link, SocketAddr>,
     /// The address at which all nodes reach the second port of each node, if [it has
     /// one](crate::systems::System::has_second_port).
-    pub second_ports: BTreeMap<NodeId, SocketAddr>,
+    pub(crate) second_ports: BTreeMap<NodeId, SocketAddr>,
 }
 
 impl ClusterMap {
@@ -43,7 +43,7 @@ impl ClusterMap {
 
     /// Returns the address at which all other nodes reach `node`. Meaningful only with
     /// [`Links::PerDestination`].
-    pub fn advertised(&self, node: NodeId) -> SocketAddr {
+    pub(crate) fn advertised(&self, node: NodeId) -> SocketAddr {
         // A single node has no proxy, because no other node connects to it.
         let proxy = self.dial.iter().find(|(link, _)| link.to == node);
         proxy.map_or(self.nodes[&node].peer, |(_, proxy)| *proxy)
@@ -54,13 +54,13 @@ impl ClusterMap {
 #[derive(Clone, Debug)]
 pub struct Endpoints {
     /// The address for clients.
-    pub client: SocketAddr,
+    pub(crate) client: SocketAddr,
     /// The address for other nodes.
-    pub peer: SocketAddr,
+    pub(crate) peer: SocketAddr,
     /// The address for metrics and health checks.
-    pub metrics: SocketAddr,
+    pub(crate) metrics: SocketAddr,
     /// The node's subdirectory of the run directory, which holds its output and `data`.
-    pub folder: PathBuf,
+    pub(crate) folder: PathBuf,
 }
 
 impl Endpoints {
@@ -71,19 +71,19 @@ impl Endpoints {
     }
 
     /// The node's data directory.
-    pub fn data(&self) -> PathBuf {
+    pub(crate) fn data(&self) -> PathBuf {
         self.folder.join("data")
     }
 
     /// The directory of the control files for clock faults, and for the disk faults that a bundled server
     /// simulates.
-    pub fn faults(&self) -> PathBuf {
+    pub(crate) fn faults(&self) -> PathBuf {
         self.folder.join("faults")
     }
 
     /// The number of unsynced bytes that the node has now, or had when it exited. Returns `None` unless the
     /// node runs with `--disk lossy`.
-    pub fn unsynced(&self) -> Option<u64> {
+    pub(crate) fn unsynced(&self) -> Option<u64> {
         std::fs::read_to_string(self.data().join(".unsynced")).ok()?.trim().parse().ok()
     }
 }

@@ -21,7 +21,7 @@ pub struct LeaderChange {
     #[serde(rename = "seconds", serialize_with = "to_seconds", deserialize_with = "from_seconds")]
     pub at: Time,
     /// The new leader, which always differs from the previous one.
-    pub leader: NodeId,
+    pub(crate) leader: NodeId,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference to the field")]

@@ -120,11 +120,11 @@ pub struct Cluster {
 /// A node's launch command, addresses and process ID.
 pub struct Started<'a> {
     /// The node's ID.
-    pub node: NodeId,
+    pub(crate) node: NodeId,
     /// The command that started the node.
-    pub launch: &'a Launch,
+    pub(crate) launch: &'a Launch,
     /// The node's addresses.
-    pub endpoints: &'a Endpoints,
+    pub(crate) endpoints: &'a Endpoints,
     /// The node's process ID, or `None` while a fault keeps the node down.
     pub pid: Option<u32>,
 }
@@ -228,7 +228,7 @@ impl Cluster {
 
     /// Returns the cluster problems that make a run inconclusive even without violations, such as a member
     /// that couldn't join.
-    pub fn doubts(&self) -> Vec<String> {
+    pub(crate) fn doubts(&self) -> Vec<String> {
         let doubts = self.slots.doubts().iter().cloned().chain(self.breakdown());
         doubts.chain(self.mounted.overflows()).chain(self.missed_upgrades()).collect()
     }
@@ -261,7 +261,7 @@ impl Cluster {
 
     /// Describes how much unsynced data was lost in kills. Returns `None` if no node with a lossy disk was
     /// killed.
-    pub fn losses(&self) -> Option<String> {
+    pub(crate) fn losses(&self) -> Option<String> {
         if self.lost.is_empty() {
             return None;
         }
@@ -299,7 +299,7 @@ impl Cluster {
     }
 
     /// All addresses of each node.
-    pub fn endpoints(&self) -> BTreeMap<NodeId, Endpoints> {
+    pub(crate) fn endpoints(&self) -> BTreeMap<NodeId, Endpoints> {
         self.members.iter().map(|(node, member)| (*node, member.endpoints.clone())).collect()
     }
 

@@ -46,7 +46,10 @@ pub struct Probes(Vec<(NodeId, Arc<dyn Probe>)>);
 
 impl Probes {
     /// Creates a probe for each of the given nodes.
-    pub fn new<'a>(system: &dyn System, nodes: impl IntoIterator<Item = (NodeId, &'a Endpoints)>) -> Probes {
+    pub(crate) fn new<'a>(
+        system: &dyn System,
+        nodes: impl IntoIterator<Item = (NodeId, &'a Endpoints)>,
+    ) -> Probes {
         Probes(nodes.into_iter().map(|(node, endpoints)| (node, system.probe(node, endpoints))).collect())
     }
 
@@ -61,13 +64,13 @@ impl Probes {
     }
 
     /// Returns the probe for `node`. Panics if the node has no probe.
-    pub fn of(&self, node: NodeId) -> &dyn Probe {
+    pub(crate) fn of(&self, node: NodeId) -> &dyn Probe {
         let found = self.0.iter().find(|(known, _)| *known == node);
         &*found.expect("every node has a probe").1
     }
 
     /// Returns the status of every node that responds.
-    pub async fn statuses(&self) -> Vec<(NodeId, NodeStatus)> {
+    pub(crate) async fn statuses(&self) -> Vec<(NodeId, NodeStatus)> {
         let all = self.0.iter().map(async |(node, probe)| Some((*node, probe.status().await?)));
         join_all(all).await.into_iter().flatten().collect()
     }
@@ -91,7 +94,7 @@ impl Probes {
     }
 
     /// The nodes that do not serve clients now.
-    pub async fn missing(&self) -> Vec<NodeId> {
+    pub(crate) async fn missing(&self) -> Vec<NodeId> {
         let all = self.0.iter().map(async |(node, probe)| (!probe.serves().await).then_some(*node));
         join_all(all).await.into_iter().flatten().collect()
     }
@@ -157,11 +160,11 @@ pub(crate) async fn listens(address: SocketAddr) -> bool {
 
 /// The current leader, and the number of leadership changes so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Leadership {
+pub(crate) struct Leadership {
     /// The current leader, if known.
-    pub leader: Option<NodeId>,
+    pub(crate) leader: Option<NodeId>,
     /// The number of observed leadership changes. Reelecting the same node in a later term counts too.
-    pub changes: u64,
+    pub(crate) changes: u64,
     /// The most recent known leader and its term. Unlike `leader`, this is kept during elections.
     latest: Option<TermLeader>,
 }

@@ -8,7 +8,7 @@ use system_file::url::Host;
 /// An error from loading the certificates or resolving the hosts of a URL.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
-pub struct OpenError(#[from] Problem);
+pub(crate) struct OpenError(#[from] Problem);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Problem {

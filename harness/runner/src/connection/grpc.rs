@@ -17,7 +17,7 @@ pub struct Method<Q, R>(&'static str, PhantomData<fn(Q) -> R>);
 
 impl<Q: Message, R: Message + Default> Method<Q, R> {
     /// The method with this path, such as `/etcdserverpb.KV/Range`.
-    pub const fn new(path: &'static str) -> Method<Q, R> {
+    pub(crate) const fn new(path: &'static str) -> Method<Q, R> {
         Method(path, PhantomData)
     }
 
@@ -32,7 +32,7 @@ impl<Q: Message, R: Message + Default> Method<Q, R> {
     }
 
     /// Calls the method with an optional etcd auth token. A failed call is not retried.
-    pub async fn call_with(
+    pub(crate) async fn call_with(
         &self,
         channel: &Channel,
         token: Option<AsciiMetadataValue>,

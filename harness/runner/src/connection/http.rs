@@ -18,25 +18,25 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::connection::transport::{PROBE_TIMEOUT, Stream};
 
 /// A connection that can be reused across requests. Dropping it closes the stream.
-pub struct Connection {
+pub(crate) struct Connection {
     sender: SendRequest<Full<Bytes>>,
     _task: AbortOnDropHandle<hyper::Result<()>>,
 }
 
 impl Connection {
     /// Starts to use `stream` for HTTP, without sending anything.
-    pub async fn open(stream: Stream) -> io::Result<Connection> {
+    pub(crate) async fn open(stream: Stream) -> io::Result<Connection> {
         let (sender, task) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
         Ok(Connection { sender, _task: AbortOnDropHandle::new(tokio::spawn(task)) })
     }
 
     /// Waits until the connection can take another request. Returns false if it has been closed.
-    pub async fn is_reusable(&mut self) -> bool {
+    pub(crate) async fn is_reusable(&mut self) -> bool {
         self.sender.ready().await.is_ok()
     }
 
     /// Sends a request, and reads the whole response. Fails if the body is longer than `max_bytes`.
-    pub async fn exchange(
+    pub(crate) async fn exchange(
         &mut self,
         request: Request<Full<Bytes>>,
         max_bytes: usize,
@@ -49,7 +49,7 @@ impl Connection {
 
 /// Sends a GET request, and returns the status and the first `max_bytes` of the body. If `max_bytes` is 0, it
 /// doesn't wait for the body.
-pub async fn get(
+pub(crate) async fn get(
     stream: Stream,
     host: &str,
     path: &str,

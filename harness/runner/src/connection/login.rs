@@ -9,17 +9,17 @@ use crate::connection::transport::Transport;
 
 /// A client's credentials, database and transport. The default is plain TCP without authentication.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Login {
+pub(crate) struct Login {
     /// The user name, or empty if there is none.
-    pub user: String,
+    pub(crate) user: String,
     /// The password, or empty if there is none.
-    pub password: Password,
+    pub(crate) password: Password,
     /// The database name, or empty if there is none.
-    pub database: String,
+    pub(crate) database: String,
     /// Opens the connections.
-    pub transport: Transport,
+    pub(crate) transport: Transport,
     /// Additional parameters to send when logging in.
-    pub startup: Startup,
+    pub(crate) startup: Startup,
 }
 
 impl From<Account> for Login {
@@ -29,7 +29,7 @@ impl From<Account> for Login {
 }
 
 /// Returns this process's environment variables, user and home directory, which supply a URL's defaults.
-pub fn process_environment() -> Environment {
+pub(crate) fn process_environment() -> Environment {
     // A statically linked binary can't look up users in a directory service, so fall back to `USER`.
     let account = User::from_uid(Uid::effective()).ok().flatten();
     let user = account.map(|account| account.name).or_else(|| env::var("USER").ok());

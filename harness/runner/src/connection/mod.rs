@@ -9,15 +9,15 @@
 
 mod error;
 mod grpc;
-pub mod http;
+pub(crate) mod http;
 mod login;
 mod remote;
 #[cfg_attr(not(feature = "tls"), path = "without_tls.rs")]
 mod tls;
 mod transport;
 
-pub use error::OpenError;
+pub(crate) use error::OpenError;
 pub use grpc::Method;
-pub use login::{Login, process_environment};
-pub use remote::Remote;
-pub use transport::{PROBE_TIMEOUT, Secured, Stream, Transport};
+pub(crate) use login::{Login, process_environment};
+pub(crate) use remote::Remote;
+pub(crate) use transport::{PROBE_TIMEOUT, Secured, Stream, Transport};

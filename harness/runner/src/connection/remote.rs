@@ -17,16 +17,16 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An external cluster, given by a URL. Clones share one [`Transport`], including its routes.
 #[derive(Clone, Debug)]
-pub struct Remote {
+pub(crate) struct Remote {
     /// The cluster's URL, with the same user and database as `login`.
-    pub url: Url,
+    pub(crate) url: Url,
     /// The credentials and transport that clients use for this cluster.
-    pub login: Login,
+    pub(crate) login: Login,
 }
 
 impl Remote {
     /// Creates the cluster for this URL. No I/O happens until [`Remote::open`].
-    pub fn new(Resolved { url, password, .. }: Resolved) -> Remote {
+    pub(crate) fn new(Resolved { url, password, .. }: Resolved) -> Remote {
         let login = Login {
             user: url.user.clone(),
             password,
@@ -38,12 +38,12 @@ impl Remote {
     }
 
     /// True if the URL requires TLS but this build lacks the `tls` feature.
-    pub fn lacks_tls(&self) -> bool {
+    pub(crate) fn lacks_tls(&self) -> bool {
         self.url.tls.is_some() && !cfg!(feature = "tls")
     }
 
     /// Loads the certificates and resolves the hosts. Returns the address that clients use for each host.
-    pub async fn open(&self) -> Result<Vec<SocketAddr>, OpenError> {
+    pub(crate) async fn open(&self) -> Result<Vec<SocketAddr>, OpenError> {
         self.login.transport.load_certificates()?;
         let mut addresses = Vec::new();
         for host in &self.url.hosts {
@@ -69,7 +69,7 @@ impl Remote {
     }
 
     /// Explains why a node is unavailable, and suggests a fix for common causes.
-    pub fn explain(&self, why: &str) -> String {
+    pub(crate) fn explain(&self, why: &str) -> String {
         let has = |words: &[&str]| words.iter().any(|word| why.to_lowercase().contains(word));
         let is_about_login = has(&["password", "noauth", "access denied", "user name is empty"]);
         let hint = if has(&["unknownissuer", "badsignature", "causedasendentity"]) {

@@ -19,29 +19,29 @@ use crate::connection::error::Problem;
 use crate::connection::tls::Tls;
 
 /// How long a node that the harness started has to respond to a status probe.
-pub const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long an external node has to respond to a status probe, including the TLS handshake and the login.
 const REMOTE_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection with or without TLS. Writes must be flushed.
-pub type Stream = Box<dyn Duplex>;
+pub(crate) type Stream = Box<dyn Duplex>;
 
 /// The traits that a [`Stream`] implements.
-pub trait Duplex: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+pub(crate) trait Duplex: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Duplex for T {}
 
 /// A connection that has completed its TLS handshake, if it uses TLS.
-pub struct Secured {
+pub(crate) struct Secured {
     /// The connection.
-    pub stream: Stream,
+    pub(crate) stream: Stream,
     /// The server's certificate in DER.
-    pub certificate: Option<Vec<u8>>,
+    pub(crate) certificate: Option<Vec<u8>>,
 }
 
 /// Connects to nodes. By default, it makes a plain connection to the given address.
 #[derive(Clone, Default)]
-pub struct Transport(Option<Arc<Shared>>);
+pub(crate) struct Transport(Option<Arc<Shared>>);
 
 /// The state of a transport to an external cluster.
 struct Shared {
@@ -74,7 +74,7 @@ impl Transport {
 
     /// Makes clients reach `host` at `address`, which is either its `real` address or a proxy's address.
     /// Replaces any earlier route to `real`.
-    pub fn add_route(&self, address: SocketAddr, host: &Host, real: SocketAddr) {
+    pub(crate) fn add_route(&self, address: SocketAddr, host: &Host, real: SocketAddr) {
         if let Some(mut routes) = self.routes() {
             routes.retain(|_, route| route.real != real);
             routes.insert(address, Route { host: host.clone(), real });
@@ -82,30 +82,30 @@ impl Transport {
     }
 
     /// Whether the URL asks for TLS.
-    pub fn is_encrypted(&self) -> bool {
+    pub(crate) fn is_encrypted(&self) -> bool {
         self.0.as_ref().is_some_and(|remote| remote.settings.is_some())
     }
 
     /// Returns how long a node has to respond to a probe. External nodes get longer.
-    pub fn probe_timeout(&self) -> Duration {
+    pub(crate) fn probe_timeout(&self) -> Duration {
         if self.0.is_some() { REMOTE_PROBE_TIMEOUT } else { PROBE_TIMEOUT }
     }
 
     /// Returns the node's host as the user specified it.
-    pub fn host(&self, address: SocketAddr) -> Host {
+    pub(crate) fn host(&self, address: SocketAddr) -> Host {
         self.route(address).map_or_else(|| address.into(), |route| route.host)
     }
 
     /// Returns the endpoint to dial for `address`: the configured host if the route is direct, and otherwise
     /// `address` itself, such as a proxy's.
-    pub fn destination(&self, address: SocketAddr) -> Host {
+    pub(crate) fn destination(&self, address: SocketAddr) -> Host {
         let direct = self.route(address).filter(|route| route.real == address);
         direct.map_or_else(|| address.into(), |route| route.host)
     }
 
     /// Translates `named`, a `host:port` that a node reported for a peer, to the address that clients use.
     /// Returns `None` if it is malformed, or isn't among an external cluster's hosts.
-    pub fn address_of(&self, named: &str) -> Option<SocketAddr> {
+    pub(crate) fn address_of(&self, named: &str) -> Option<SocketAddr> {
         let real = named.parse().ok();
         let Some(routes) = self.routes() else { return real };
         let mut matching =
@@ -114,12 +114,12 @@ impl Transport {
     }
 
     /// Connects, with TLS from the first byte if the URL asks for it.
-    pub async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
+    pub(crate) async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
         Ok(self.secure(self.plain(address).await?, address, None).await?.stream)
     }
 
     /// Connects without TLS.
-    pub async fn plain(&self, address: SocketAddr) -> io::Result<Stream> {
+    pub(crate) async fn plain(&self, address: SocketAddr) -> io::Result<Stream> {
         let Host { name, port, socket, .. } = self.destination(address);
         if let Some(path) = socket {
             return Ok(Box::new(UnixStream::connect(path).await?));
@@ -131,7 +131,7 @@ impl Transport {
 
     /// Performs the TLS handshake, if the URL asks for TLS. `alpn` names the application protocol, for
     /// servers that require it.
-    pub async fn secure(
+    pub(crate) async fn secure(
         &self,
         stream: Stream,
         address: SocketAddr,
@@ -146,7 +146,7 @@ impl Transport {
     /// Returns the TLS options for `mysql_async`, which performs its own handshake. Returns `None` if TLS is
     /// off.
     #[cfg(feature = "mysql")]
-    pub fn for_mysql(&self, address: SocketAddr) -> Option<mysql_async::SslOpts> {
+    pub(crate) fn for_mysql(&self, address: SocketAddr) -> Option<mysql_async::SslOpts> {
         Some(self.tls()?.for_mysql(self.host(address).name))
     }
 

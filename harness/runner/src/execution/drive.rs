@@ -73,7 +73,7 @@ pub(crate) struct Drive<'a> {
     leader: Option<watch::Receiver<Leadership>>,
     open: FuturesUnordered<BoxFuture<'static, Ended>>,
     /// The number of times that a client was deliberately paused.
-    pub stood_still: usize,
+    pub(crate) stood_still: usize,
 }
 
 impl<'a> Drive<'a> {

@@ -26,7 +26,7 @@ pub struct Program {
     /// The version that the first node reported.
     pub version: Option<String>,
     /// The path of the program.
-    pub path: Option<PathBuf>,
+    pub(crate) path: Option<PathBuf>,
 }
 
 impl fmt::Display for Program {
@@ -44,12 +44,12 @@ impl fmt::Display for Program {
 #[serde(default)]
 pub(crate) struct Failings {
     /// The nodes that exited unexpectedly, each with a line of its output.
-    pub ended: Vec<String>,
+    pub(crate) ended: Vec<String>,
     /// The failures to recover after all faults were healed. Slow final reads aren't included, because a slow
     /// machine can cause them.
-    pub stuck: Vec<String>,
+    pub(crate) stuck: Vec<String>,
     /// A description of how two nodes' data differ, if they differ at the same revision or never converged.
-    pub disagreement: Option<String>,
+    pub(crate) disagreement: Option<String>,
 }
 
 /// The verdict of one checker.
@@ -129,19 +129,19 @@ impl fmt::Display for Untested {
 pub(crate) struct FaultReport {
     /// The fault, with the names of the nodes or links.
     #[serde(flatten)]
-    pub fault: Fault,
+    pub(crate) fault: Fault,
     /// When the injection was requested.
-    pub began: Time,
+    pub(crate) began: Time,
     /// When the heal was requested.
-    pub heal_requested: Time,
+    pub(crate) heal_requested: Time,
     /// When the heal was complete, including any node restarts.
-    pub heal_effective: Time,
+    pub(crate) heal_effective: Time,
     /// The number of client ops that overlapped with the fault.
-    pub ops: u64,
+    pub(crate) ops: u64,
     /// True if there is evidence that the fault affected the system.
-    pub took_effect: bool,
+    pub(crate) took_effect: bool,
     /// The evidence of the effect, or a description of the missing evidence.
-    pub because: String,
+    pub(crate) because: String,
 }
 
 impl FaultReport {
@@ -167,21 +167,21 @@ impl fmt::Display for FaultReport {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct OwnFaultReport {
     /// The fault's name in the system file.
-    pub fault: String,
+    pub(crate) fault: String,
     /// The nodes that the fault targeted.
-    pub nodes: Nodes,
+    pub(crate) nodes: Nodes,
     /// When the injection was requested.
-    pub began: Time,
+    pub(crate) began: Time,
     /// When the heal was requested.
-    pub heal_requested: Time,
+    pub(crate) heal_requested: Time,
     /// When the `heal` command finished.
-    pub heal_effective: Time,
+    pub(crate) heal_effective: Time,
     /// The number of client ops that overlapped with the fault.
-    pub ops: u64,
+    pub(crate) ops: u64,
     /// True if there is evidence that the fault affected the system.
-    pub took_effect: bool,
+    pub(crate) took_effect: bool,
     /// The evidence of the effect, or a description of the missing evidence.
-    pub because: String,
+    pub(crate) because: String,
 }
 
 impl fmt::Display for OwnFaultReport {

@@ -43,21 +43,21 @@ use crate::folder::Folder;
 /// Applies the decisions of the nemesis to a cluster, and records them.
 pub(crate) struct Player {
     /// Decides the next fault.
-    pub nemesis: Nemesis,
+    pub(crate) nemesis: Nemesis,
     /// The nodes that faults act on.
-    pub cluster: Cluster,
+    pub(crate) cluster: Cluster,
     /// Records the faults in the history.
-    pub recorder: Arc<Recorder>,
+    pub(crate) recorder: Arc<Recorder>,
     /// The run directory, to which `schedule.toml` is written.
-    pub folder: Folder,
+    pub(crate) folder: Folder,
     /// The current leader.
-    pub leader: watch::Receiver<Leadership>,
+    pub(crate) leader: watch::Receiver<Leadership>,
     /// Receives a progress message for each fault that is injected, healed or skipped.
-    pub progress: Arc<dyn Progress>,
+    pub(crate) progress: Arc<dyn Progress>,
     /// Publishes the active faults for the progress display.
-    pub active_faults: watch::Sender<Vec<String>>,
+    pub(crate) active_faults: watch::Sender<Vec<String>>,
     /// Tracks whether the nodes have recovered.
-    pub recovery: Recovery,
+    pub(crate) recovery: Recovery,
 }
 
 /// A background check that all nodes are serving again. An in-memory system could lose data if another node
@@ -108,9 +108,9 @@ struct ActiveFault {
 #[derive(Default)]
 pub(crate) struct Played {
     /// The built-in faults that were injected and healed, ordered by start time.
-    pub faults: Vec<FaultReport>,
+    pub(crate) faults: Vec<FaultReport>,
     /// The built-in faults that could not be injected, each with a line that gives the reason.
-    pub skipped: Vec<(Kind, String)>,
+    pub(crate) skipped: Vec<(Kind, String)>,
     active: Vec<ActiveFault>,
     /// The heals that are waiting for restarted nodes to come back.
     heals: Vec<heals::Heal>,

@@ -40,24 +40,24 @@ pub struct Counts {
 
 /// The op statistics of a run so far.
 #[derive(Clone, Debug, Default)]
-pub struct Tally {
+pub(crate) struct Tally {
     /// The outcome counts of all completed ops.
-    pub counts: Counts,
+    pub(crate) counts: Counts,
     /// The outcome counts for each op name, such as `read`.
-    pub by_f: BTreeMap<String, Counts>,
+    pub(crate) by_f: BTreeMap<String, Counts>,
     /// The number of unsuccessful ops for each error message, for at most [`MAX_REASONS`] messages.
-    pub reasons: BTreeMap<String, u64>,
+    pub(crate) reasons: BTreeMap<String, u64>,
     /// The number of ops that succeeded while a fault was active.
-    pub ok_under_fault: u64,
+    pub(crate) ok_under_fault: u64,
     /// The number of invoked ops, including those still in flight.
-    pub invoked: u64,
+    pub(crate) invoked: u64,
     /// The latencies of successful ops.
-    pub latencies: Latencies,
+    pub(crate) latencies: Latencies,
 }
 
 impl Tally {
     /// Returns the number of ops that are in flight.
-    pub fn open(&self) -> u64 {
+    pub(crate) fn open(&self) -> u64 {
         self.invoked - self.counts.ok - self.counts.fail - self.counts.info
     }
 }
@@ -69,13 +69,13 @@ const MAX_REASONS: usize = 100;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ClientState {
     /// The number of ops invoked so far.
-    pub invoked: u64,
+    pub(crate) invoked: u64,
     /// The number of ops in flight.
-    pub open: u64,
+    pub(crate) open: u64,
     /// The number of ops in flight at the selected nodes.
-    pub open_here: u64,
+    pub(crate) open_here: u64,
     /// The number of ops at the selected nodes that ended with an unknown outcome.
-    pub lost_here: u64,
+    pub(crate) lost_here: u64,
 }
 
 /// Records the history of a run, independently of the workload's types.

@@ -25,11 +25,11 @@ pub struct Violation {
     /// The index of the history line that ends the op.
     pub index: u64,
     /// The client process that received the response.
-    pub process: Process,
+    pub(crate) process: Process,
     /// The node that responded.
-    pub node: Option<history::NodeId>,
+    pub(crate) node: Option<history::NodeId>,
     /// The key or object of the op.
-    pub key: Option<Key>,
+    pub(crate) key: Option<Key>,
 }
 
 /// The invalid responses of a run.

@@ -87,7 +87,7 @@ impl Folder {
     }
 
     /// Creates `out/group/name`, or `name.2` and so on if that exists, and links `latest` to it.
-    pub fn named(out: &Path, group: &str, name: &str) -> Result<Folder, Error> {
+    pub(crate) fn named(out: &Path, group: &str, name: &str) -> Result<Folder, Error> {
         Ok(Folder {
             inner: report::Folder::of_run(out, group, name)?,
             origin: None,
@@ -108,32 +108,32 @@ impl Folder {
     }
 
     /// Returns the path of the directory.
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         self.inner.path()
     }
 
     /// Returns the path of a file in the directory.
-    pub fn file(&self, name: &str) -> PathBuf {
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.inner.file(name)
     }
 
     /// Creates a new file in the directory.
-    pub fn create_file(&self, name: &str) -> Result<File, Error> {
+    pub(crate) fn create_file(&self, name: &str) -> Result<File, Error> {
         Ok(self.inner.create_file(name)?)
     }
 
     /// Replaces a file atomically: a reader finds the old or the new content, never a part.
-    pub fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Result<(), Error> {
+    pub(crate) fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Result<(), Error> {
         Ok(self.inner.write(name, content)?)
     }
 
     /// Writes a file as indented JSON.
-    pub fn write_json(&self, name: &str, content: &impl Serialize) -> Result<(), Error> {
+    pub(crate) fn write_json(&self, name: &str, content: &impl Serialize) -> Result<(), Error> {
         Ok(self.inner.write_json(name, content)?)
     }
 
     /// Returns a node's directory, and creates it if necessary.
-    pub fn node(&self, node: NodeId) -> Result<PathBuf, Error> {
+    pub(crate) fn node(&self, node: NodeId) -> Result<PathBuf, Error> {
         let path = self.path_of(node);
         fs::create_dir_all(&path).map_err(Error::file(&path))?;
         Ok(path)
@@ -162,7 +162,7 @@ impl Folder {
     }
 
     /// Returns the location and size of the nodes' data, or `None` if there is no data.
-    pub fn data(&self) -> Option<KeptData> {
+    pub(crate) fn data(&self) -> Option<KeptData> {
         let path = self.file(NODES);
         let nodes = fs::read_dir(&path).ok()?.flatten();
         let bytes =
@@ -184,7 +184,7 @@ impl Folder {
     }
 
     /// Deletes the data of all nodes.
-    pub fn drop_data(&self) -> Result<(), Error> {
+    pub(crate) fn drop_data(&self) -> Result<(), Error> {
         self.drop_from_nodes(&["data", "tmp", AFTER_POWER])
     }
 

@@ -33,7 +33,7 @@ pub struct LogReport {
 
 /// A reported line of node output, with the number of similar lines.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct ReportedLine {
+pub(crate) struct ReportedLine {
     node: NodeId,
     #[serde(rename = "at_s")]
     seconds: f64,
@@ -46,7 +46,7 @@ pub struct ReportedLine {
 
 impl LogReport {
     /// The lines that make the run invalid, in the order of time.
-    pub fn findings(&self) -> &[ReportedLine] {
+    pub(crate) fn findings(&self) -> &[ReportedLine] {
         &self.findings
     }
 
@@ -117,7 +117,7 @@ impl LogReport {
 
 impl ReportedLine {
     /// Returns the system file's pattern that matched, or `None` if the line is reported for its log level.
-    pub fn pattern(&self) -> Option<&str> {
+    pub(crate) fn pattern(&self) -> Option<&str> {
         self.pattern.as_deref()
     }
 

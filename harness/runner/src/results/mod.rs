@@ -47,7 +47,7 @@ pub struct Figures {
     /// The most frequent errors of ops with their counts, in descending order.
     pub reasons: Vec<(String, u64)>,
     /// Ops that succeeded while a fault was active.
-    pub ok_under_fault: u64,
+    pub(crate) ok_under_fault: u64,
     /// The number of leader changes.
     pub leader_changes: u64,
     /// How long clients and faults were active, in seconds.
@@ -65,7 +65,7 @@ const SHOWN_REASONS: usize = 5;
 
 impl Figures {
     /// Computes the statistics of a run.
-    pub fn new(tally: Tally, leader_changes: u64, lasted: Duration) -> Figures {
+    pub(crate) fn new(tally: Tally, leader_changes: u64, lasted: Duration) -> Figures {
         let mut reasons: Vec<(String, u64)> = tally.reasons.into_iter().collect();
         reasons.sort_by_key(|(_, count)| Reverse(*count));
         reasons.truncate(SHOWN_REASONS);

@@ -216,7 +216,7 @@ impl Layout {
     }
 
     /// Returns the method by which a run identifies the leader.
-    pub fn leader(&self) -> LeaderSource {
+    pub(crate) fn leader(&self) -> LeaderSource {
         self.leader
     }
 
@@ -236,11 +236,11 @@ impl Layout {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Ports {
     /// The port for clients.
-    pub client: u16,
+    pub(crate) client: u16,
     /// The port for other nodes.
-    pub peer: u16,
+    pub(crate) peer: u16,
     /// The port for metrics and health checks, or for a second program.
-    pub metrics: u16,
+    pub(crate) metrics: u16,
 }
 
 impl Ports {

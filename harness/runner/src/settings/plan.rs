@@ -95,7 +95,7 @@ pub enum Disk {
 
 impl Disk {
     /// Returns the name used in command-line flags and saved files: `real` or `lossy`.
-    pub fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         self.into()
     }
 }
@@ -113,7 +113,7 @@ pub enum Reads {
 
 impl Reads {
     /// Returns the name used in command-line flags and saved files: `linearizable` or `local`.
-    pub fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         self.into()
     }
 }
@@ -132,7 +132,7 @@ pub enum Keep {
 
 impl Keep {
     /// True if the data of a run with this verdict should be kept.
-    pub fn keeps(self, valid: bool) -> bool {
+    pub(crate) fn keeps(self, valid: bool) -> bool {
         match self {
             Keep::Doubtful => !valid,
             Keep::Always => true,
@@ -203,13 +203,13 @@ impl Plan {
     }
 
     /// All kinds of fault in this run, from the schedule or chosen at random.
-    pub fn faults(&self) -> Kinds {
+    pub(crate) fn faults(&self) -> Kinds {
         self.schedule.as_ref().map_or_else(|| self.nemesis.clone(), Schedule::kinds)
     }
 
     /// Returns a node's settings. Those with its name as a prefix, such as `n1:sync-delay`, override the
     /// common settings.
-    pub fn settings_of(&self, node: NodeId) -> BTreeMap<&str, &str> {
+    pub(crate) fn settings_of(&self, node: NodeId) -> BTreeMap<&str, &str> {
         let (own, common): (Vec<_>, Vec<_>) = self
             .settings
             .iter()

@@ -117,7 +117,7 @@ impl Plan {
     }
 
     /// Whether the nodes of this run get faulty disks.
-    pub fn mounts_disks(&self, overrides: &Overrides) -> bool {
+    pub(crate) fn mounts_disks(&self, overrides: &Overrides) -> bool {
         find(&self.system, overrides)
             .is_ok_and(|system| disks::needs_mounts(self, &*system, overrides).is_some())
     }

@@ -45,14 +45,14 @@ pub struct Coverage {
     /// The number of times that a node failed to start because it detected disk corruption.
     pub refusals: u64,
     /// Nodes that halted themselves.
-    pub halts: u64,
+    pub(crate) halts: u64,
     /// Node restarts.
     pub restarts: u64,
     /// Power cuts that hit a node while it was recovering from an earlier power cut.
     #[serde(rename = "relapses")]
     pub repeated_power_cuts: u64,
     /// Changes of the leader.
-    pub leader_changes: u64,
+    pub(crate) leader_changes: u64,
     /// Writes that got a response after being retried with the same request ID.
     pub answered_again: u64,
     /// Snapshots that a node stored, whether it created or received them.
@@ -61,11 +61,11 @@ pub struct Coverage {
     pub installs: u64,
     /// Nodes that went down while fetching a snapshot.
     #[serde(rename = "cut_fetches")]
-    pub interrupted_fetches: u64,
+    pub(crate) interrupted_fetches: u64,
     /// The number of times that a node compacted its log.
     pub compactions: u64,
     /// Reads that a leader served under its lease, without contacting other nodes.
-    pub lease_reads: u64,
+    pub(crate) lease_reads: u64,
     /// Removed members.
     pub removed: u64,
     /// Added members, learners or voters.
@@ -79,9 +79,9 @@ pub struct Coverage {
     /// Members that joined later, and began with a received snapshot.
     pub joined_by_snapshot: u64,
     /// The number of event files that event store nodes wrote to disk themselves.
-    pub files_stored: u64,
+    pub(crate) files_stored: u64,
     /// Event files that a node fetched from a peer.
-    pub files_fetched: u64,
+    pub(crate) files_fetched: u64,
     /// By kind: how many faults were injected, and how many of them had an effect.
     #[serde(skip)]
     pub faults: BTreeMap<Kind, (u64, u64)>,
@@ -184,7 +184,7 @@ pub struct CoverageTable {
 
 impl CoverageTable {
     /// Adds one run's coverage to the totals.
-    pub fn add(&mut self, coverage: &Coverage) {
+    pub(crate) fn add(&mut self, coverage: &Coverage) {
         self.runs += 1;
         self.events += coverage.events;
         for (kind, (injected, effective)) in &coverage.faults {

@@ -80,19 +80,19 @@ pub const MOST_OPS: u64 = 1_000_000;
 #[derive(Clone, Debug)]
 pub struct RunConfig {
     /// The seed of all random streams.
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// The number of nodes.
-    pub nodes: u16,
+    pub(crate) nodes: u16,
     /// The number of concurrent clients.
-    pub concurrency: usize,
+    pub(crate) concurrency: usize,
     /// How long clients and faults are active, in virtual time.
-    pub time_limit: Duration,
+    pub(crate) time_limit: Duration,
     /// The settings of the simulated network, disks and nodes.
     pub settings: Settings,
     /// The schedule of faults to inject.
-    pub schedule: Schedule,
+    pub(crate) schedule: Schedule,
     /// The deliberate bugs to enable in the servers.
-    pub bugs: Bugs,
+    pub(crate) bugs: Bugs,
     /// A power cut to inject at a specific disk call.
     pub power_cut: Option<PowerCut>,
 }
@@ -138,7 +138,7 @@ pub struct RunResult {
     /// The trace, with one line per event, if tracing was enabled.
     pub trace: Option<String>,
     /// The inputs to the nodes' Raft cores, in order. Empty unless [`RunOptions`] enables recording them.
-    pub moves: Vec<Move>,
+    pub(crate) moves: Vec<Move>,
 }
 
 /// The result of a run and all of its failed checks.

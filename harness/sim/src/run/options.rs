@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Clone, Copy, Default, Debug)]
 pub struct RunOptions<'a> {
     /// Record a trace, with one line per event.
-    pub trace: bool,
+    pub(crate) trace: bool,
     /// Record the inputs of each Raft core.
-    pub core_inputs: bool,
+    pub(crate) core_inputs: bool,
     /// A flag that stops the run when it is set.
-    pub stop: Option<&'a AtomicBool>,
+    pub(crate) stop: Option<&'a AtomicBool>,
     /// Ignore internal invariants, and only report failures that clients or operators could observe.
-    pub black_box: bool,
+    pub(crate) black_box: bool,
 }
 
 impl<'a> RunOptions<'a> {
@@ -29,7 +29,7 @@ impl<'a> RunOptions<'a> {
 
     /// Also records the inputs of each Raft core.
     #[must_use]
-    pub fn with_core_inputs(self) -> RunOptions<'a> {
+    pub(crate) fn with_core_inputs(self) -> RunOptions<'a> {
         RunOptions { core_inputs: true, ..self }
     }
 

@@ -137,7 +137,7 @@ pub struct Settings {
 
 impl Settings {
     /// Generates random settings for a cluster of this size.
-    pub fn draw(nodes: u16, rng: &mut ChaCha8Rng) -> Settings {
+    pub(crate) fn draw(nodes: u16, rng: &mut ChaCha8Rng) -> Settings {
         let least = *pick(rng, &[50_000, 200_000, 1_000_000, 5_000_000, 20_000_000]);
         let spread = *pick(rng, &[0, 100_000, 1_000_000, 10_000_000, 150_000_000]);
         let drawn = Settings {

@@ -35,7 +35,7 @@ impl GivenLogin {
     }
 
     /// True if a database is set.
-    pub fn has_database(&self) -> bool {
+    pub(crate) fn has_database(&self) -> bool {
         self.database.is_some()
     }
 

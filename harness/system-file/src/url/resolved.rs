@@ -94,7 +94,7 @@ impl WrittenUrl {
 
     /// Like `resolve`, for a [list of addresses](WrittenUrl::of_addresses). The user and database fall back
     /// to `default`, except that a PostgreSQL database is named after the user.
-    pub fn resolve_list(
+    pub(crate) fn resolve_list(
         &self,
         given: &GivenLogin,
         environment: &Environment,

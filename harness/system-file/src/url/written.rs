@@ -89,7 +89,7 @@ impl WrittenUrl {
     }
 
     /// Builds a URL from a protocol name and a list of node addresses.
-    pub fn of_addresses(protocol: &str, addresses: &[String]) -> Result<WrittenUrl, UrlError> {
+    pub(crate) fn of_addresses(protocol: &str, addresses: &[String]) -> Result<WrittenUrl, UrlError> {
         let scheme = Scheme::of_protocol(protocol);
         let scheme = scheme.ok_or_else(|| Problem::NoScheme { protocol: protocol.to_owned() })?;
         if addresses.iter().any(|address| address.contains(['/', '@', '?'])) {
@@ -107,7 +107,7 @@ impl WrittenUrl {
     }
 
     /// True if the URL points to a SQL database.
-    pub fn is_sql(&self) -> bool {
+    pub(crate) fn is_sql(&self) -> bool {
         self.scheme.is_sql()
     }
 

@@ -92,7 +92,7 @@ impl OpSpec {
     }
 
     /// Returns the name, source op and path of each `Earlier` argument.
-    pub fn earlier(&self) -> impl Iterator<Item = (&str, &str, &[String])> {
+    pub(crate) fn earlier(&self) -> impl Iterator<Item = (&str, &str, &[String])> {
         self.arguments.iter().filter_map(|(name, argument)| match argument {
             Argument::Earlier { op, path } => Some((name.as_str(), op.as_str(), path.as_slice())),
             _ => None,

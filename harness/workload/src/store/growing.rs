@@ -18,7 +18,7 @@ use super::{Asked, Asking, InvalidResponse, Put, Reply, Request};
 use crate::generator::Workload;
 
 /// A workload on grow-only objects.
-pub trait Growing: Workload + Clone {
+pub(crate) trait Growing: Workload + Clone {
     /// The numbers that are added.
     type Number: Display + FromStr;
 

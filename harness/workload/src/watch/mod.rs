@@ -62,9 +62,9 @@ pub(crate) fn definition() -> Definition<Watches> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Watches {
     /// Whether some watchers request a progress notification with each op.
-    pub requests_progress: bool,
+    pub(crate) requests_progress: bool,
     /// Whether the store may be compacted at a revision that deleted a key.
-    pub compacts_at_deletions: bool,
+    pub(crate) compacts_at_deletions: bool,
 }
 
 impl Default for Watches {

@@ -70,9 +70,9 @@ pub enum NotEdn {
 #[error("at byte {at}: {why}")]
 pub struct EdnError {
     /// The byte offset of the error.
-    pub at: usize,
+    pub(crate) at: usize,
     /// The cause of the error.
-    pub why: NotEdn,
+    pub(crate) why: NotEdn,
 }
 
 /// The nesting limit, which prevents stack overflows. Real histories stay below it.
@@ -93,7 +93,7 @@ impl Edn {
     }
 
     /// Returns a keyword's name without the colon, or `None` for any other type.
-    pub fn keyword(&self) -> Option<&str> {
+    pub(crate) fn keyword(&self) -> Option<&str> {
         match self {
             Edn::Keyword(name) => Some(name),
             _ => None,
@@ -101,7 +101,7 @@ impl Edn {
     }
 
     /// The contents of a keyword or string. Field names may use either form.
-    pub fn name(&self) -> Option<&str> {
+    pub(crate) fn name(&self) -> Option<&str> {
         match self {
             Edn::Keyword(name) | Edn::Text(name) => Some(name),
             _ => None,
@@ -110,7 +110,7 @@ impl Edn {
 
     /// The datum without its tags.
     #[must_use]
-    pub fn untagged(self) -> Edn {
+    pub(crate) fn untagged(self) -> Edn {
         match self {
             Edn::Tagged(_, inner) => inner.untagged(),
             other => other,
@@ -119,7 +119,7 @@ impl Edn {
 
     /// Converts to JSON, which has fewer types: keywords, symbols and characters become strings, lists and
     /// sets become arrays, tags are dropped, and numbers that JSON cannot hold become strings.
-    pub fn into_json(self) -> Value {
+    pub(crate) fn into_json(self) -> Value {
         let array = |all: Vec<Edn>| all.into_iter().map(Edn::into_json).collect();
         match self {
             Edn::Nil => Value::Null,
@@ -142,7 +142,7 @@ impl Edn {
     }
 
     /// Converts from JSON. The keys of objects become keywords where possible.
-    pub fn from_json(value: &Value) -> Edn {
+    pub(crate) fn from_json(value: &Value) -> Edn {
         match value {
             Value::Null => Edn::Nil,
             Value::Bool(bool) => Edn::Bool(*bool),

@@ -72,11 +72,11 @@ pub struct LostData {
     /// The file's path before the power failure.
     pub path: String,
     /// The bytes that are missing, or have an earlier value.
-    pub ranges: Vec<Range<u64>>,
+    pub(crate) ranges: Vec<Range<u64>>,
     /// The file's length before the power failure.
-    pub former_len: u64,
+    pub(crate) former_len: u64,
     /// The file's length after the power failure.
-    pub len: u64,
+    pub(crate) len: u64,
     /// How many bytes of the `ranges` are still part of the file, but now read as zeros.
     pub zeroed: u64,
 }

@@ -156,7 +156,7 @@ impl Node {
 
 impl FileSystem {
     /// A file system with these files, all of them durable.
-    pub fn new(rules: Rules, image: &Image) -> FileSystem {
+    pub(crate) fn new(rules: Rules, image: &Image) -> FileSystem {
         let root = Node { links: 1, ..Node::new(Kind::Folder, 0o700, Duration::ZERO, Content::default()) };
         let mut nodes = BTreeMap::from([(Inode::ROOT, root)]);
         let mut tree = Tree::default();

@@ -68,7 +68,7 @@ impl FileSystem {
 
     /// Simulates the kernel's background writeback, which makes old changes durable without a sync (rule 9 in
     /// `docs/testing/disks.md`).
-    pub fn write_back(&mut self, now: Duration) {
+    pub(crate) fn write_back(&mut self, now: Duration) {
         if self.names.pending.first().is_some_and(|oldest| oldest.time + MAX_AGE_OF_NAMES <= now) {
             self.commit_names();
         }

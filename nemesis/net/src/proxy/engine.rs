@@ -23,7 +23,8 @@ use super::connection::reset;
 use super::gate::MAX_CONNECTIONS;
 use super::origin::Dispatcher;
 
-pub use super::gate::{Disturbed, LinkEntry, LinkGate, Traffic};
+pub(crate) use super::gate::Disturbed;
+pub use super::gate::{LinkEntry, LinkGate, Traffic};
 
 /// The delay after a failed accept. Retrying immediately wouldn't help if file descriptors have run out.
 const ACCEPT_RETRY: Duration = Duration::from_millis(20);
@@ -58,7 +59,7 @@ pub struct ProxyListener {
 
 impl ProxyListener {
     /// Listens at a free port on loopback.
-    pub async fn open(upstream: SocketAddr, routing: Routing) -> io::Result<ProxyListener> {
+    pub(crate) async fn open(upstream: SocketAddr, routing: Routing) -> io::Result<ProxyListener> {
         let listen = (Ipv4Addr::LOCALHOST, 0).into();
         ProxyListener::open_at(listen, &upstream.to_string(), routing).await
     }

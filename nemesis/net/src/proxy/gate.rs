@@ -76,17 +76,17 @@ pub struct Traffic {
 
 /// Counts of the effects of a link's toxics. All except `held` are cumulative.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Disturbed {
+pub(crate) struct Disturbed {
     /// The number of data chunks that were delayed or sliced.
-    pub pieces: u64,
+    pub(crate) pieces: u64,
     /// The total size of the delayed or sliced chunks, in bytes.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// Connections that were closed or reset.
-    pub connections: u64,
+    pub(crate) connections: u64,
     /// Bytes that are held back now, on open connections.
-    pub held: u64,
+    pub(crate) held: u64,
     /// The number of times that a toxic delayed the end of a stream (EOF).
-    pub ended_late: u64,
+    pub(crate) ended_late: u64,
 }
 
 /// Tracks the bytes that toxics are holding in one direction of a connection.
@@ -167,7 +167,7 @@ impl LinkGate {
     }
 
     /// Returns the total number of connections admitted, and the number that are still open.
-    pub fn connections(&self) -> (u64, u64) {
+    pub(crate) fn connections(&self) -> (u64, u64) {
         // Load `alive` first, so that it can never exceed the total.
         let alive = self.counters.alive.load(Ordering::SeqCst);
         (self.counters.entered.load(Ordering::SeqCst), alive)
@@ -175,7 +175,7 @@ impl LinkGate {
 
     /// Sets the link's base latency in each direction, which `set_toxics` preserves. Removes all other
     /// toxics.
-    pub fn lengthen(&self, delay: Duration) {
+    pub(crate) fn lengthen(&self, delay: Duration) {
         let effect = Effect::Latency { latency: delay, jitter: Duration::ZERO };
         let toxic = |direction| Toxic { direction, toxicity: 1.0, effect };
         let both = [(PERMANENT, toxic(Direction::Upstream)), (PERMANENT + 1, toxic(Direction::Downstream))];
@@ -183,13 +183,13 @@ impl LinkGate {
     }
 
     /// Returns the link's routing overrides.
-    pub fn ways(&self) -> &Ways {
+    pub(crate) fn ways(&self) -> &Ways {
         &self.counters.ways
     }
 
     /// Makes each future connection use a single random sample to decide which toxics affect it, in both
     /// directions.
-    pub fn sample_once(&self) {
+    pub(crate) fn sample_once(&self) {
         self.counters.samples_once.store(true, Ordering::Relaxed);
     }
 
@@ -208,7 +208,7 @@ impl LinkGate {
     }
 
     /// Returns cumulative counts of the toxics' effects.
-    pub fn disturbed(&self) -> Disturbed {
+    pub(crate) fn disturbed(&self) -> Disturbed {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let Counters { disturbed, disturbed_bytes, ended, ended_late, waiting, .. } = &*self.counters;
         Disturbed {
@@ -247,7 +247,7 @@ impl LinkGate {
 
     /// Heals the link, which releases any held bytes. Returns counts of the traffic that was blocked while it
     /// was severed.
-    pub fn mend(&self) -> LinkCounts {
+    pub(crate) fn mend(&self) -> LinkCounts {
         let mut counts = LinkCounts::default();
         self.gate.send_modify(|gate| {
             counts = self.counters.read();

@@ -48,11 +48,11 @@ const PROC: &str = "/proc";
 
 /// The process id of each node. Clones share one table.
 #[derive(Clone, Debug, Default)]
-pub struct Owners(Arc<Mutex<BTreeMap<NodeId, u32>>>);
+pub(crate) struct Owners(Arc<Mutex<BTreeMap<NodeId, u32>>>);
 
 impl Owners {
     /// Sets a node's PID, replacing any previous PID.
-    pub fn insert(&self, node: NodeId, pid: u32) {
+    pub(crate) fn insert(&self, node: NodeId, pid: u32) {
         self.lock().insert(node, pid);
     }
 
@@ -84,7 +84,11 @@ pub struct Dispatcher {
 impl Dispatcher {
     /// Creates a dispatcher. Connections from a node use that node's link in `entries`, and connections from
     /// unknown processes use `strangers`.
-    pub fn new(owners: Owners, entries: BTreeMap<NodeId, LinkEntry>, strangers: LinkEntry) -> Dispatcher {
+    pub(crate) fn new(
+        owners: Owners,
+        entries: BTreeMap<NodeId, LinkEntry>,
+        strangers: LinkEntry,
+    ) -> Dispatcher {
         Dispatcher { owners, entries: Arc::new(entries), strangers }
     }
 

@@ -9,7 +9,7 @@ pub struct Ways(Arc<Mutex<BTreeMap<String, Arc<str>>>>);
 
 impl Ways {
     /// Redirects future connections for `target` to `via`.
-    pub fn route_via(&self, target: &str, via: &str) {
+    pub(crate) fn route_via(&self, target: &str, via: &str) {
         self.lock().insert(target.to_owned(), via.into());
     }
 

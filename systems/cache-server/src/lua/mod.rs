@@ -42,7 +42,7 @@ const CACHE_LIMITS: (usize, usize) = (500, 16 << 20);
 const CHUNK: &str = "@user_script";
 
 /// The interface through which a running script uses the server.
-pub trait Host {
+pub(crate) trait Host {
     /// Executes a command, and adds its reply to `out`.
     fn call(&mut self, words: &[&[u8]], speaks_resp3: bool, out: &mut Vec<u8>);
 
@@ -67,27 +67,27 @@ pub trait Host {
 
 /// A compiled script.
 #[derive(Debug)]
-pub struct Script {
+pub(crate) struct Script {
     /// The SHA-1 of the script's source, in hexadecimal.
-    pub sha: String,
+    pub(crate) sha: String,
     /// The flags from the shebang line, if there is one.
-    pub flags: Option<Flags>,
+    pub(crate) flags: Option<Flags>,
     function: RegistryKey,
 }
 
 /// The flags from a script's shebang line, such as `#!lua flags=no-writes`.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Flags {
+pub(crate) struct Flags {
     /// The script may not run write commands (`no-writes`).
-    pub never_writes: bool,
+    pub(crate) never_writes: bool,
     /// The script may write even if the server is over its memory limit (`allow-oom`).
-    pub ignores_memory_limit: bool,
+    pub(crate) ignores_memory_limit: bool,
     /// The script must not run in a sharded cluster (`no-cluster`).
-    pub refuses_clusters: bool,
+    pub(crate) refuses_clusters: bool,
 }
 
 /// An interpreter and its script cache.
-pub struct Scripts {
+pub(crate) struct Scripts {
     lua: Lua,
     globals: Table,
     /// The Lua function that runs a script with its `KEYS` and `ARGV`.
@@ -103,7 +103,7 @@ pub struct Scripts {
 
 impl Scripts {
     /// Creates an interpreter, seeding its random number generator with `seed`.
-    pub fn new(seed: u32) -> Scripts {
+    pub(crate) fn new(seed: u32) -> Scripts {
         let build = || {
             let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::default())?;
             let may_go_on = lua.create_function(|_, ()| library::may_go_on())?;
@@ -132,12 +132,12 @@ impl Scripts {
     }
 
     /// Looks up a script by its SHA-1, ignoring case.
-    pub fn get(&self, sha: &[u8]) -> Option<Arc<Script>> {
+    pub(crate) fn get(&self, sha: &[u8]) -> Option<Arc<Script>> {
         self.by_sha.get(sha).or_else(|| self.by_sha.get(&*sha.to_ascii_lowercase())).cloned()
     }
 
     /// The number of cached scripts.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.by_sha.len()
     }
 
@@ -145,7 +145,7 @@ impl Scripts {
     ///
     /// # Errors
     /// Returns the error reply if `text` is not a valid script.
-    pub fn load(&mut self, text: &[u8], stays: bool) -> Result<Arc<Script>, String> {
+    pub(crate) fn load(&mut self, text: &[u8], stays: bool) -> Result<Arc<Script>, String> {
         let script = match self.by_text.get(text) {
             Some(known) => Arc::clone(known),
             None => self.add(text)?,
@@ -193,7 +193,7 @@ impl Scripts {
     }
 
     /// Runs a script, and appends its reply to `out`. `words` holds the script's `KEYS` and `ARGV`.
-    pub fn run(
+    pub(crate) fn run(
         &self,
         script: &Script,
         words: [&[&[u8]]; 2],

@@ -132,15 +132,15 @@ pub enum Command {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Set {
     /// The key.
-    pub key: Bytes,
+    pub(crate) key: Bytes,
     /// The value.
-    pub value: Bytes,
+    pub(crate) value: Bytes,
     /// The key's expiry time after the write.
-    pub expires: Expires,
+    pub(crate) expires: Expires,
     /// The condition for the write.
-    pub condition: Condition,
+    pub(crate) condition: Condition,
     /// True if the command replies with the key's old value (`GET`).
-    pub get: bool,
+    pub(crate) get: bool,
 }
 
 /// What a write does with the expiry time of a key.
@@ -156,7 +156,7 @@ pub enum Expires {
 
 /// The condition under which a key is written.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Condition {
+pub(crate) enum Condition {
     /// The key is always written.
     None,
     /// The key must not exist (`NX`).
@@ -172,14 +172,14 @@ pub enum Condition {
 #[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct When {
     /// The key has no expiry time (`NX`).
-    pub has_none: bool,
+    pub(crate) has_none: bool,
     /// The key has an expiry time (`XX`).
-    pub has_one: bool,
+    pub(crate) has_one: bool,
     /// The new expiry time is later than the old expiry time (`GT`). This never holds for a key without an
     /// expiry time.
-    pub later: bool,
+    pub(crate) later: bool,
     /// The new expiry time is earlier than the old expiry time, or the key had no expiry time (`LT`).
-    pub earlier: bool,
+    pub(crate) earlier: bool,
 }
 
 /// The unit of a time.
@@ -298,12 +298,12 @@ impl Command {
     }
 
     /// True if the command may change a key.
-    pub fn writes(&self) -> bool {
+    pub(crate) fn writes(&self) -> bool {
         self.spec().is_some_and(table::Spec::writes)
     }
 
     /// True for a read-only command on keys. Clients that [track](crate::tracking) keys may cache its result.
-    pub fn reads(&self) -> bool {
+    pub(crate) fn reads(&self) -> bool {
         !self.keys().is_empty()
             && !matches!(self, Command::GetEx(..))
             && self.spec().is_some_and(|spec| spec.has(table::READS))

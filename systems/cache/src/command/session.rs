@@ -67,7 +67,7 @@ pub enum Mode {
 
 impl Mode {
     /// All modes, in the order in which Redis lists them.
-    pub const ALL: [Mode; 4] = [Mode::Broadcast, Mode::OptIn, Mode::OptOut, Mode::NoLoop];
+    pub(crate) const ALL: [Mode; 4] = [Mode::Broadcast, Mode::OptIn, Mode::OptOut, Mode::NoLoop];
 
     /// Returns the mode's name, as used in commands.
     pub fn name(self) -> &'static str {

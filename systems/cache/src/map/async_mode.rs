@@ -30,7 +30,7 @@ pub struct AsyncMode {
     wanted: BTreeMap<NodeId, Duration>,
     /// The shards that are paused after a failover, until their new primary reports the last replication
     /// record that it received.
-    pub unreported: BTreeSet<usize>,
+    pub(crate) unreported: BTreeSet<usize>,
     /// The replaced primaries whose lost writes haven't been counted yet. The key is the shard number and the
     /// log index at which the process had become its primary.
     pub replaced: BTreeMap<(usize, Index), Replaced>,
@@ -44,10 +44,10 @@ pub struct AsyncMode {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Replaced {
     /// The replaced primary's incarnation, which identifies its process.
-    pub process: Incarnation,
+    pub(crate) process: Incarnation,
     /// The number of the last replication record that the new primary received from this process. `None`
     /// until the new primary reports it.
-    pub last: Option<u64>,
+    pub(crate) last: Option<u64>,
 }
 
 /// A per-shard value that a node reports after a failover, to count lost writes. It applies to one *primary
@@ -55,18 +55,18 @@ pub struct Replaced {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct TermCount {
     /// The shard.
-    pub shard: usize,
+    pub(crate) shard: usize,
     /// The index of the log entry that started the primary term.
-    pub since: Index,
+    pub(crate) since: Index,
     /// The last record's number in a [`Proposal::Report`], or the number of lost writes in a
     /// [`Proposal::Lost`].
-    pub count: u64,
+    pub(crate) count: u64,
 }
 
 impl AsyncMode {
     /// Returns the replication lag limit that a node has requested, or `None` if it hasn't requested async
     /// mode.
-    pub fn wanted_by(&self, node: NodeId) -> Option<Duration> {
+    pub(crate) fn wanted_by(&self, node: NodeId) -> Option<Duration> {
         self.wanted.get(&node).copied()
     }
 

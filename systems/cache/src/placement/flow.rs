@@ -31,11 +31,11 @@ const ABOVE_QUOTA: Cost = 1 << 116;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     /// The node's fair number of shards, rounded down.
-    pub share: usize,
+    pub(crate) share: usize,
     /// The node's fair number of shards, rounded up.
-    pub quota: usize,
+    pub(crate) quota: usize,
     /// The zone's ID.
-    pub zone: usize,
+    pub(crate) zone: usize,
 }
 
 /// Assigns `copies` nodes to each shard. `options` lists each shard's candidate nodes and their costs. Nodes

@@ -144,7 +144,7 @@ impl Policy {
     }
 
     /// True if at least one peer is responsive (rule A1 in `policy`).
-    pub fn hears_any(&self, now: Duration) -> bool {
+    pub(crate) fn hears_any(&self, now: Duration) -> bool {
         self.peers.keys().any(|peer| self.hears(*peer, now))
     }
 
@@ -180,7 +180,7 @@ impl Policy {
 
     /// Returns the peers whose overdue acknowledgments are holding up replies to clients. These peers may be
     /// about to replace this node as primary, or may have done so already.
-    pub fn doubts(&self, node: &Node, now: Duration) -> BTreeSet<NodeId> {
+    pub(crate) fn doubts(&self, node: &Node, now: Duration) -> BTreeSet<NodeId> {
         self.silent_for(SUSPICION_TIMEOUT, now).filter(|peer| node.waits_for(*peer)).collect()
     }
 

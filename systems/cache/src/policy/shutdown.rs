@@ -123,7 +123,7 @@ impl Policy {
 
     /// True if a node that is shutting down can exit now. A node with the last copy of a shard can exit only
     /// if all running nodes are shutting down, or if no peer has responded for 10 seconds.
-    pub fn may_end(&self, node: &Node, _now: Duration) -> bool {
+    pub(crate) fn may_end(&self, node: &Node, _now: Duration) -> bool {
         let Some(shutdown) = &self.shutdown else { return false };
         if held_shards(node).next().is_none() {
             return true;

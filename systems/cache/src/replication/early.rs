@@ -114,13 +114,13 @@ impl Node {
 
     /// Disables early replies until the peers acknowledge this pass's batch. Call this after a stall, during
     /// which this process may have been replaced as primary.
-    pub fn distrust(&mut self) {
+    pub(crate) fn distrust(&mut self) {
         self.trusted = self.number + 1;
     }
 
     /// Returns the last record number of each shard that this process has taken over and must still report to
     /// the map. A shard is only included once all of its members have acknowledged the takeover (E2).
-    pub fn reports(&self) -> Vec<TermCount> {
+    pub(crate) fn reports(&self) -> Vec<TermCount> {
         let unreported = self.map.async_mode.unreported.iter().copied();
         let report = |shard: usize| {
             let holding = &self.shards[shard];
@@ -134,7 +134,7 @@ impl Node {
 
     /// Returns the number of acknowledged writes that this process lost in each primary term that ended in a
     /// failover (E3). Skips terms whose losses are still unknown or already counted.
-    pub fn lost_writes(&self) -> Vec<TermCount> {
+    pub(crate) fn lost_writes(&self) -> Vec<TermCount> {
         let replaced = self.map.async_mode.replaced.iter();
         let own = replaced.filter(|(_, replaced)| replaced.process == self.incarnation);
         let lost = own.filter_map(|(&(shard, since), replaced)| {

@@ -77,7 +77,7 @@ impl Node {
 
     /// Evicts keys from the shards that this process leads, if it or a replica needs memory. Skips shards
     /// that are paused for a change of primary.
-    pub fn evict(&mut self, now: Millis) {
+    pub(crate) fn evict(&mut self, now: Millis) {
         let Limit { bytes, policy } = self.memory.limit;
         let low_mark = self.memory.low_mark.take().unwrap_or(usize::MAX);
         self.memory.throttles_writes = false;

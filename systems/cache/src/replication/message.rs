@@ -46,7 +46,7 @@ pub struct Parcel {
     /// The batch number, assigned by the sender.
     pub number: u64,
     /// The number of the previous batch sent to this receiver.
-    pub previous: u64,
+    pub(crate) previous: u64,
     /// The version of the sender's map.
     pub map: Index,
     /// The highest batch that all of the sender's replicas have acknowledged. The receiver may apply its
@@ -126,7 +126,7 @@ impl Hello {
 impl Frame {
     /// The version of the sender's map. The message takes effect only when the receiver's map is at least as
     /// new (rule D1 in `replication`).
-    pub fn map(&self) -> Index {
+    pub(crate) fn map(&self) -> Index {
         match self {
             Frame::Batch(batch) => batch.map,
             Frame::Ack { map, .. } => *map,

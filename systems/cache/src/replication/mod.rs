@@ -69,7 +69,8 @@ pub use early::Asked;
 pub use message::{Action, Frame, Hello, Parcel, Update};
 pub use primary::{Outcome, Progress, Wait};
 pub use replica::Refused;
-pub use router::{Refusal, common_slot};
+pub use router::Refusal;
+pub(crate) use router::common_slot;
 pub use window::transfer_allowance;
 
 use crate::bug::{Bug, Bugs};
@@ -284,9 +285,9 @@ pub enum Fault {
 #[error("batch {previous} of {from} is missing")]
 pub struct Missing {
     /// The sender of the stream.
-    pub from: NodeId,
+    pub(crate) from: NodeId,
     /// The number of the missing batch.
-    pub previous: u64,
+    pub(crate) previous: u64,
 }
 
 impl Node {
@@ -444,7 +445,7 @@ impl Node {
     }
 
     /// True if this process is adding a node to a shard, or has paused a shard for a change of primary.
-    pub fn is_changing(&self) -> bool {
+    pub(crate) fn is_changing(&self) -> bool {
         let is_paused = |holding: &Holding| holding.lead.as_ref().is_some_and(Lead::is_paused);
         !self.joining.is_empty() || self.shards.iter().any(is_paused)
     }

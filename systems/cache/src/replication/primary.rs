@@ -81,7 +81,7 @@ impl Wait {
     }
 
     /// Extends this wait to cover `other` too, because a client's replies are sent in order.
-    pub fn join(&mut self, other: &Wait) {
+    pub(crate) fn join(&mut self, other: &Wait) {
         self.batch = self.batch.max(other.batch);
         self.writes |= other.writes;
         for (own, other) in self.shards.iter_mut().zip(other.shards) {
@@ -172,7 +172,7 @@ impl Node {
     }
 
     /// Cancels a handover that was not proposed yet.
-    pub fn keep_lead(&mut self, shard: usize) {
+    pub(crate) fn keep_lead(&mut self, shard: usize) {
         if let Some(lead) = &mut self.shards[shard].lead
             && lead.proposed.is_none()
         {
@@ -206,7 +206,7 @@ impl Node {
 
     /// Rejects new commands for shards whose replies would wait for a `silent` node, until that node responds
     /// again.
-    pub fn stall(&mut self, silent: impl Fn(NodeId) -> bool) {
+    pub(crate) fn stall(&mut self, silent: impl Fn(NodeId) -> bool) {
         for shard in 0..self.shards.len() {
             if self.leads(shard) {
                 let is_stalled = self.required(shard).any(&silent);

@@ -44,7 +44,7 @@ pub enum Policy {
 
 impl Policy {
     /// All policies.
-    pub const ALL: [Policy; 8] = [
+    pub(crate) const ALL: [Policy; 8] = [
         Policy::NoEviction,
         Policy::AllKeysLru,
         Policy::VolatileLru,
@@ -56,7 +56,7 @@ impl Policy {
     ];
 
     /// Returns the policy's name in Redis.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Policy::NoEviction => "noeviction",
             Policy::AllKeysLru => "allkeys-lru",

@@ -71,7 +71,7 @@ impl Store {
 
 /// Prefetches the data for the `GET` and `SET` requests at the start of `bytes` into the CPU cache. Returns
 /// the number of requests covered. `store` maps a key to its store.
-pub fn read_ahead<'a>(bytes: &'a [u8], store: impl Fn(&'a [u8]) -> Option<&'a Store>) -> usize {
+pub(crate) fn read_ahead<'a>(bytes: &'a [u8], store: impl Fn(&'a [u8]) -> Option<&'a Store>) -> usize {
     read_ahead_in(bytes, |key| Some(&store(key)?.keys))
 }
 

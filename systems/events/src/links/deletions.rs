@@ -34,7 +34,7 @@ pub fn are_enabled(view: &View) -> bool {
 
 /// Returns the stream that an event in `stream` deletes, if the event is a tombstone or metadata that marks a
 /// soft delete. Deletions of system streams are ignored, because those streams have no links.
-pub fn deleted_stream<'a>(stream: &'a [u8], event: &NewEvent) -> Option<&'a [u8]> {
+pub(crate) fn deleted_stream<'a>(stream: &'a [u8], event: &NewEvent) -> Option<&'a [u8]> {
     let deleted = match described(stream) {
         Some(described) => {
             Rules::parse(&event.data).is_ok_and(|rules| rules.is_deleted()).then_some(described)

@@ -22,7 +22,7 @@ pub struct KnownBug {
     /// A one-sentence description of what the system does wrong.
     pub description: &'static str,
     /// The expected effect: what a client sees, or which property is violated first.
-    pub expected: &'static str,
+    pub(crate) expected: &'static str,
 }
 
 /// The error for an unknown bug name.
@@ -69,12 +69,12 @@ macro_rules! bugs {
             }
 
             /// Returns a one-sentence description of what the system does wrong.
-            pub fn description(self) -> &'static str {
+            pub(crate) fn description(self) -> &'static str {
                 self.known().description
             }
 
             /// The expected effect: what a client sees, or which property is violated first.
-            pub fn expected(self) -> &'static str {
+            pub(crate) fn expected(self) -> &'static str {
                 self.known().expected
             }
         }

@@ -27,7 +27,7 @@ use crate::reply::{Answer, Refusal};
 use crate::store::Store;
 
 /// The maximum lease TTL in seconds, as in etcd.
-pub const LONGEST_LEASE: u64 = 9_000_000_000;
+pub(crate) const LONGEST_LEASE: u64 = 9_000_000_000;
 
 /// The sequence number of a grant or a renewal. All leases in a store share one counter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]

@@ -88,9 +88,9 @@ impl Accepted {
 pub struct Other {
     /// The socket, from which no application data has been read. On a TLS port, use [`Other::into_parts`]
     /// instead.
-    pub stream: std::net::TcpStream,
+    pub(crate) stream: std::net::TcpStream,
     /// The connection's slot in the connection limit. Keep it for as long as the connection is open.
-    pub permit: Permit,
+    pub(crate) permit: Permit,
 }
 
 /// Holds one slot in a connection limit ([`Share`]) until it is dropped.

@@ -36,7 +36,7 @@ impl Ids {
     }
 
     /// Maps an etcd member ID to a node ID. Returns `None` if no current member has that ID.
-    pub fn node(&self, id: u64, members: &Membership) -> Option<NodeId> {
+    pub(crate) fn node(&self, id: u64, members: &Membership) -> Option<NodeId> {
         members.nodes().into_iter().find(|node| self.member(*node) == id)
     }
 

@@ -47,7 +47,7 @@ impl<M: StateMachine> Operators<M> {
     }
 
     /// Builds an etcd response header with this node's IDs, its Raft term, and the given store `revision`.
-    pub fn header(&self, revision: i64) -> pb::ResponseHeader {
+    pub(crate) fn header(&self, revision: i64) -> pb::ResponseHeader {
         pb::ResponseHeader {
             cluster_id: self.ids.cluster(),
             member_id: self.ids.member(self.own),

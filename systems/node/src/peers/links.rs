@@ -30,9 +30,9 @@ const LINGER: Duration = Duration::from_secs(5);
 /// The maximum number of nodes whose announced addresses are remembered.
 const ANNOUNCED: usize = 256;
 /// The maximum number of peer URLs per member.
-pub const URLS: usize = 8;
+pub(crate) const URLS: usize = 8;
 /// The maximum length of a peer URL, in bytes.
-pub const URL: usize = 256;
+pub(crate) const URL: usize = 256;
 
 /// A node's outgoing connections, one per peer.
 pub(crate) struct Links {

@@ -23,4 +23,4 @@ mod queue;
 pub(crate) use incoming::{Incoming, listen};
 pub(crate) use link::{Link, LinkState, chain, with_causes};
 pub(crate) use links::Links;
-pub use links::{URL, URLS};
+pub(crate) use links::{URL, URLS};

@@ -22,7 +22,7 @@ use crate::space;
 
 /// The etcd version reported to clients, which use it for feature detection. For example, Kubernetes only
 /// relies on watch progress requests with 3.5.13 or later.
-pub const VERSION: &str = "3.6.0";
+pub(crate) const VERSION: &str = "3.6.0";
 
 impl Api {
     /// Returns a point-in-time copy of this node's store, which may be stale.

@@ -25,7 +25,7 @@ use crate::api::Api;
 use crate::watches::{WatchStream, Watches};
 use crate::{leader, probes, refusal};
 pub(crate) use long_calls::LongCalls;
-pub use maintenance::VERSION;
+pub(crate) use maintenance::VERSION;
 
 /// The responses of a stream.
 type Responses<T> = BoxStream<'static, Result<T, Status>>;

@@ -51,7 +51,7 @@ pub enum Property {
 
 impl Property {
     /// All properties.
-    pub const ALL: [Property; 12] = *Property::VARIANTS.as_array().unwrap();
+    pub(crate) const ALL: [Property; 12] = *Property::VARIANTS.as_array().unwrap();
 
     /// Returns the property's name. Properties from Figure 3 use the paper's names.
     pub fn name(self) -> &'static str {

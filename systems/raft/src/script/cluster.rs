@@ -207,7 +207,7 @@ impl Cluster {
     }
 
     /// Advances the clock of one node.
-    pub fn hurry(&mut self, id: NodeId, by: Duration) {
+    pub(crate) fn hurry(&mut self, id: NodeId, by: Duration) {
         known(&mut self.nodes, id).ahead += by;
     }
 
@@ -323,7 +323,7 @@ impl Cluster {
     }
 
     /// The last delivered message of a link.
-    pub fn last_heard(&self, from: NodeId, to: NodeId) -> Option<&Envelope> {
+    pub(crate) fn last_heard(&self, from: NodeId, to: NodeId) -> Option<&Envelope> {
         self.heard.get(&(from, to))
     }
 
@@ -334,7 +334,7 @@ impl Cluster {
 
     /// Completes a node's `count` oldest writes, as a single sync would. The core is only notified of the
     /// last write.
-    pub fn complete_together(&mut self, id: NodeId, count: usize) {
+    pub(crate) fn complete_together(&mut self, id: NodeId, count: usize) {
         let Some(last) = self.reach_disk(id, count) else { return };
         let node = known(&mut self.nodes, id);
         let ready = node.held.iter().take_while(|(needs, _)| *needs <= last).count();
@@ -361,7 +361,7 @@ impl Cluster {
 
     /// Makes a node's `count` oldest writes durable without notifying the core. Returns the ID of the last
     /// write.
-    pub fn reach_disk(&mut self, id: NodeId, count: usize) -> Option<PersistId> {
+    pub(crate) fn reach_disk(&mut self, id: NodeId, count: usize) -> Option<PersistId> {
         let node = known(&mut self.nodes, id);
         let count = count.min(node.writing.len());
         let writes: Vec<Persist> = node.writing.drain(..count).collect();
@@ -431,7 +431,7 @@ impl Cluster {
     }
 
     /// The state of a node, as text.
-    pub fn display(&self, id: NodeId) -> String {
+    pub(crate) fn display(&self, id: NodeId) -> String {
         self.nodes[&id].raft.as_ref().map_or_else(|| format!("{id} down"), Raft::to_string)
     }
 

@@ -71,9 +71,9 @@ pub enum Command {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Link {
     /// The sender.
-    pub from: NodeId,
+    pub(crate) from: NodeId,
     /// The receiver.
-    pub to: NodeId,
+    pub(crate) to: NodeId,
 }
 
 /// The options of a cluster.

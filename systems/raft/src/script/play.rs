@@ -27,11 +27,11 @@ pub struct Played {
 #[error("line {line}: `{command}`: {why}")]
 pub struct ScriptError {
     /// The line number, from 1.
-    pub line: usize,
+    pub(crate) line: usize,
     /// The text of the line that failed.
-    pub command: String,
+    pub(crate) command: String,
     /// The cause of the error.
-    pub why: Wrong,
+    pub(crate) why: Wrong,
 }
 
 /// An error in one line of a script.

@@ -13,29 +13,29 @@ const MAX_TOTAL: u128 = 1 << 60;
 
 pub(super) struct Ops {
     /// The acknowledged adds.
-    pub adds: ByEnd,
+    pub(crate) adds: ByEnd,
     /// The acknowledged reads.
-    pub reads: ByEnd,
+    pub(crate) reads: ByEnd,
     /// The adds with an unknown outcome, grouped by delta. The delta with the greatest absolute value comes
     /// first.
-    pub timeouts: Vec<Class>,
+    pub(crate) timeouts: Vec<Class>,
     /// 1 if the sum never falls, -1 if it never rises, and 0 otherwise.
-    pub direction: i64,
+    pub(crate) direction: i64,
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct Entry {
-    pub span: u32,
-    pub from: u64,
-    pub end: u64,
+    pub(crate) span: u32,
+    pub(crate) from: u64,
+    pub(crate) end: u64,
     /// The number that was added or read.
-    pub value: i64,
+    pub(crate) value: i64,
 }
 
 /// The timed-out adds that have the same delta, in invocation order.
 pub(super) struct Class {
-    pub delta: i64,
-    pub ops: Vec<Entry>,
+    pub(crate) delta: i64,
+    pub(crate) ops: Vec<Entry>,
 }
 
 impl Ops {

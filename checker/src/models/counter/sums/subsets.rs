@@ -15,9 +15,9 @@ const MAX_GROUPS: usize = 256;
 /// A group of `size` interchangeable adds with the same delta.
 #[derive(Clone, Copy)]
 pub(super) struct Group {
-    pub delta: i64,
-    pub size: u32,
-    pub has_timed_out: bool,
+    pub(crate) delta: i64,
+    pub(crate) size: u32,
+    pub(crate) has_timed_out: bool,
 }
 
 /// Pairs of a group's index and the number of its adds that are in the subset.

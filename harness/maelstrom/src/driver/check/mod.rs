@@ -25,8 +25,8 @@ use checker::{Budget, Fates, IsolationAnomaly, Witness};
 use history::Outcome;
 use serde::Serialize;
 
-pub use self::progress::{Stall, is_write};
-pub use self::set_rule::SetFigures;
+pub(crate) use self::progress::{Stall, is_write};
+pub(crate) use self::set_rule::SetFigures;
 use self::typed::PlainAttempt;
 use crate::driver::random::real;
 use crate::driver::record::{Complaint, Ending, ErrorCodes, Finding, PlainHistory, Record};
@@ -37,7 +37,7 @@ const INTERIM_STEPS: u64 = 200_000;
 
 /// The result of checking a run.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     /// No rule was violated.
     Valid,
     /// The run is inconclusive for the given reason.
@@ -48,7 +48,7 @@ pub enum Verdict {
 
 impl Verdict {
     /// `valid`, `unknown` or `invalid`.
-    pub fn word(&self) -> &'static str {
+    pub(crate) fn word(&self) -> &'static str {
         match self {
             Verdict::Valid => "valid",
             Verdict::Unknown(_) => "unknown",
@@ -57,7 +57,7 @@ impl Verdict {
     }
 
     /// Returns the reason for an unknown or invalid verdict.
-    pub fn reason(&self) -> Option<&str> {
+    pub(crate) fn reason(&self) -> Option<&str> {
         match self {
             Verdict::Valid => None,
             Verdict::Unknown(why) => Some(why),
@@ -67,7 +67,7 @@ impl Verdict {
 
     /// Returns the worse of two verdicts, or `self` on a tie.
     #[must_use]
-    pub fn and(self, other: Verdict) -> Verdict {
+    pub(crate) fn and(self, other: Verdict) -> Verdict {
         match (&self, &other) {
             (Verdict::Valid, _) | (Verdict::Unknown(_), Verdict::Invalid(_)) => other,
             _ => self,
@@ -77,52 +77,52 @@ impl Verdict {
 
 /// The verdict and statistics of a run.
 #[derive(Clone, Debug)]
-pub struct Results {
+pub(crate) struct Results {
     /// The verdict on the run.
-    pub verdict: Verdict,
+    pub(crate) verdict: Verdict,
     /// The verdict of the workload's checker alone, under Maelstrom's rules.
-    pub workload: Verdict,
+    pub(crate) workload: Verdict,
     /// The violations that make the run invalid only with [`Settings::strict`].
-    pub stricter: Vec<Finding>,
+    pub(crate) stricter: Vec<Finding>,
     /// Notes and hints from the checkers.
-    pub remarks: Vec<String>,
+    pub(crate) remarks: Vec<String>,
     /// The first of the `stack_traces`.
-    pub stack_trace: Option<String>,
+    pub(crate) stack_trace: Option<String>,
     /// A note for each distinct stack trace in the nodes' logs, keyed by the trace's signature.
-    pub stack_traces: BTreeMap<String, String>,
+    pub(crate) stack_traces: BTreeMap<String, String>,
     /// True if an *unknown* verdict may hide a bug, for example because a checker gave up or had to ignore a
     /// response.
-    pub is_suspicious: bool,
+    pub(crate) is_suspicious: bool,
     /// The violations besides the one in the verdict.
     other_findings: Vec<Finding>,
     /// Set if some kind of op was no longer being served at the end of the run.
-    pub stall: Option<Stall>,
+    pub(crate) stall: Option<Stall>,
     /// The outcome counts for all ops.
-    pub ops: Counts,
+    pub(crate) ops: Counts,
     /// The outcome counts for each kind of op.
-    pub by_f: BTreeMap<String, Counts>,
+    pub(crate) by_f: BTreeMap<String, Counts>,
     /// Statistics for the `broadcast` and `g-set` workloads.
-    pub set: Option<SetFigures>,
+    pub(crate) set: Option<SetFigures>,
     /// What became of the acknowledged writes, such as how many were lost, if the checker tracks that.
-    pub fates: Option<Fates>,
+    pub(crate) fates: Option<Fates>,
     /// The anomalies of transactions that the checks have found, each with its witness.
-    pub isolation_anomalies: Vec<(Witness, IsolationAnomaly)>,
+    pub(crate) isolation_anomalies: Vec<(Witness, IsolationAnomaly)>,
     /// The history as the stricter rules interpret it. Only set if they apply, for workloads whose ops they
     /// reinterpret.
-    pub strict_history: Option<PlainHistory>,
+    pub(crate) strict_history: Option<PlainHistory>,
 }
 
 /// Op counts by outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
-pub struct Counts {
+pub(crate) struct Counts {
     /// The number of ops invoked.
-    pub count: u64,
+    pub(crate) count: u64,
     /// The number of ops that succeeded.
-    pub ok: u64,
+    pub(crate) ok: u64,
     /// The number of ops that definitely failed.
-    pub fail: u64,
+    pub(crate) fail: u64,
     /// The number of ops with an unknown outcome.
-    pub info: u64,
+    pub(crate) info: u64,
 }
 
 impl Counts {
@@ -136,26 +136,26 @@ impl Counts {
     }
 
     /// The share of ops that succeeded; 1 if there are none.
-    pub fn ok_fraction(&self) -> f64 {
+    pub(crate) fn ok_fraction(&self) -> f64 {
         if self.count == 0 { 1.0 } else { real(self.ok) / real(self.count) }
     }
 
     /// Returns the average number of messages per op, or `None` if there are no ops.
-    pub fn per_op(&self, messages: u64) -> Option<f64> {
+    pub(crate) fn per_op(&self, messages: u64) -> Option<f64> {
         (self.count > 0).then(|| real(messages) / real(self.count))
     }
 }
 
 impl Results {
     /// Returns one finding for each rule that makes the run invalid. The first is the one in the verdict.
-    pub fn findings(&self) -> impl Iterator<Item = &Finding> {
+    pub(crate) fn findings(&self) -> impl Iterator<Item = &Finding> {
         let first = if let Verdict::Invalid(finding) = &self.verdict { Some(finding) } else { None };
         first.into_iter().chain(&self.other_findings)
     }
 
     /// Sets the verdict to invalid with `finding` as its reason. Earlier findings for other rules become
     /// additional findings.
-    pub fn put_first(&mut self, finding: Finding) {
+    pub(crate) fn put_first(&mut self, finding: Finding) {
         let earlier: Vec<Finding> = self.findings().cloned().collect();
         self.verdict = Verdict::Invalid(finding);
         self.other_findings.clear();
@@ -216,7 +216,7 @@ pub(crate) fn is_already_invalid(
 }
 
 /// Checks a run.
-pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
+pub(crate) fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
     let mut results = Results::empty();
     results.stack_traces = stack_traces::remarks(record);
     results.stack_trace = results.stack_traces.values().next().cloned();

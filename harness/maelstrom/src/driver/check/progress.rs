@@ -35,14 +35,14 @@ const MIN_STALL: (usize, u64) = (10, 2 * SECOND);
 
 /// A period at the end of a run in which some kind of op was no longer served.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Stall {
+pub(crate) struct Stall {
     /// The time at which the stalled kind of op was last served, relative to the end of setup. 0 if it never
     /// was.
-    pub since: u64,
+    pub(crate) since: u64,
     /// A human-readable description of the stall.
-    pub sentence: String,
+    pub(crate) sentence: String,
     /// True if the stall is too long to be explained by a fault near the end of the run.
-    pub is_notable: bool,
+    pub(crate) is_notable: bool,
     /// True if the stall lasted so long without a fault that the cluster is stuck rather than slow.
     pub(super) is_stuck: bool,
     /// The number of ops that were not served.
@@ -50,7 +50,7 @@ pub struct Stall {
 }
 
 /// True if the op may modify data.
-pub fn is_write(asked: &Asked) -> bool {
+pub(crate) fn is_write(asked: &Asked) -> bool {
     match asked.f.as_str() {
         "broadcast" | "add" | "write" | "cas" | "send" => true,
         "txn" => asked.value.as_array().into_iter().flatten().any(|step| step[0] != "r"),

@@ -21,23 +21,23 @@ use crate::driver::record::PlainHistory;
 
 /// Statistics about the elements of a set.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
-pub struct SetFigures {
+pub(crate) struct SetFigures {
     /// How many adds were invoked.
-    pub attempted: u64,
+    pub(crate) attempted: u64,
     /// The elements that the last read lacks, although they had been acknowledged or read before it began.
-    pub lost: Vec<u64>,
+    pub(crate) lost: Vec<u64>,
     /// The elements whose fate is unclear: the last read didn't return them, but doesn't prove that they were
     /// lost.
-    pub never_read: Vec<u64>,
+    pub(crate) never_read: Vec<u64>,
     /// The *stable latency* of each surviving element: the milliseconds from when it was first acknowledged
     /// or read until the last read that lacked it. Sorted in ascending order.
     #[serde(skip)]
-    pub latencies: Vec<u64>,
+    pub(crate) latencies: Vec<u64>,
 }
 
 impl SetFigures {
     /// The stable latency at this percentile, in milliseconds.
-    pub fn latency(&self, percentile: usize) -> Option<u64> {
+    pub(crate) fn latency(&self, percentile: usize) -> Option<u64> {
         let last = self.latencies.len().checked_sub(1)?;
         Some(self.latencies[last.min(self.latencies.len() * percentile / 100)])
     }

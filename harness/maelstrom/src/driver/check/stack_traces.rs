@@ -43,7 +43,7 @@ const MAX_TRACE_LINES: usize = 20;
 
 impl Finding {
     /// True if the output shows a stack trace, or the indented frames at the end of one.
-    pub fn has_stack_trace(&self) -> bool {
+    pub(crate) fn has_stack_trace(&self) -> bool {
         self.output.iter().any(|line| has_marker(line) || line.starts_with(' '))
     }
 }

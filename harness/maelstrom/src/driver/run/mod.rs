@@ -48,7 +48,7 @@ const CHECK_INTERVAL: u64 = 2 * SECOND;
 ///
 /// # Errors
 /// Fails only if `place` fails. Misbehavior by the nodes is reported in the record.
-pub fn run(
+pub(crate) fn run(
     settings: &Settings,
     script: &Script,
     place: &mut dyn Place,

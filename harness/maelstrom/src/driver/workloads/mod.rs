@@ -15,7 +15,7 @@ use serde_json::Value;
 
 pub(crate) use self::generator::Generator;
 pub(crate) use self::kafka::{Ends, Positions};
-pub use self::topology::Topology;
+pub(crate) use self::topology::Topology;
 
 /// The argument that marks a read as final.
 pub(crate) const FINAL: &str = "final";
@@ -25,7 +25,7 @@ pub(crate) const FINAL: &str = "final";
 #[strum(serialize_all = "kebab-case")]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Workload {
+pub(crate) enum Workload {
     /// Nodes echo a string back.
     Echo,
     /// No id is generated twice.
@@ -50,7 +50,7 @@ pub enum Workload {
 
 impl Workload {
     /// Returns the equivalent workload name for `harness check --model`, if there is one.
-    pub fn in_registry(self) -> Option<&'static str> {
+    pub(crate) fn in_registry(self) -> Option<&'static str> {
         match self {
             Workload::Echo => None,
             Workload::UniqueIds => Some("unique-ids"),

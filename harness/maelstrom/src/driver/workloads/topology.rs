@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 #[strum(serialize_all = "lowercase")]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Topology {
+pub(crate) enum Topology {
     /// A square grid, in which each node has up to four neighbours.
     Grid,
     /// A chain, in which each node is linked to the previous and the next node.

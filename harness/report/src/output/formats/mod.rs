@@ -100,12 +100,12 @@ pub(crate) fn is_ours(beginning: &str) -> bool {
 
 impl Reports {
     /// Returns each requested file, with the name of its flag.
-    pub fn files(&self) -> impl Iterator<Item = (&'static str, &Path)> {
+    pub(crate) fn files(&self) -> impl Iterator<Item = (&'static str, &Path)> {
         self.files.iter().map(|(format, path)| (format.flag, path.as_path()))
     }
 
     /// Requests a report file, as if `--FLAG PATH` had been given.
-    pub fn request(&mut self, flag: &str, path: PathBuf) {
+    pub(crate) fn request(&mut self, flag: &str, path: PathBuf) {
         let format = FORMATS.iter().find(|format| format.flag == flag).expect("it is the flag of a format");
         self.files.push((format, path));
     }

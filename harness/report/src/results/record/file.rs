@@ -70,7 +70,7 @@ impl<Details: Serialize> RunRecord<Details> {
 
 impl Folder {
     /// The name of the file with the verdict.
-    pub const RESULTS: &str = "results.json";
+    pub(crate) const RESULTS: &str = "results.json";
 
     /// Writes the results of a command that made many runs, such as a series or a recheck.
     pub fn save_summary(&self, summary: &Value) -> Result<(), FolderError> {

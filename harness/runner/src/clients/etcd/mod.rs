@@ -60,7 +60,7 @@ use crate::settings::plan::Reads;
 ///
 /// `etcdserver: too many requests` is listed with two codes. etcd raises it before proposing anything, but
 /// sends `Unknown` instead of the right code.
-pub const DEFINITE: [(Code, &str); 11] = [
+pub(crate) const DEFINITE: [(Code, &str); 11] = [
     (Code::InvalidArgument, "etcdserver: key is not provided"),
     (Code::InvalidArgument, "etcdserver: key not found"),
     (Code::InvalidArgument, "etcdserver: value is provided"),
@@ -75,7 +75,7 @@ pub const DEFINITE: [(Code, &str); 11] = [
 ];
 
 /// The etcd v3 protocol, which `raft-node` and etcd speak.
-pub struct Etcd;
+pub(crate) struct Etcd;
 
 pub(crate) const CLIENT: ClientEntry = ClientEntry {
     name: "etcd",

@@ -24,7 +24,7 @@ use login::{AuthorizedChannel, Credentials, LoggedIn};
 use nemesis::NodeId;
 use prost::Message as _;
 use read_models::ReadModels;
-pub use system::EventStore;
+pub(crate) use system::EventStore;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status};
@@ -59,7 +59,7 @@ const MAX_SUBSCRIPTION_EVENTS: usize = 2000;
 const MAX_MESSAGE_SIZE: usize = 64 << 20;
 
 /// The `KurrentDB` gRPC protocol, with the workloads that a particular server supports.
-pub struct Kurrent {
+pub(crate) struct Kurrent {
     workloads: &'static [workload::Name],
     /// Whether the server can check its own data, as only `event-store` does.
     has_audit: bool,
@@ -67,13 +67,13 @@ pub struct Kurrent {
 
 impl Kurrent {
     /// The protocol of `event-store`, including its own projections API.
-    pub const EVENT_STORE: Kurrent = Kurrent {
+    pub(crate) const EVENT_STORE: Kurrent = Kurrent {
         workloads: &[workload::Name::Events, workload::Name::Subscription, workload::Name::Projection],
         has_audit: true,
     };
     /// The protocol for third-party servers, which excludes `event-store`'s projections API and data
     /// verification.
-    pub const KURRENT: Kurrent =
+    pub(crate) const KURRENT: Kurrent =
         Kurrent { workloads: &[workload::Name::Events, workload::Name::Subscription], has_audit: false };
 }
 

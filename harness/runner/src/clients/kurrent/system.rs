@@ -12,7 +12,7 @@ use crate::cluster::interface::system::System;
 use crate::settings::plan::Plan;
 
 /// The `event-store` system. Runs the bundled server unless the plan names another binary.
-pub struct EventStore;
+pub(crate) struct EventStore;
 
 impl System for EventStore {
     fn name(&self) -> &'static str {

@@ -28,7 +28,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::NodeId;
 use tokio::time::{Instant, timeout_at};
-pub use workload::redis::DEFINITE;
+pub(crate) use workload::redis::DEFINITE;
 use workload::redis::{Answer, Command, Dialect, REDIRECTIONS, Reply, is_definite, moved};
 use workload::registry::Entry;
 use workload::store::InvalidResponse;
@@ -44,7 +44,7 @@ use crate::settings::plan::{Plan, Reads};
 const PORTS: Ports = Ports { client: 6379, peer: 16379, metrics: 26379 };
 
 /// The Redis protocol (RESP2). The dialect selects between the commands for Redis and for `cache-server`.
-pub struct Redis(pub Dialect);
+pub(crate) struct Redis(pub Dialect);
 
 pub(crate) const CLIENT: ClientEntry = ClientEntry {
     name: "redis",

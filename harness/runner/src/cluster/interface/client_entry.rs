@@ -110,7 +110,7 @@ impl ClientEntry {
     }
 
     /// Creates the client's protocol with the default login.
-    pub fn protocol(&self) -> Box<dyn Protocol> {
+    pub(crate) fn protocol(&self) -> Box<dyn Protocol> {
         (self.create)(self.default_account().unwrap_or_default().into())
     }
 

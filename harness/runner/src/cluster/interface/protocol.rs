@@ -171,9 +171,9 @@ pub trait Protocol: Send + Sync {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WeakerLevel {
     /// The strongest level that the database promises.
-    pub level: Isolation,
+    pub(crate) level: Isolation,
     /// A sentence that explains the difference.
-    pub why: &'static str,
+    pub(crate) why: &'static str,
 }
 
 /// The reason why [`Protocol::agreement`] could not confirm that the nodes hold the same data.
@@ -273,7 +273,7 @@ pub trait PendingOp: Send {
 impl dyn PendingOp + '_ {
     /// Records that a call got no response. The outcome is `info` if the call could have changed state
     /// (`changes`), and `fail` otherwise.
-    pub fn unanswered(&mut self, changes: bool, why: String) {
+    pub(crate) fn unanswered(&mut self, changes: bool, why: String) {
         if changes { self.unknown(why) } else { self.failed(why) }
     }
 }
@@ -302,11 +302,11 @@ pub trait Probe: Send + Sync {
 #[derive(Clone, Debug)]
 pub struct NodeStatus {
     /// The node's member ID in the protocol.
-    pub member: u64,
+    pub(crate) member: u64,
     /// The node's current term, or any other number that increases with each new leader.
-    pub term: u64,
+    pub(crate) term: u64,
     /// The member ID of the leader according to this node, or 0 if it knows of no leader.
-    pub leader: u64,
+    pub(crate) leader: u64,
     /// The version of the node's software.
-    pub version: String,
+    pub(crate) version: String,
 }

@@ -324,7 +324,7 @@ impl Plan {
     }
 
     /// Returns the roles and nodes of the cluster for this plan.
-    pub fn layout(&self, system: &dyn System) -> Result<Layout, Error> {
+    pub(crate) fn layout(&self, system: &dyn System) -> Result<Layout, Error> {
         system.layout(Some(self.nodes), &self.settings)
     }
 }

@@ -12,16 +12,16 @@ use workload::Name;
 pub struct CacheSettings {
     /// The chunk size for copying a shard, in bytes. With a size of 1, each chunk has one key, so clients
     /// write between chunks.
-    pub piece: usize,
+    pub(crate) piece: usize,
     /// Whether proposals for the map are randomly delayed and duplicated.
     #[serde(default)]
-    pub late_proposals: bool,
+    pub(crate) late_proposals: bool,
     /// Whether each process has a client that uses client-side caching.
     #[serde(default)]
-    pub keeps_values: bool,
+    pub(crate) keeps_values: bool,
     /// The maximum replication lag at which a response may be sent. Only set in async mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub window: Option<Span>,
+    pub(crate) window: Option<Span>,
 }
 
 impl CacheSettings {

@@ -82,7 +82,7 @@ impl SimDisk {
 
     /// Adds a constant latency to every sync.
     #[must_use]
-    pub fn slower(self, by: Duration) -> SimDisk {
+    pub(crate) fn slower(self, by: Duration) -> SimDisk {
         self.state().faults.usual = by;
         self
     }
@@ -193,14 +193,14 @@ impl SimDisk {
     }
 
     /// Whether this file has a flipped bit that was not [repaired](SimDisk::repair).
-    pub fn has_rotted(&self, name: &str) -> bool {
+    pub(crate) fn has_rotted(&self, name: &str) -> bool {
         let state = self.state();
         let file = state.names.find(name);
         file.is_some_and(|file| state.rotten.iter().any(|rot| state.is_rotten(rot, file)))
     }
 
     /// Undoes the bit flips in all files whose names end with `suffix`.
-    pub fn repair(&self, suffix: &str) {
+    pub(crate) fn repair(&self, suffix: &str) {
         self.state().repair(suffix);
     }
 
@@ -225,7 +225,7 @@ impl SimDisk {
 
     /// Returns the number of syncs that a slow disk delayed, plus the number of changes that a stuck disk
     /// blocked.
-    pub fn slowed(&self) -> u64 {
+    pub(crate) fn slowed(&self) -> u64 {
         self.state().slowed
     }
 
@@ -243,21 +243,21 @@ impl SimDisk {
 
     /// Returns a file's durable content up to its last written byte, or `None` if its directory entry isn't
     /// durable.
-    pub fn durable(&self, name: &str) -> Option<Vec<u8>> {
+    pub(crate) fn durable(&self, name: &str) -> Option<Vec<u8>> {
         let state = self.state();
         let (_, id) = state.names.durable().find(|(there, _)| *there == name)?;
         Some(state.file(id).durable().written().to_vec())
     }
 
     /// Reads part of a file, including unsynced data. Returns `None` if there is no such file.
-    pub fn peek(&self, name: &str, offset: usize, length: usize) -> Option<Vec<u8>> {
+    pub(crate) fn peek(&self, name: &str, offset: usize, length: usize) -> Option<Vec<u8>> {
         let mut state = self.state();
         let file = state.names.find(name)?;
         Some(state.read(file, offset, length))
     }
 
     /// The length of a file; `None` if there is no such file.
-    pub fn length(&self, name: &str) -> Option<u64> {
+    pub(crate) fn length(&self, name: &str) -> Option<u64> {
         let state = self.state();
         Some(state.file(state.names.find(name)?).now().len() as u64)
     }

@@ -27,7 +27,7 @@ use crate::settings::layout::Ports;
 use crate::settings::plan::{Disk, Plan, Reads};
 
 /// The `cache-server` system. Runs the bundled server unless the plan names another binary.
-pub struct Cache;
+pub(crate) struct Cache;
 
 impl System for Cache {
     fn name(&self) -> &'static str {

@@ -138,11 +138,11 @@ impl Stage {
 
 /// A call that is about to be made.
 pub(super) struct Sent<'a, W: Asking> {
-    pub workload: &'a W,
-    pub op: &'a W::Op,
-    pub key: Option<&'a Key>,
-    pub call: &'a Call,
-    pub open: &'a W::Open,
+    pub(crate) workload: &'a W,
+    pub(crate) op: &'a W::Op,
+    pub(crate) key: Option<&'a Key>,
+    pub(crate) call: &'a Call,
+    pub(crate) open: &'a W::Open,
 }
 
 /// Runs `ops` ops of a workload against a test store with this bug, followed by the final reads. Returns the
