@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::io::{self, Write as _};
 use std::mem;
-use std::net::SocketAddr;
 use std::num::NonZero;
 use std::ops::Range;
 use std::sync::Arc;
@@ -151,16 +150,6 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Creates a standalone server that listens for clients at `address`.
-    ///
-    /// # Errors
-    /// The address is not available.
-    pub(crate) fn listen(address: SocketAddr) -> io::Result<Server> {
-        let mut server = Server::new(node::raise_descriptor_limit())?;
-        server.open_port(node::listen(address)?, None, false)?;
-        Ok(server)
-    }
-
     /// Creates a server without ports, which may use this many file descriptors.
     pub(crate) fn new(descriptors: usize) -> io::Result<Server> {
         let poll = Poll::new()?;
@@ -287,17 +276,6 @@ impl Server {
     pub(crate) fn join(&mut self, cluster: Cluster) {
         self.clock = cluster.clock().clone();
         self.engine = Engine::Cluster(Box::new(cluster));
-    }
-
-    /// Serves clients until an error occurs.
-    ///
-    /// # Errors
-    /// Polling fails, or the process cannot stay in its cluster.
-    pub(crate) fn run(&mut self) -> io::Result<Infallible> {
-        match self.serve() {
-            Err(End::System(error)) => Err(error),
-            Err(End::Cluster(stop)) => Err(io::Error::other(stop)),
-        }
     }
 
     /// Stops the Raft thread, if there is one.

@@ -145,13 +145,8 @@ impl Store {
         self.tables().map(Table::len).sum()
     }
 
-    /// How many keys have an expiry time.
-    pub(crate) fn expiring(&self) -> usize {
-        self.tables().map(Table::expiring).sum()
-    }
-
     /// Whether there are no keys.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 

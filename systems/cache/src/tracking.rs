@@ -163,12 +163,6 @@ impl Tracking {
         Tracking::new(parts, SeedableRandomState::fixed())
     }
 
-    /// Sets the maximum number of (key, client) pairs.
-    #[must_use]
-    pub(crate) fn with_most(self, most: usize) -> Tracking {
-        Tracking { most, ..self }
-    }
-
     /// Whether any client tracks keys.
     pub fn is_on(&self) -> bool {
         !self.clients.is_empty()

@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use crate::Record;
+use crate::record::Record;
 
 /// The interval at which a waiting request checks whether the fault has been healed.
 const POLL: Duration = Duration::from_millis(5);

@@ -34,11 +34,6 @@ fn all() -> impl Iterator<Item = (&'static str, u64)> {
     Bug::ALL.into_iter().map(|bug| (bug.name(), bug.bit())).chain(added)
 }
 
-/// Whether this bug is in the set.
-pub(crate) fn has(bugs: Bugs, bug: Bug) -> bool {
-    bug.is_in(bugs)
-}
-
 /// Parses the names of store bugs and Raft bugs into a set. In a build without the feature `bugs`, the set is
 /// empty.
 ///

@@ -7,7 +7,7 @@
 //!
 //! The store therefore uses multi-version concurrency control. Each command that changes keys gets the next
 //! [`Revision`], and all changes in a transaction share that revision. Each key keeps its past versions
-//! ([`KeyHistory`]), so a client can read the state at any revision that hasn't been compacted. A deletion is
+//! (`KeyHistory`), so a client can read the state at any revision that hasn't been compacted. A deletion is
 //! stored as a special version, called a tombstone.
 //!
 //! ```text
@@ -55,8 +55,6 @@ pub use command::{
     Command, Comparison, Condition, DeleteRange, Keys, LeaseId, Operand, Order, Put, Query, Range, ReadOnly,
     Revision, Sort, SortBy, Step, Txn,
 };
-pub(crate) use history::KeyHistory;
-pub(crate) use lease::LONGEST_LEASE;
 pub use lease::{Leadership, Lease, LeaseCommand, LeaseTimers, Renewal};
 pub use reply::{Answer, Deleted, Image, KeyValue, Kvs, Refusal, Replaced, Reply, TxnAnswer};
 pub use retention::{Compactor, Retention};

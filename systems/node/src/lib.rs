@@ -29,7 +29,7 @@
 //!
 //! - `peers` updates the connections when the membership changes.
 //! - `publish` adds this node's name and client addresses to the membership.
-//! - [`roster`] looks up this node's member ID when it joins a running cluster.
+//! - `roster` looks up this node's member ID when it joins a running cluster.
 //! - `levels` lets members run different versions during an upgrade.
 //! - `cluster_id` rejects a data directory that belongs to another cluster.
 //!
@@ -95,7 +95,6 @@ pub use accept::{
 };
 pub use admin::{Figure, More, serve_figures};
 pub use clock::Clock;
-pub(crate) use config::Retry;
 pub use config::{Config, DiskKind, Listeners};
 pub use extension::Extension;
 pub use founding::DraftFolder;
@@ -103,8 +102,6 @@ pub use handle::{Handle, Machine, ReclaimError};
 pub use http::{Connections, Http};
 pub use memory::memory;
 pub use metrics::MetricsPage;
-pub(crate) use peers::{URL, URLS};
-pub(crate) use roster::roster;
 pub use roster::{Answers, Roster, Silence, rosters};
 pub use security::{
     Admission, CallerError, Generation, OpenPeerPortError, Password, PeerCredentials, RejectedError,

@@ -75,15 +75,6 @@ pub(crate) fn check_admitted((rosters, errors): &Answers) -> Result<(), Silence>
 ///
 /// # Errors
 /// No node returned an up-to-date list in time, or all belong to other clusters.
-pub(crate) fn roster<'a>(
-    cluster: &'a str,
-    peers: &'a [String],
-    detours: &'a BTreeMap<String, Uri>,
-    timeout: Duration,
-) -> BoxFuture<'a, Result<Roster, Silence>> {
-    Box::pin(async move { ask_until(cluster, peers, detours, &Security::default(), timeout).await })
-}
-
 pub(crate) async fn ask_until(
     cluster: &str,
     peers: &[String],

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv::auth::{Access, AuthError, AuthReply, AuthStore, Caller, encode_command};
 use kv::{Alarm, Answer, Command, Query, ReadOnly, Revision, Trouble, check};
-use node::operators::Operators;
+use node::operators::{Ids, Operators};
 use raft::{NodeId, RequestId};
 use replica::Outcome;
 use tonic::metadata::MetadataMap;
@@ -19,7 +19,6 @@ use wire::etcdserverpb as pb;
 use wire::etcdserverpb::kv_server::Kv;
 
 use crate::auth::{self, Authenticator, auth_error};
-use crate::ids::Ids;
 use crate::limits::Limits;
 use crate::metrics::Latest;
 use crate::outgoing::{Budget, Unsent};

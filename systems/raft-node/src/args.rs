@@ -9,13 +9,13 @@ use std::time::Duration;
 use clap::builder::{BoolishValueParser, RangedU64ValueParser};
 use clap::{ArgAction, Parser, Subcommand, ValueEnum};
 use kv::Retention;
+use node::members::{BadMembers, Members};
 use node::urls;
 use raft::{Bugs, Lease, NodeId};
 use tonic::transport::Uri;
 use wal::Identity;
 
 use crate::limits::{Limits, Quota};
-use crate::members::{BadMembers, Members};
 use crate::recover::Recover;
 use crate::refusal::MAX_REQUEST;
 

@@ -43,14 +43,9 @@ mod configuration;
 mod connection;
 mod direct;
 mod gateway;
-/// The ids of clusters and members in etcd's protocol.
-mod ids {
-    pub(crate) use node::operators::Ids;
-}
 mod leader;
 mod limits;
 mod mapping;
-mod members;
 mod metrics;
 mod outgoing;
 mod place;
@@ -66,8 +61,6 @@ mod storage;
 mod tls;
 mod upkeep;
 mod watches;
-
-pub(crate) use services::VERSION;
 
 /// The exit code for invalid flags, a port in use, or another node's data directory.
 const USAGE: u8 = 254;

@@ -19,13 +19,13 @@ use bytes::Bytes;
 use clap::Args as Flags;
 use kv::Store;
 use kv::auth::AuthStore;
+use node::members::{BadMembers, Members};
 use node::{About, DraftFolder, default_quota};
 use raft::{Index, Membership, NodeId};
 use replica::Salvaged;
 use wal::{FolderDisk, FolderError, Identity};
 
 use crate::args::{BadArgs, host_and_port};
-use crate::members::{BadMembers, Members};
 use crate::saved::{self, Backup, BadFile};
 
 /// The flags of `raft-node recover`.

@@ -29,7 +29,7 @@
 //! After `raft-node: executed, but the answer is too long …` (`Unknown`), the request was executed. After any
 //! other error, such as a broken connection, the outcome is unknown.
 
-pub use node::operators::refusal::{failed, stopped, unknown};
+pub(crate) use node::operators::refusal::{failed, stopped, unknown};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -57,9 +57,6 @@ pub(crate) enum Rejected {
     /// The request is larger than `--max-request-bytes`.
     #[error("etcdserver: request is too large")]
     TooLarge,
-    /// The client requested a token, but authentication is not enabled.
-    #[error("etcdserver: authentication is not enabled")]
-    NoUsers,
     /// The request ID is malformed.
     #[error("raft-node-request-id: {0:?} is not of the form <session, hexadecimal>-<number, from 1>")]
     RequestId(String),
@@ -67,12 +64,7 @@ pub(crate) enum Rejected {
 
 impl From<Rejected> for Status {
     fn from(why: Rejected) -> Status {
-        use Rejected as R;
-        let code = match why {
-            R::NoUsers => Code::FailedPrecondition,
-            _ => Code::InvalidArgument,
-        };
-        Status::new(code, why.to_string())
+        Status::invalid_argument(why.to_string())
     }
 }
 
@@ -161,7 +153,6 @@ mod tests {
             (refused(&kv::Refusal::FutureRevision), Code::OutOfRange),
             (refused(&kv::Refusal::LeaseNotFound), Code::NotFound),
             (Rejected::TooLarge.into(), Code::InvalidArgument),
-            (Rejected::NoUsers.into(), Code::FailedPrecondition),
             (failed(Failed::NoLeader), Code::Unavailable),
             (failed(Failed::Busy), Code::ResourceExhausted),
             (unknown(Unknown::Timeout), Code::Unavailable),

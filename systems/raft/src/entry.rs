@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::ids::{EntryId, Index, RequestId, SessionId, Wall};
+use crate::ids::{EntryId, Index, RequestId, Wall};
 use crate::membership::{Change, Membership};
 
 /// A command for the state machine. Raft treats it as opaque bytes.
@@ -111,14 +111,6 @@ impl Entry {
             _ => None,
         }
     }
-
-    /// Returns the session that this entry opens, if any.
-    pub(crate) fn opens(&self) -> Option<SessionId> {
-        match (&self.payload, &self.request) {
-            (Payload::OpenSession, Some(request)) => Some(request.id.session),
-            _ => None,
-        }
-    }
 }
 
 impl fmt::Display for Entry {
@@ -171,11 +163,6 @@ impl Suffix {
     /// The index of the first entry.
     pub(crate) fn first_index(&self) -> Index {
         self.after.index.next()
-    }
-
-    /// True if the suffix has no entries.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.entries.is_empty()
     }
 
     /// Appends `more`, replacing any entries after `more.after`. Returns `None` if `more` doesn't connect to

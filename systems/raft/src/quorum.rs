@@ -61,11 +61,6 @@ impl Voters {
         self.nodes.iter().copied()
     }
 
-    /// All voters except `than`, in order.
-    pub(crate) fn others(&self, than: NodeId) -> impl Iterator<Item = NodeId> + '_ {
-        self.iter().filter(move |node| *node != than)
-    }
-
     /// The number of voters.
     pub fn len(&self) -> usize {
         self.nodes.len()

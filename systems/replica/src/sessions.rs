@@ -119,7 +119,7 @@ impl<R: Clone> Sessions<R> {
     }
 
     /// Whether no session is open.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
 

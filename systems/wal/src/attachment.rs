@@ -98,11 +98,6 @@ impl Sums {
         Ok(Sums { attachment, blocks: (0..count).map(|_| sums.get_u32_le()).collect() })
     }
 
-    /// Returns the length and hash of the file's content.
-    pub(crate) fn attachment(&self) -> Attachment {
-        self.attachment
-    }
-
     /// Reads `length` bytes of content at `offset`, and verifies their block checksums.
     ///
     /// # Errors

@@ -458,11 +458,6 @@ impl<D: Disk> Wal<D> {
         self.hard.mark
     }
 
-    /// The disk that the log uses.
-    pub(crate) fn disk(&self) -> &D {
-        &self.disk
-    }
-
     // --- Planning: these methods update the in-memory state and queue disk steps, but do no I/O. ---
 
     fn end(&self) -> Position {

@@ -89,7 +89,7 @@ impl fmt::Debug for Chain {
 
 /// The header of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Header {
+pub(crate) struct Header {
     /// A hash of the cluster's name.
     pub(crate) cluster: [u8; 16],
     /// The first entry of the segment.

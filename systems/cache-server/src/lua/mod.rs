@@ -1,5 +1,5 @@
-//! Runs Redis Lua scripts in a sandbox. Scripts send their commands to a [`Host`], so this module doesn't deal
-//! with keys or connections.
+//! Runs Redis Lua scripts in a sandbox. Scripts send their commands to a [`Host`], so this module doesn't
+//! deal with keys or connections.
 //!
 //! `sandbox.lua` builds the environment that a script sees. A script can't access files or the operating
 //! system, and can't leave state behind for the next script. `library` implements the Rust parts of the

@@ -297,11 +297,6 @@ impl Command {
         }
     }
 
-    /// True if the command may change a key.
-    pub(crate) fn writes(&self) -> bool {
-        self.spec().is_some_and(table::Spec::writes)
-    }
-
     /// True for a read-only command on keys. Clients that [track](crate::tracking) keys may cache its result.
     pub(crate) fn reads(&self) -> bool {
         !self.keys().is_empty()

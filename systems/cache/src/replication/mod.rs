@@ -70,7 +70,6 @@ pub use message::{Action, Frame, Hello, Parcel, Update};
 pub use primary::{Outcome, Progress, Wait};
 pub use replica::Refused;
 pub use router::Refusal;
-pub(crate) use router::common_slot;
 pub use window::transfer_allowance;
 
 use crate::bug::{Bug, Bugs};

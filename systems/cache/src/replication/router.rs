@@ -36,7 +36,7 @@ pub enum Refusal {
 
 /// Returns the hash slot that all keys share. `known` is the slot of any keys that were checked earlier.
 /// Fails with `CROSSSLOT` if the slots differ.
-pub(crate) fn common_slot<'a>(
+fn common_slot<'a>(
     known: Option<u16>,
     mut keys: impl Iterator<Item = &'a [u8]>,
 ) -> Result<Option<u16>, Refusal> {

@@ -1,8 +1,8 @@
 //! Lists the deliberate bugs in our systems, each with a name and a description. A bug can be switched on to
 //! check that the tests catch it.
 //!
-//! Each bug is implemented in its system's crate, next to the rule that it breaks. The lists are in a
-//! separate crate so that a program can display them without linking the systems.
+//! Each bug is implemented in its system's crate, next to the rule that it breaks. The lists are
+//! here so that a program can display them without linking the systems.
 
 pub mod cache;
 pub mod cache_added;
@@ -21,8 +21,6 @@ pub struct KnownBug {
     pub number: Option<&'static str>,
     /// A one-sentence description of what the system does wrong.
     pub description: &'static str,
-    /// The expected effect: what a client sees, or which property is violated first.
-    pub(crate) expected: &'static str,
 }
 
 /// The error for an unknown bug name.
@@ -38,6 +36,7 @@ impl UnknownBug {
 }
 
 /// Defines the enum `Bug` with a list of bugs: `Variant "name" "number": "description" => "expected";`.
+/// The last string documents the expected effect: what a client sees, or which property is violated first.
 macro_rules! bugs {
     (
         $(#[$about:meta])* pub enum Bug;
@@ -46,7 +45,13 @@ macro_rules! bugs {
         $(#[$about])*
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
         pub enum Bug {
-            $(#[doc = $description] $(#[$source])* $bug,)*
+            $(
+                #[doc = $description]
+                $(#[$source])*
+                #[doc = ""]
+                #[doc = concat!("Expected effect: ", $expected, ".")]
+                $bug,
+            )*
         }
 
         const BUGS: [Bug; KNOWN.len()] = [$(Bug::$bug),*];
@@ -54,7 +59,6 @@ macro_rules! bugs {
             name: $name,
             number: [$(Some($number),)? None][0],
             description: $description,
-            expected: $expected,
         }),*];
 
         impl Bug {
@@ -66,16 +70,6 @@ macro_rules! bugs {
             /// Returns the bug's command-line name.
             pub fn name(self) -> &'static str {
                 self.known().name
-            }
-
-            /// Returns a one-sentence description of what the system does wrong.
-            pub(crate) fn description(self) -> &'static str {
-                self.known().description
-            }
-
-            /// The expected effect: what a client sees, or which property is violated first.
-            pub(crate) fn expected(self) -> &'static str {
-                self.known().expected
             }
         }
 

@@ -37,7 +37,7 @@ impl<T> List<T> {
     }
 
     /// Whether the list has no items.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.chunks.is_empty()
     }
 

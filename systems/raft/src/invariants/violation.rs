@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-use strum::{Display, IntoStaticStr, VariantArray};
+use strum::{Display, IntoStaticStr};
 
 use crate::ids::{EntryId, Index, NodeId, RequestId, Term};
 
 /// A property that must hold in every cluster.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Display, IntoStaticStr, VariantArray)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Display, IntoStaticStr)]
 pub enum Property {
     /// At most one leader in a term (§5.2).
     #[strum(serialize = "election safety")]
@@ -50,9 +50,6 @@ pub enum Property {
 }
 
 impl Property {
-    /// All properties.
-    pub(crate) const ALL: [Property; 12] = *Property::VARIANTS.as_array().unwrap();
-
     /// Returns the property's name. Properties from Figure 3 use the paper's names.
     pub fn name(self) -> &'static str {
         self.into()
