@@ -15,9 +15,13 @@ use raft::{Bugs, Lease, NodeId};
 use tonic::transport::Uri;
 use wal::Identity;
 
+use crate::auth::AuthFlags;
+use crate::configuration::Sources;
 use crate::limits::{Limits, Quota};
 use crate::recover::Recover;
 use crate::refusal::MAX_REQUEST;
+use crate::storage::StorageFlags;
+use crate::tls::TlsFlags;
 
 const SNAPSHOT_COUNT: u64 = 10_000;
 /// The minimum ratio of the election timeout to the heartbeat interval, as in etcd.
@@ -29,21 +33,32 @@ pub(crate) const MIN_HEARTBEATS: u64 = 5;
 /// variable, such as `ETCD_NAME` for --name. etcd's other flags for tuning and logging are accepted with a
 /// warning. Without flags, the node runs as a single-node cluster, listens on etcd's default ports, and
 /// stores its data in ./default.raft.
-#[derive(Parser, Clone, Debug)]
+#[derive(Parser)]
 #[command(name = "raft-node", version, after_help = AFTER_HELP, max_term_width = 110, args_override_self = true)]
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 pub(crate) struct CommandLine {
-    /// An offline command; none to run a node.
+    /// The subcommand; none to run a node.
     #[command(subcommand)]
-    pub(crate) command: Option<Offline>,
+    pub(crate) command: Option<Command>,
     /// The node to run.
     #[command(flatten)]
     pub(crate) args: Args,
+    #[command(flatten)]
+    pub(crate) storage: StorageFlags,
+    #[command(flatten)]
+    pub(crate) tls: TlsFlags,
+    #[command(flatten)]
+    pub(crate) auth: AuthFlags,
+    #[command(flatten)]
+    pub(crate) transition: node::TransitionFlags,
+    // `configuration::resolve` reads these flags before the command line is parsed.
+    #[command(flatten)]
+    sources: Sources,
 }
 
-/// Commands that work on data while no node uses it.
-#[derive(Subcommand, Clone, Debug)]
-pub(crate) enum Offline {
+/// The subcommands.
+#[derive(Subcommand)]
+pub(crate) enum Command {
     /// Recover from lost quorum: start a new cluster from the data of an old one.
     ///
     /// Use this when a cluster has permanently lost more than half of its voters. It reads the data directory
@@ -51,6 +66,17 @@ pub(crate) enum Offline {
     /// several nodes survive, choose the one whose last entry has the highest term and, on a tie, the highest
     /// index. Without --data-dir, the command prints that entry and writes nothing.
     Recover(Recover),
+    /// Run a cluster on this machine, and kill, pause, add or remove its nodes
+    #[cfg(feature = "commands")]
+    Cluster {
+        #[command(flatten)]
+        command: node::local::ClusterCommand,
+        #[command(flatten)]
+        login: crate::commands::LoginFlags,
+    },
+    /// Show the role, term and commit index of every member
+    #[cfg(feature = "commands")]
+    Status(crate::commands::Status),
 }
 
 /// The flags of a node.

@@ -10,20 +10,6 @@ use node::tls::ClientFlags;
 use node::{BasicLogin, ClusterStatus};
 use tonic::transport::Uri;
 
-/// The subcommands for a running cluster.
-#[derive(clap::Subcommand)]
-pub(crate) enum Command {
-    /// Run a cluster on this machine, and kill, pause, add or remove its nodes
-    Cluster {
-        #[command(flatten)]
-        command: ClusterCommand,
-        #[command(flatten)]
-        login: LoginFlags,
-    },
-    /// Show the role, term and commit index of every member
-    Status(Status),
-}
-
 #[derive(clap::Args)]
 #[command(
     after_help = "Exit codes: 0 a leader and a majority of the voters respond, 1 they don't, 254 wrong arguments."
@@ -79,21 +65,21 @@ fn endpoint(text: &str) -> Result<Uri, String> {
     if text.contains("://") { node::urls::uri(text) } else { node::urls::uri(&format!("http://{text}")) }
 }
 
-impl Command {
-    pub(crate) fn run(self) -> ExitCode {
-        let (Command::Cluster { login, .. } | Command::Status(Status { login, .. })) = &self;
-        let login = match login.load() {
-            Ok(login) => login,
-            Err(error) => return crate::end_with(&error, crate::USAGE).into(),
-        };
-        match self {
-            Command::Cluster { command, .. } => command.run(&RaftNode { login }),
-            Command::Status(status) => status.run(login.as_ref()).unwrap_or_else(|error| {
-                node::logs::last_words(&format!("raft-node: {error}"));
-                ExitCode::FAILURE
-            }),
-        }
+/// Runs the `cluster` subcommand.
+pub(crate) fn cluster(command: ClusterCommand, login: &LoginFlags) -> ExitCode {
+    match login.load() {
+        Ok(login) => command.run(&RaftNode { login }),
+        Err(error) => crate::end_with(&error, crate::USAGE).into(),
     }
+}
+
+/// Runs the `status` subcommand.
+pub(crate) fn status(flags: &Status) -> ExitCode {
+    let login = match flags.login.load() {
+        Ok(login) => login,
+        Err(error) => return crate::end_with(&error, crate::USAGE).into(),
+    };
+    flags.run(login.as_ref()).unwrap_or_else(|error| crate::end_with(&error, crate::OTHER).into())
 }
 
 impl Status {

@@ -19,19 +19,15 @@ use std::ffi::OsString;
 use std::io::{ErrorKind, Write as _};
 use std::process::ExitCode;
 
-use clap::builder::Resettable;
 use clap::{CommandFactory as _, FromArgMatches as _};
 use node::End;
 use replica::{Halt, OpenError};
 use wal::FolderError;
 
-use crate::args::{Args, CommandLine, LogFormat, Offline};
-use crate::auth::AuthFlags;
-use crate::configuration::{Configuration, Sources};
+use crate::args::{Command, CommandLine, LogFormat};
+use crate::configuration::Configuration;
 use crate::place::Misplaced;
 use crate::serve::ServeError;
-use crate::storage::StorageFlags;
-use crate::tls::TlsFlags;
 
 mod api;
 mod args;
@@ -76,7 +72,7 @@ pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     #[cfg(feature = "commands")]
     node::local::exit_with_parent();
     node::keep_files_private();
-    let command = command();
+    let command = CommandLine::command();
     let configuration =
         configuration::resolve(&command, arguments.into_iter().collect(), std::env::vars_os());
     match configuration.map(|configuration| start(command, configuration)) {
@@ -91,57 +87,24 @@ pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
 }
 
-/// The flags for storage, TLS and authentication.
-#[derive(clap::Args)]
-struct MoreFlags {
-    #[command(flatten)]
-    storage: StorageFlags,
-    #[command(flatten)]
-    tls: TlsFlags,
-    #[command(flatten)]
-    auth: AuthFlags,
-    #[command(flatten)]
-    transition: node::TransitionFlags,
-}
-
-fn command() -> clap::Command {
-    let command = augmented::<Sources>(augmented::<MoreFlags>(CommandLine::command()));
-    #[cfg(feature = "commands")]
-    let command = extend_keeping_about(command, <commands::Command as clap::Subcommand>::augment_subcommands);
-    command
-}
-
-/// Adds flags to a command.
-fn augmented<Flags: clap::Args>(command: clap::Command) -> clap::Command {
-    extend_keeping_about(command, Flags::augment_args)
-}
-
-/// Applies `extend` to a command, and restores the command's description. clap would otherwise replace it
-/// with the doc comment of the added type.
-fn extend_keeping_about(command: clap::Command, extend: fn(clap::Command) -> clap::Command) -> clap::Command {
-    // Keep a missing description unset. An empty long description would hide the short one in `--help`.
-    let about = command.get_about().cloned().map_or(Resettable::Reset, Resettable::Value);
-    let long_about = command.get_long_about().cloned().map_or(Resettable::Reset, Resettable::Value);
-    extend(command).about(about).long_about(long_about)
-}
-
 /// Parses the command line, runs the subcommand or the node, and returns the exit code.
 fn start(command: clap::Command, configuration: Configuration) -> Result<ExitCode, clap::Error> {
     let Configuration { arguments, mut warnings } = configuration;
     let matches = command.try_get_matches_from(arguments)?;
-    #[cfg(feature = "commands")]
-    if matches.subcommand_name().is_some_and(<commands::Command as clap::Subcommand>::has_subcommand) {
-        return Ok(commands::Command::from_arg_matches(&matches)?.run());
-    }
-    let CommandLine { command, mut args } = CommandLine::from_arg_matches(&matches)?;
-    if let Some(Offline::Recover(flags)) = command {
-        return Ok(recover_from(&flags).into());
-    }
-    let more = MoreFlags::from_arg_matches(&matches)?;
-    warnings.extend(configuration::choose_addresses(&mut args));
-    configuration::fit_election_timeout(&mut args, &matches);
-    more.tls.secure_defaults(&mut args, &matches);
-    Ok(run(&args, &more, &warnings).into())
+    let mut flags = CommandLine::from_arg_matches(&matches)?;
+    Ok(match flags.command {
+        Some(Command::Recover(flags)) => recover_from(&flags).into(),
+        #[cfg(feature = "commands")]
+        Some(Command::Cluster { command, login }) => commands::cluster(command, &login),
+        #[cfg(feature = "commands")]
+        Some(Command::Status(status)) => commands::status(&status),
+        None => {
+            warnings.extend(configuration::choose_addresses(&mut flags.args));
+            configuration::fit_election_timeout(&mut flags.args, &matches);
+            flags.tls.secure_defaults(&mut flags.args, &matches);
+            run(&flags, &warnings).into()
+        }
+    })
 }
 
 /// Runs `recover`, prints its report and returns the exit code. If writing to stdout fails, the report goes
@@ -156,7 +119,7 @@ fn recover_from(flags: &recover::Recover) -> u8 {
     }
 }
 
-fn run(args: &Args, MoreFlags { storage, tls, auth, transition }: &MoreFlags, warnings: &[String]) -> u8 {
+fn run(CommandLine { args, storage, tls, auth, transition, .. }: &CommandLine, warnings: &[String]) -> u8 {
     let plan = match args.plan() {
         Ok(plan) => plan,
         Err(why) => return end_with(&why, USAGE),

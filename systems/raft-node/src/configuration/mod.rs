@@ -302,7 +302,10 @@ pub(crate) fn choose_addresses(args: &mut Args) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory as _;
+
     use super::*;
+    use crate::args::CommandLine;
 
     /// Resolves a configuration from flags, variables and a file's contents. Returns the resulting flags and
     /// the warnings.
@@ -313,7 +316,7 @@ mod tests {
         let first = ["raft-node".into(), "--config-file".into(), path.into()];
         let arguments = first.into_iter().chain(flags.split_whitespace().map(OsString::from)).collect();
         let variables = variables.iter().map(|(name, value)| (name.into(), value.into()));
-        let Configuration { arguments, warnings } = resolve(&crate::command(), arguments, variables)?;
+        let Configuration { arguments, warnings } = resolve(&CommandLine::command(), arguments, variables)?;
         Ok((arguments[3..].join(" ".as_ref()).into_string().unwrap(), warnings.join("\n")))
     }
 
@@ -331,7 +334,7 @@ mod tests {
             ["raft-node"].into_iter().chain(flags.split_whitespace()).map(OsString::from).collect();
         let variables = variables.iter().map(|(name, value)| (name.into(), value.into()));
         let command =
-            crate::command().arg(Arg::new("switch").long("switch").action(clap::ArgAction::SetTrue));
+            CommandLine::command().arg(Arg::new("switch").long("switch").action(clap::ArgAction::SetTrue));
         let Configuration { arguments, warnings } = resolve(&command, arguments, variables)?;
         Ok((arguments[1..].join(" ".as_ref()).into_string().unwrap(), warnings.join("\n")))
     }
