@@ -31,7 +31,7 @@ const TERMS: &[(&str, &str)] = &[
 const ALLOWED: &str = "connection refused";
 
 /// Returns one message for each discouraged term in Markdown or help text. Code, flags and link targets are
-/// exempt, because released names can't change.
+/// exempt, because they must match the spelling of the names that they refer to.
 pub fn discouraged_terms(text: &str) -> Vec<String> {
     // Line breaks become spaces, so that a phrase is also found where the text is wrapped.
     let prose = prose(text).to_lowercase();

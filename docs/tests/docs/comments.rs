@@ -1,6 +1,6 @@
 //! Checks that comments and test names avoid discouraged terms, and that comments are no wider than code.
 //!
-//! Released identifiers can't be reworded. A comment may mention them in backticks.
+//! Text in backticks is exempt, so that a comment can mention any identifier, flag or stored key.
 #![expect(clippy::unwrap_used, reason = "a test that can't continue has failed")]
 
 use std::fs;

@@ -89,10 +89,10 @@ fn table_lists_every_module() {
 #[test]
 fn wrong_imports_are_found() {
     const ROOT: &str = "
-        mod clients {} mod cluster; mod error {} mod execution {} mod report {} mod systems;
+        mod clients {} mod cluster; mod error {} mod execution {} mod results {} mod systems;
         pub use error::Error;
         pub use execution::{drive, play::Player as Nemesis};
-        pub use system_url::Password;";
+        pub use system_file::Password;";
     let is_wrong = |changed: &str, code: &str| {
         let read = |file: &str| match file {
             "lib.rs" => Some(ROOT.to_owned()),
@@ -105,28 +105,28 @@ fn wrong_imports_are_found() {
     };
 
     for code in [
-        "use crate::report::Report;",
-        "use super::super::report;",
+        "use crate::results::Record;",
+        "use super::super::results;",
         "use crate::{error::Error, execution::{self, drive}};",
         "use crate::drive::Drive;",
         "use crate::{Error, Nemesis};",
         "use crate::*;",
         "use crate as root;",
-        "mod inner { use super::super::super::report; }",
-        "fn quote<'a>() -> char { '\"'; crate::report::quote::<u8>() }",
-        "#[cfg(test)] use std::{fs, io}; use crate::report;",
+        "mod inner { use super::super::super::results; }",
+        "fn quote<'a>() -> char { '\"'; crate::results::quote::<u8>() }",
+        "#[cfg(test)] use std::{fs, io}; use crate::results;",
     ] {
         assert!(is_wrong("cluster/start.rs", code), "{code}");
     }
     for code in [
         "use crate::{Error, Password, error};",
-        "use super::report;",
-        "mod inner { use super::super::report; }",
-        "/// [`crate::report`]\nconst TEXTS: [&str; 2] = [\"\\\" crate::report\", r#\"\" crate::report\"#];",
-        "#[cfg(test)] mod tests { use crate::report; }",
+        "use super::results;",
+        "mod inner { use super::super::results; }",
+        "/// [`crate::results`]\nconst TEXTS: [&str; 2] = [\"\\\" crate::results\", r#\"\" crate::results\"#];",
+        "#[cfg(test)] mod tests { use crate::results; }",
     ] {
         assert!(!is_wrong("cluster/start.rs", code), "{code}");
     }
     assert!(is_wrong("systems.rs", "use crate::clients;"), "only the registry names clients");
-    assert!(!is_wrong("systems.rs", "use crate::report;"));
+    assert!(!is_wrong("systems.rs", "use crate::results;"));
 }
