@@ -57,7 +57,6 @@ mod untyped;
 mod writer;
 
 pub use attempt::{Attempt, History, Pairing, Torn};
-pub(crate) use details::DETAILS;
 pub use details::{Extras, with_details};
 pub use fields::meant_by;
 pub use formats::detect::{Format, Glimpse, Opening};

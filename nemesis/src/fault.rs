@@ -39,7 +39,7 @@ pub(crate) use claim::Claim;
 pub use conditions::LinkConditions;
 pub use grudge::{Grudge, Sever};
 pub use harm::{Harm, Pace, Skew};
-pub(crate) use quorum::{leave_quorum, leave_quorums};
+pub(crate) use quorum::leave_quorums;
 pub use target::{Target, Trouble};
 /// A fault with resolved targets. Injecting it again affects the same nodes and links.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]

@@ -31,7 +31,6 @@ mod span;
 mod traps;
 
 pub use aim::route::Route;
-pub(crate) use aim::shape::Impossible;
 pub use aim::shape::Shape;
 pub use aim::{Aim, Who};
 pub use duration::{DurationError, parse_duration};
@@ -44,7 +43,6 @@ pub use fault::evidence::{
 };
 pub use fault::kind::{Kind, Kinds, UnknownFault};
 pub use fault::spec::{Capability, KindSpec};
-pub(crate) use fault::{Claim, leave_quorum, leave_quorums};
 pub use fault::{Fault, Grudge, Harm, Pace, Sever, Skew, Target, Trouble};
 pub use ids::{Link, NodeId, Nodes, Time, cluster};
 pub use request::{BadFaults, FaultEntry, FaultList, Faults};

@@ -221,15 +221,6 @@ impl Schedule {
         self
     }
 
-    /// Adapts the `packets` faults to a network that can drop or reorder individual packets. A fault with the
-    /// default conditions for TCP gets the simulator's defaults instead. About half of the other `packets`
-    /// faults are regenerated from `seed`.
-    #[must_use]
-    pub(crate) fn on_packets(mut self, seed: u64) -> Schedule {
-        aim_at_packets(self.steps.iter_mut().map(|step| &mut step.aim), seed);
-        self
-    }
-
     /// True if a step affects a link between the [clients](NodeId::CLIENTS) and a node.
     pub fn names_clients(&self) -> bool {
         self.steps

@@ -22,11 +22,8 @@ pub struct Writes {
 impl Writes {
     /// Measures the writes in a history. `is_invalid` is true if the run is invalid. In other runs, a missing
     /// write may be due to a stale read that the model allows.
-    pub(crate) fn of<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool) -> Writes {
-        Writes::with_fates(history, is_invalid, None)
-    }
-
-    /// Measures the writes in a history, using the checker's own counts if `fates` is given.
+    ///
+    /// Uses the checker's own counts if `fates` is given.
     pub fn with_fates<O: Operation>(
         history: &History<O, O::Ret>,
         is_invalid: bool,

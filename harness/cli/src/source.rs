@@ -19,7 +19,7 @@ use compressed::{COMPRESSIONS, Compression};
 use history::{Flaw, Format, History, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
 use infer::Inference;
 pub(crate) use options::{FormatArg, Model, SemanticsArg, UnitArg};
-pub(crate) use remarks::{Remarks, notes, remarks};
+pub(crate) use remarks::{Remarks, notes};
 use report::exit::Refusal;
 use report::{RecordError, SavedEngine, Verdict};
 use runner::folder::RunSetup;
@@ -45,8 +45,6 @@ pub(crate) struct Source {
     keeps_nil_reads: bool,
     /// The run that recorded the history, if any.
     pub(crate) run: Option<RunRecord>,
-    /// True if the history was [merged](Source::together) from several files.
-    pub(crate) is_joined: bool,
     /// The unit of the timestamps, if the user specified it.
     unit: Option<TimeUnit>,
     /// Remarks collected while opening the files.
@@ -267,7 +265,6 @@ impl Source {
             chosen_reading,
             keeps_nil_reads: chosen_reading.is_none(),
             run,
-            is_joined: false,
             unit: None,
             remarks: Remarks::default(),
             eventual: None,

@@ -126,10 +126,6 @@ impl<K: Hash + Eq, V: Clone> ShardedMap<K, V> {
         keys.sort_unstable();
         keys
     }
-
-    fn len(&self) -> usize {
-        self.0.iter().map(|shard| shard.read().unwrap_or_else(PoisonError::into_inner).len()).sum()
-    }
 }
 
 /// A set of interned values, indexed by handle.
@@ -166,10 +162,6 @@ impl<T: Hash + Eq> Pool<T> {
     pub(crate) fn handles(&self) -> Vec<Handle> {
         self.0.keys()
     }
-
-    pub(crate) fn len(&self) -> usize {
-        self.0.len()
-    }
 }
 
 /// A memoization cache for a pure function.
@@ -197,10 +189,6 @@ impl<K: Hash + Eq, V: Clone> Memo<K, V> {
     {
         self.0.keys()
     }
-
-    pub(crate) fn len(&self) -> usize {
-        self.0.len()
-    }
 }
 
 #[cfg(test)]
@@ -214,7 +202,7 @@ mod tests {
         let other = pool.intern("other".to_owned(), 7);
         assert_eq!(pool.intern("one".to_owned(), 7), one);
         assert_ne!(one, other);
-        assert_eq!((pool.len(), one.tag()), (2, 7));
+        assert_eq!((pool.handles().len(), one.tag()), (2, 7));
         assert_eq!(*pool.get(other), "other");
     }
 
@@ -253,6 +241,6 @@ mod tests {
         let memo = Memo::new();
         assert_eq!(memo.get_or_compute(3, |number| number * 2), 6);
         assert_eq!(memo.get_or_compute(3, |_| unreachable!("it is known")), 6);
-        assert_eq!(memo.len(), 1);
+        assert_eq!(memo.keys(), [3]);
     }
 }

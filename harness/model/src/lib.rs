@@ -36,5 +36,4 @@ pub use raft_model::explore::Explorer;
 pub use raft_model::milestone::Milestone;
 pub use raft_model::profile::{Bounds, Budget, CI, Clocks, DEEP, Profile};
 pub use raft_model::{Failure, MessageId, Move, RaftModel, State};
-pub(crate) use search::NEVER_STOP;
 pub use search::{Figures, Limit, Limits, Outcome, search};

@@ -3,8 +3,8 @@
 //! An *engine* executes tests. There are engines for real processes, the simulator, Maelstrom node programs
 //! and `harness crash`. This crate doesn't depend on any of them.
 //!
-//! - A [`RunRecord`] describes a run, and a [`Folder`] holds its files. The [`Rule`] turns the outcomes of many
-//!   runs into a [`Verdict`].
+//! - A [`RunRecord`] describes a run, and a [`Folder`] holds its files. The [`Rule`] turns the outcomes of
+//!   many runs into a [`Verdict`].
 //! - [`flags`] defines the flags that all engines share.
 //! - [`series`] runs an engine on many seeds and summarizes the results. The seeds can be split across
 //!   processes or machines.
@@ -45,9 +45,7 @@ pub use crate::results::crash::Crash;
 pub use crate::results::finding::{Finding, Kind, Known, Naming, Outcome};
 pub use crate::results::record::{RecordError, RecordedFault, RecordedNode, RunRecord, SavedEngine, Targets};
 pub use crate::results::requests::{RequestTable, RequestTotals};
-pub(crate) use crate::results::rule::ENOUGH_RUNS;
 pub use crate::results::rule::{Doubt, ENOUGH_RUNS_FOR_NAMED_KINDS, Rule};
-pub(crate) use crate::results::totals::Note;
 pub use crate::results::totals::{Example, Group, Inconclusive, Tally, Totals};
 pub use crate::results::verdict::Verdict;
 pub use crate::run_directory::{Folder, FolderError, stamp};

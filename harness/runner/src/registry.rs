@@ -66,8 +66,3 @@ pub(crate) fn bundled() -> [Arc<dyn System>; 3] {
 pub fn places() -> &'static [PlaceEntry] {
     NETWORKS
 }
-
-/// Returns the network environment with this name.
-pub(crate) fn place(name: &str) -> Option<&'static PlaceEntry> {
-    NETWORKS.iter().find(|entry| entry.name() == name)
-}

@@ -66,7 +66,6 @@ pub use queue::{GROUP_REDELIVERY, queue};
 pub use registers::{Registers, Values};
 pub use registry::Askable;
 pub use sets::Sets;
-pub(crate) use slots::LONGEST_REST;
 pub use slots::{ClientSlots, FIRST_REST, PATIENCE, Slots, Turn};
 pub use transactions::Isolation;
 pub use transfers::Transfers;

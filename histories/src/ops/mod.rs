@@ -22,7 +22,7 @@ pub trait Operation: Sized + Clone {
     /// Lets readers parse steps directly, without building JSON values. Only [`Txn`](crate::Txn) sets this.
     const TXN: Option<AsTxn<Self>> = None;
 
-    /// True if the reader should move the top-level fields listed in [`DETAILS`](crate::DETAILS), such as
+    /// True if the reader should move the top-level fields listed in `details::DETAILS`, such as
     /// `offset`, into the `result` of an `ok` line.
     const HAS_DETAILS: bool = false;
 

@@ -108,11 +108,6 @@ impl Kind {
         static NAMES: LazyLock<[String; 14]> = LazyLock::new(|| Kind::ALL.map(|kind| format!("heal-{kind}")));
         &NAMES[self as usize]
     }
-
-    /// Returns a one-sentence description of the fault.
-    pub(crate) fn description(self) -> &'static str {
-        self.spec().description
-    }
 }
 
 /// Why a list of faults is invalid.

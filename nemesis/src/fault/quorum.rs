@@ -7,14 +7,6 @@ use super::spec::Outage;
 use crate::ids::{Link, NodeId, Nodes};
 
 impl Fault {
-    /// True if clients can reach a running node that has two-way connections to a majority of `nodes`,
-    /// counting itself.
-    ///
-    /// Faults that only slow a cluster down (packets, clocks, slow disks) leave a quorum.
-    pub(crate) fn leaves_quorum(&self, nodes: &Nodes) -> bool {
-        leave_quorum(&[self], nodes)
-    }
-
     fn cuts(&self) -> BTreeSet<Link> {
         if let Fault::Partition { grudge, .. } = self {
             grudge.links().into_iter().collect()
@@ -29,13 +21,10 @@ impl Fault {
     }
 }
 
-/// Whether concurrent faults together leave a quorum: see [`Fault::leaves_quorum`].
-pub(crate) fn leave_quorum(faults: &[&Fault], nodes: &Nodes) -> bool {
-    leave_quorums(faults, std::slice::from_ref(nodes))
-}
-
-/// Like [`leave_quorum`], for a cluster with several roles. True if clients can reach a node that can reach a
-/// majority of every role.
+/// True if, while these faults are active, clients can reach a running node that has two-way connections to a
+/// majority of every role, counting itself.
+///
+/// Faults that only slow a cluster down (packets, clocks, slow disks) leave a quorum.
 pub(crate) fn leave_quorums(faults: &[&Fault], roles: &[Nodes]) -> bool {
     let disruption = Disruption::new(faults);
     let mut reached = roles.iter().flatten().filter(|node| disruption.connects(NodeId::CLIENTS, **node));
@@ -71,7 +60,7 @@ impl Disruption {
 
 #[cfg(test)]
 mod tests {
-    use super::{leave_quorum, leave_quorums};
+    use super::leave_quorums;
     use crate::fault::{Fault, Grudge, Sever};
     use crate::ids::{Link, NodeId, cluster};
 
@@ -83,17 +72,17 @@ mod tests {
     #[test]
     fn quorum_survives_failure_of_a_minority() {
         let kill = |count: u16| Fault::Kill { nodes: cluster(count) };
-        assert!(kill(1).leaves_quorum(&cluster(3)) && kill(2).leaves_quorum(&cluster(5)));
-        assert!(!kill(2).leaves_quorum(&cluster(3)) && !kill(1).leaves_quorum(&cluster(1)));
+        assert!(leave_quorums(&[&kill(1)], &[cluster(3)]) && leave_quorums(&[&kill(2)], &[cluster(5)]));
+        assert!(!leave_quorums(&[&kill(2)], &[cluster(3)]) && !leave_quorums(&[&kill(1)], &[cluster(1)]));
     }
 
     #[test]
     fn quorum_is_lost_to_two_concurrent_faults() {
         let kill = |node: u16| Fault::Kill { nodes: [NodeId(node)].into() };
         let (one, two, apart) = (kill(1), kill(2), blocks(&[&[2], &[1, 3]]));
-        assert!(one.leaves_quorum(&cluster(3)) && apart.leaves_quorum(&cluster(3)));
-        assert!(!leave_quorum(&[&one, &two], &cluster(3)) && !leave_quorum(&[&one, &apart], &cluster(3)));
-        assert!(leave_quorum(&[&two, &apart], &cluster(3)), "both affect the same node");
+        assert!(leave_quorums(&[&one], &[cluster(3)]) && leave_quorums(&[&apart], &[cluster(3)]));
+        assert!(!leave_quorums(&[&one, &two], &[cluster(3)]) && !leave_quorums(&[&one, &apart], &[cluster(3)]));
+        assert!(leave_quorums(&[&two, &apart], &[cluster(3)]), "both affect the same node");
     }
 
     #[test]
@@ -102,7 +91,7 @@ mod tests {
             let links = cluster(count).into_iter().map(|node| Link::new(NodeId::CLIENTS, node));
             Fault::Partition { grudge: Grudge::Links(links.collect()), sever: Sever::Hold }
         };
-        assert!(cut(2).leaves_quorum(&cluster(3)) && !cut(3).leaves_quorum(&cluster(3)));
+        assert!(leave_quorums(&[&cut(2)], &[cluster(3)]) && !leave_quorums(&[&cut(3)], &[cluster(3)]));
     }
 
     #[test]
@@ -115,10 +104,10 @@ mod tests {
 
     #[test]
     fn quorum_survives_partition_with_a_majority_side() {
-        assert!(blocks(&[&[1], &[2, 3]]).leaves_quorum(&cluster(3)));
-        assert!(!blocks(&[&[1], &[2], &[3]]).leaves_quorum(&cluster(3)));
-        assert!(!blocks(&[&[1, 2], &[3, 4]]).leaves_quorum(&cluster(4)));
+        assert!(leave_quorums(&[&blocks(&[&[1], &[2, 3]])], &[cluster(3)]));
+        assert!(!leave_quorums(&[&blocks(&[&[1], &[2], &[3]])], &[cluster(3)]));
+        assert!(!leave_quorums(&[&blocks(&[&[1, 2], &[3, 4]])], &[cluster(4)]));
         let one_way = Grudge::Links([Link::new(NodeId(1), NodeId(2))].into());
-        assert!(Fault::Partition { grudge: one_way, sever: Sever::Hold }.leaves_quorum(&cluster(3)));
+        assert!(leave_quorums(&[&Fault::Partition { grudge: one_way, sever: Sever::Hold }], &[cluster(3)]));
     }
 }

@@ -192,8 +192,9 @@ impl AnySchedule {
         self.steps.iter_mut().filter_map(|step| built_in_mut(&mut step.aim))
     }
 
-    /// Adapts the `packets` faults to a network that can affect individual packets. See
-    /// [`Schedule::on_packets`].
+    /// Adapts the `packets` faults to a network that can drop or reorder individual packets. A fault with the
+    /// default conditions for TCP gets the simulator's defaults instead. About half of the other `packets`
+    /// faults are regenerated from `seed`.
     #[must_use]
     pub fn on_packets(mut self, seed: u64) -> AnySchedule {
         aim_at_packets(self.aims_mut(), seed);

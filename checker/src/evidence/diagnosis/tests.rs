@@ -56,7 +56,7 @@ fn assert_names<O: Operation>(checker: &dyn Checker<O, O::Ret>, cases: &[(&'stat
         let found = diagnosis(checker, &history, &Leadership::default());
         assert_eq!(found.anomalies().collect::<Vec<_>>().join(", "), *expected, "{steps}");
         assert_eq!(found.anomaly(), found.anomalies().next(), "{steps}");
-        let counts_loss = Writes::of(&history, true).lost() > Some(0);
+        let counts_loss = Writes::with_fates(&history, true, None).lost() > Some(0);
         assert!(!counts_loss || found.anomaly() == Some(LOST_WRITE), "{steps}");
     }
 }

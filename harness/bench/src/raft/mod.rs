@@ -39,7 +39,7 @@ use runner::{Error, Overrides, Plan};
 use serde::Serialize;
 pub use table::{DiscardedTurn, Ratio, Row, Sample, Table};
 use tokio::task::block_in_place;
-pub(crate) use watches::{WatchFigures, watches};
+pub(crate) use watches::watches;
 
 use crate::turns::{Progress, order};
 use crate::usage::Usage;

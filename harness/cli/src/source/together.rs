@@ -95,7 +95,7 @@ impl Source {
         // judged on the merged history.
         let remarks = Remarks { doubt: None, ..remarks };
         let unit = unit.and(Some(TimeUnit::Nanoseconds));
-        Ok(Source { is_joined: true, unit, remarks, ..source })
+        Ok(Source { unit, remarks, ..source })
     }
 }
 

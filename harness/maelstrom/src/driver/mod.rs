@@ -36,9 +36,9 @@ mod variation;
 mod workloads;
 
 pub(crate) use check::{Counts, Results, SetFigures, Stall, Verdict, check, is_write};
-pub(crate) use journal::{Entry, Fate, Journal, LogLine, Sent, Traffic};
+pub(crate) use journal::{Entry, Fate, Sent, Traffic};
 pub(crate) use place::{Event, Notice, Observer, Place};
-pub(crate) use record::{Complaint, Ending, Finding, PlainHistory, Record, lines};
+pub(crate) use record::{Ending, Finding, PlainHistory, Record, lines};
 pub(crate) use run::run;
 pub(crate) use script::{Fault, PlannedFault, PlannedOp, Script};
 pub(crate) use settings::{Distribution, FaultKind, Settings};

@@ -14,7 +14,6 @@
 //! - After a random walk, the cluster returns to full replication and serves requests (`liveness.rs`). This
 //!   phase has no faults, and uses the real policy.
 
-mod detect;
 mod liveness;
 pub(crate) mod milestone;
 pub(crate) mod profile;
@@ -35,7 +34,6 @@ use raft::{Index, NodeId};
 use crate::check::Checked;
 use crate::ops::{Ops, Value};
 use crate::panics;
-pub(crate) use detect::{Row, detect};
 pub use milestone::Milestone;
 use milestone::Reached;
 pub use profile::{Budget, CI, DEEP, Profile};
@@ -119,11 +117,6 @@ impl CacheModel {
     /// Creates a model of `profile` with these bugs enabled.
     pub fn new(profile: Profile, bugs: Bugs) -> CacheModel {
         CacheModel { profile, bugs, reached: Reached::default() }
-    }
-
-    /// Returns the profile, which bounds the search.
-    pub(crate) fn profile(&self) -> &Profile {
-        &self.profile
     }
 
     /// A new cluster of three nodes, with nothing in flight.

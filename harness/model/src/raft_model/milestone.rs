@@ -5,10 +5,10 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use strum::{Display, IntoStaticStr, VariantArray};
+use strum::{Display, IntoStaticStr};
 
 /// A situation that a profile can require the search to reach.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Display, IntoStaticStr, VariantArray)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Display, IntoStaticStr)]
 pub enum Milestone {
     /// A node becomes leader.
     #[strum(serialize = "a leader")]
@@ -79,9 +79,6 @@ pub enum Milestone {
 }
 
 impl Milestone {
-    /// All milestones.
-    pub(crate) const ALL: [Milestone; 22] = *Milestone::VARIANTS.as_array().unwrap();
-
     /// A short description.
     pub fn name(self) -> &'static str {
         self.into()

@@ -195,17 +195,6 @@ impl RaftModel {
         self.reached.so_far().has(milestone)
     }
 
-    /// Returns the name and size of the interning pools and memoization caches.
-    pub(crate) fn counts(&self) -> [(&'static str, usize); 5] {
-        [
-            ("nodes", self.nodes.len()),
-            ("messages", self.messages.len()),
-            ("invariants", self.invariants.len()),
-            ("transitions", self.transitions.len()),
-            ("invariant checks", self.invariant_checks.len()),
-        ]
-    }
-
     fn intern_node(&self, node: Node) -> Handle {
         let tag = Traits::tag(&node, &self.cluster);
         self.nodes.intern(node, tag)

@@ -18,10 +18,8 @@ use super::run_list::{self, ListedRun};
 use crate::exit::{Exit, Refusal};
 use crate::flags::{program, quote};
 use crate::formats::TestCase;
-use crate::{
-    Board, Doubt, Example, Folder, FolderError, Group, Known, Note, Output, Rule, Synopsis, Tally, Totals,
-    Verdict, render,
-};
+use crate::{Board, Doubt, Example, Folder, FolderError, Group, Known, Output, Rule, Synopsis, Tally, Totals, Verdict, render};
+use crate::results::totals::Note;
 
 /// The results of a series, or of some of its parts.
 #[derive(Default)]

@@ -16,8 +16,7 @@ mod remote;
 mod tls;
 mod transport;
 
-pub(crate) use error::OpenError;
-pub use grpc::Method;
+pub(crate) use grpc::Method;
 pub(crate) use login::{Login, process_environment};
 pub(crate) use remote::Remote;
 pub(crate) use transport::{PROBE_TIMEOUT, Secured, Stream, Transport};

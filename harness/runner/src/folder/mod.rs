@@ -127,11 +127,6 @@ impl Folder {
         Ok(self.inner.write(name, content)?)
     }
 
-    /// Writes a file as indented JSON.
-    pub(crate) fn write_json(&self, name: &str, content: &impl Serialize) -> Result<(), Error> {
-        Ok(self.inner.write_json(name, content)?)
-    }
-
     /// Returns a node's directory, and creates it if necessary.
     pub(crate) fn node(&self, node: NodeId) -> Result<PathBuf, Error> {
         let path = self.path_of(node);

@@ -215,11 +215,6 @@ impl Layout {
         &self.defaults
     }
 
-    /// Returns the method by which a run identifies the leader.
-    pub(crate) fn leader(&self) -> LeaderSource {
-        self.leader
-    }
-
     /// Returns the failover timeout, if one is set.
     pub fn failover_timeout(&self) -> Option<Duration> {
         self.timeouts.failover

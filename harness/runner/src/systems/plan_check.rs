@@ -15,7 +15,7 @@ use crate::registry;
 use crate::settings::layout::Layout;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::{MOST_CLIENTS, MOST_NODES, Plan, Reads};
-use crate::systems::{find, network_choice};
+use crate::systems::network_choice;
 
 /// The maximum number of random faults in a run. More would exhaust memory, and most likely come from a typo.
 const MAX_FAULTS: u128 = 1_000_000;
@@ -114,12 +114,6 @@ impl Plan {
             ));
         }
         Ok(())
-    }
-
-    /// Whether the nodes of this run get faulty disks.
-    pub(crate) fn mounts_disks(&self, overrides: &Overrides) -> bool {
-        find(&self.system, overrides)
-            .is_ok_and(|system| disks::needs_mounts(self, &*system, overrides).is_some())
     }
 
     /// Returns an error message if a setting refers to a node or role that doesn't exist.

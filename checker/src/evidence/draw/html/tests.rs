@@ -275,12 +275,12 @@ fn loss_is_not_claimed_without_final_reads() {
     script.op([4, 5], "ok", "read", &json!(1));
     let page = drawn(&script.history());
     assert!(page.contains("<h1>Missed write<") && page.contains("<b>Possibly<"));
-    assert_eq!(crate::Writes::of(&script.history::<Op>(), true).lost(), None);
+    assert_eq!(crate::Writes::with_fates(&script.history::<Op>(), true, None).lost(), None);
 
     script.recover(6).op([7, 8], "ok", "read", &json!(1));
     let page = drawn(&script.history());
     assert!(page.contains("<h1>Lost write<") && page.contains("<b>At least 1 write<"));
-    assert_eq!(crate::Writes::of(&script.history::<Op>(), true).lost(), Some(1));
+    assert_eq!(crate::Writes::with_fates(&script.history::<Op>(), true, None).lost(), Some(1));
 }
 
 #[test]

@@ -48,6 +48,7 @@ pub(crate) enum Verdict {
 
 impl Verdict {
     /// `valid`, `unknown` or `invalid`.
+    #[cfg(test)]
     pub(crate) fn word(&self) -> &'static str {
         match self {
             Verdict::Valid => "valid",

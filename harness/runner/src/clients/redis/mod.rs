@@ -2,9 +2,9 @@
 //! `fail` (no effect) or `info` (unknown outcome).
 //!
 //! Each command is sent once. Outside a transaction, an error reply to a write means `fail` only if its code
-//! is in [`DEFINITE`]: Redis checks those before it executes anything. The errors with which `cache-server`
-//! rejects new commands during an upgrade count too. After any other error, a command that could change
-//! something is `info`.
+//! is in [`workload::redis::DEFINITE`]: Redis checks those before it executes anything. The errors with which
+//! `cache-server` rejects new commands during an upgrade count too. After any other error, a command that
+//! could change something is `info`.
 
 pub mod cache;
 mod client_cache;
@@ -28,7 +28,6 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::NodeId;
 use tokio::time::{Instant, timeout_at};
-pub(crate) use workload::redis::DEFINITE;
 use workload::redis::{Answer, Command, Dialect, REDIRECTIONS, Reply, is_definite, moved};
 use workload::registry::Entry;
 use workload::store::InvalidResponse;

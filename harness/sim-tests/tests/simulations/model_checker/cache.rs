@@ -1,7 +1,7 @@
 //! The model checker detects each cache bug that it models, and finds no violation without a bug.
 //!
 //! `cache_bugs.txt` holds the steps that trigger each bug. They are stored because finding them with
-//! [`model::cache_model::detect`] takes minutes.
+//! `harness model --system cache --bug NAME` takes minutes.
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::collections::BTreeSet;
