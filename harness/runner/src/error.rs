@@ -157,11 +157,6 @@ impl Error {
         }
     }
 
-    /// The process exit code: 254 for a usage error, and 255 otherwise.
-    pub fn exit_code(&self) -> u8 {
-        if self.is_users() { EXIT_USAGE } else { 255 }
-    }
-
     /// Applies `redact` to each part of the message that can quote a server or a user's program.
     pub(crate) fn redacted(mut self, redact: &dyn Fn(&str) -> String) -> Error {
         match self {

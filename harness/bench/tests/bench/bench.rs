@@ -122,7 +122,7 @@ async fn benchmark_fails_if_a_node_exits() {
         error.to_string().contains("n2 exited unexpectedly (exit 3); last line of its output: out of luck"),
         "{error}"
     );
-    assert_eq!(error.exit_code(), 255);
+    assert!(!error.is_users());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -134,7 +134,7 @@ async fn impossible_benchmarks_are_rejected_before_the_start() {
     for (wrong, words) in [(unknown, "unknown system `nothing`"), (empty, "0 nodes")] {
         let error = bench(&wrong, |line| panic!("{line}")).await.unwrap_err();
         assert!(error.to_string().contains(words), "{error}");
-        assert_eq!(error.exit_code(), 254);
+        assert!(error.is_users());
     }
 }
 

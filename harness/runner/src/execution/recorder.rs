@@ -562,6 +562,6 @@ mod tests {
         recorder.complete(Process(3), Outcome::Info("lost".to_owned()), None, Meaning::default()).unwrap();
         let error = recorder.invoke(Process(3), NodeId(1), None, op("read")).unwrap_err();
         assert!(error.to_string().contains("needs a new process number"), "{error}");
-        assert_eq!(error.exit_code(), 255);
+        assert!(!error.is_users());
     }
 }

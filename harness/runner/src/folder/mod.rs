@@ -295,7 +295,7 @@ mod tests {
         let plan = Plan { out: file.clone(), ..Plan::default() };
         let error = Folder::create(&plan, &Raft, UNIX_EPOCH).unwrap_err();
         assert!(error.to_string().starts_with(&file.display().to_string()), "{error}");
-        assert_eq!(error.exit_code(), 254, "the user can choose another directory");
+        assert!(error.is_users(), "the user can choose another directory");
 
         let plan = Plan { out: out.path().join("other"), ..plan };
         fs::create_dir_all(plan.out.join("latest")).unwrap();

@@ -164,7 +164,7 @@ mod tests {
     fn impossible_plans_are_rejected_as_wrong_input() {
         let refused = |plan: Plan| {
             let error = plan.check(&Overrides::default()).err().expect("this cannot be run");
-            assert_eq!(error.exit_code(), 254);
+            assert!(error.is_users());
             error.to_string()
         };
         let unknown = Plan { system: "rift".to_owned(), ..Plan::default() };

@@ -483,13 +483,13 @@ async fn program_that_does_not_start_is_an_error() {
     let missing = Plan { bin: Some("/nowhere/raft-node".into()), ..plan(&out) };
     let error = go(missing).await.unwrap_err();
     assert!(error.to_string().contains("/nowhere/raft-node"), "{error}");
-    assert_eq!(error.exit_code(), 254);
+    assert!(error.is_users());
     let ends = Plan { bin: Some("/bin/false".into()), ..plan(&out) };
     let error = go(ends).await.unwrap_err();
     assert!(error.to_string().contains("n1 exited during startup (exit 1)"), "{error}");
-    assert_eq!(error.exit_code(), 255);
+    assert!(!error.is_users());
     let wrong = out.path().join("wrong");
     write_script(&wrong, "#!/bin/sh\nexit 254\n");
     let error = go(Plan { bin: Some(wrong), ..plan(&out) }).await.unwrap_err();
-    assert_eq!(error.exit_code(), 254, "the node reports wrong input");
+    assert!(error.is_users(), "the node reports wrong input");
 }
