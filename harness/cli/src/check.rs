@@ -26,7 +26,8 @@ use found::{DEFAULT_TIME_LIMIT, Findings, Loaded, check_online, check_whole, loa
 use history::{Answered, Operation, Plain, Seen, printable, show_value, value_number};
 use output::Checked;
 use report::exit::{Exit, Refusal};
-use report::flags::{LONGEST, quote, seconds, writable_file};
+use report::flags::{LONGEST, seconds, writable_file};
+use report::words::quote;
 use report::formats::TestCase;
 use report::memory::Mark;
 use report::{render, threads};

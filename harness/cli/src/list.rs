@@ -105,7 +105,7 @@ impl Topic {
             Topic::Systems => systems(),
             Topic::Options => options(),
             Topic::Workloads => {
-                registry::workloads().iter().map(|one| row(one.name(), one.description())).collect()
+                workload::registry::entries().iter().map(|one| row(one.name(), one.description())).collect()
             }
             Topic::Protocols => {
                 let built_in = registry::clients().iter().map(|one| row(one.name(), one.description()));

@@ -13,7 +13,7 @@ pub(crate) mod virtual_time;
 use std::path::Path;
 
 use report::exit::{Exit, Refusal};
-use report::flags::{program, quote};
+use report::words::{program, quote};
 use report::formats::TestCase;
 use report::series::seeds;
 use report::{Board, Output, render};

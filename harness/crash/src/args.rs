@@ -9,7 +9,8 @@ use itertools::Itertools;
 use report::Output;
 use report::exit::Refusal;
 use report::flag_words::changed_flags;
-use report::flags::{LONGEST, did_you_mean, program, quote, seconds, writable_folder};
+use report::flags::{LONGEST, did_you_mean, seconds, writable_folder};
+use report::words::{program, quote};
 
 use crate::case::CrashCase;
 use crate::work::Work;

@@ -14,7 +14,7 @@ use nemesis_net::process::describe;
 use nemesis_net::{Launch, Process, Supervisor};
 use report::Scratch;
 use report::exit::Refusal;
-use report::flags::quote;
+use report::words::quote;
 use report::signals::stop_on_signal;
 
 use crate::orphans::Orphans;

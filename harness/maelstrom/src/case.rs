@@ -12,7 +12,7 @@ use itertools::Itertools as _;
 use report::Output;
 use report::exit::Refusal;
 use report::flag_words::{changed_flags, check_values};
-use report::flags::quote;
+use report::words::quote;
 use report::recheck::{SavedFinding, Variations};
 use serde::{Deserialize, Serialize, Serializer};
 

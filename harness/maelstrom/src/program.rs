@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use nix::unistd::{AccessFlags, access};
 use report::exit::Refusal;
-use report::flags::quote;
+use report::words::quote;
 
 /// Script interpreters, by file extension.
 const INTERPRETERS: [(&str, &str); 3] = [("py", "python3"), ("rb", "ruby"), ("js", "node")];

@@ -10,7 +10,6 @@ use strsim::sorensen_dice;
 
 use crate::exit::Refusal;
 use crate::overwrite::may_replace;
-pub use crate::words::{program, quote};
 
 /// The longest time limit: 30 days.
 pub const LONGEST: Duration = Duration::from_hours(30 * 24);

@@ -1,5 +1,4 @@
-//! Looks up the three components of a run by name: a workload, a client, and a network environment for the
-//! nodes.
+//! Looks up the components of a run by name: a client, and a network environment for the nodes.
 //!
 //! The components are independent of each other. `harness list`, `--help`, system files and the error
 //! messages for unknown names all get their names from this registry, so a new entry only has to be added
@@ -12,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nemesis::NodeId;
-pub use workload::registry::entries as workloads;
 
 use crate::clients::command::{Command, LaunchClient};
 pub(crate) use crate::clients::http::Service as HttpService;

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
 use report::exit::Refusal;
-use report::flags::{program, quote};
+use report::words::{program, quote};
 use runner::{ComposeVariables, ScriptedOp};
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,7 @@
 
 use history::printable;
 use report::exit::Refusal;
-use report::flags::quote;
+use report::words::quote;
 use runner::{ComposeVariable, ComposeVariables};
 
 use super::Case;

@@ -2,7 +2,7 @@
 
 use checker::Witness;
 use history::{Attempt, History, Operation as _, Untyped};
-use report::flags::quote;
+use report::words::quote;
 use serde_json::Value;
 
 type Op<'a> = Attempt<Untyped<'a>, ()>;

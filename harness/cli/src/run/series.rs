@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
 use report::exit::{Exit, Refusal};
-use report::flags::quote;
+use report::words::quote;
 use report::render::{self, Lines};
 use report::series::{Definition, Engine, Inputs, Part, Series};
 use report::{Outcome, Output, Rule, Totals, Verdict};

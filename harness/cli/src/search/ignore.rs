@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use report::flags::quote;
+use report::words::quote;
 use report::{Finding, Outcome, Verdict};
 
 use super::process::discount;

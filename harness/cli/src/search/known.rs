@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
 use report::exit::Refusal;
-use report::flags::{program, quote};
+use report::words::{program, quote};
 use report::recheck::SavedFinding;
 use report::{Finding, Folder, Kind, Naming, Outcome, RunRecord, SavedEngine, Verdict};
 

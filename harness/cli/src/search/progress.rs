@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use history::text::count;
-use report::flags::quote;
+use report::words::quote;
 use report::render::abridged;
 use report::signals::is_interrupted;
 use report::{Board, Folder, Outcome, Verdict};

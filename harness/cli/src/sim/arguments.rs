@@ -8,7 +8,8 @@ use std::time::Duration;
 use history::text::count;
 use nemesis::{Kind, Kinds, LinkConditions, Schedule};
 use report::exit::Refusal;
-use report::flags::{of, quote, writable_folder};
+use report::flags::{of, writable_folder};
+use report::words::quote;
 use report::series::seeds;
 use sim::{AnyPlan, Plan, System};
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use history::text::count;
 use nemesis::{Schedule, Step};
 use report::exit::Refusal;
-use report::flags::{program, quote};
+use report::words::{program, quote};
 use report::render::{Lines, abridged};
 use report::signals::stop_on_signal;
 use report::{Board, Example, Folder, FolderError, RunRecord, Synopsis};

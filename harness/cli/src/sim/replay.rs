@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use history::text::count;
 use report::exit::{Exit, Refusal};
-use report::flags::{program, quote};
+use report::words::{program, quote};
 use report::formats::TestCase;
 use report::render::{self, Lines};
 use report::signals::stop_on_signal;

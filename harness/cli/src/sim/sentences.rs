@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use nemesis::{Kind, Kinds};
-use report::flags::{program, quote};
+use report::words::{program, quote};
 use sim::{AnyPlan, NoVerdict, Plan, SweepResult};
 
 /// The maximum number of example seeds to list for each cause of an unknown verdict.

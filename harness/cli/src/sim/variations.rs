@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use nemesis::{Kind, Kinds, Schedule};
 use report::exit::Refusal;
-use report::flags::{of, program, quote};
+use report::flags::of;
+use report::words::{program, quote};
 use report::recheck::{FIRST_LONG_RUN, SavedFinding, Variations};
 use report::series::Engine as _;
 use report::signals::stop_on_signal;

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use history::text::count;
-use report::flags::quote;
+use report::words::quote;
 use serde::{Serialize, Serializer};
 
 use super::Finding;

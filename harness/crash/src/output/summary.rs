@@ -3,7 +3,7 @@
 use history::printable;
 use history::text::{count, table};
 use itertools::Itertools as _;
-use report::flags::quote;
+use report::words::quote;
 use report::render::Lines;
 use report::{Folder, TerminalSummary, Verdict};
 

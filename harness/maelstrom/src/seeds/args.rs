@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use report::exit::Refusal;
-use report::flags::quote;
+use report::words::quote;
 use report::series::{self, Part, PartArgs};
 use report::{Folder, Rule, threads};
 use serde::{Deserialize, Serialize};

@@ -34,7 +34,7 @@ pub enum Protection {
     Running,
     /// A killed run left active faults or test data behind, and `harness heal` needs this directory to remove
     /// them.
-    #[error("it has pending cleanup; run `harness heal {}` first", crate::flags::quote(&.0.to_string_lossy()))]
+    #[error("it has pending cleanup; run `harness heal {}` first", crate::words::quote(&.0.to_string_lossy()))]
     PendingCleanup(PathBuf),
     /// The directory holds the progress of a `--part` command, which may still be resumed or merged.
     #[error("it is a part, which can be resumed or merged")]

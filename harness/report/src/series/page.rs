@@ -12,7 +12,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use super::finding::{GroupedFinding, file_of, runs_of};
 use super::run_list::{self, ListedRun, Status};
 use super::summary::Summary;
-use crate::flags::quote;
+use crate::words::quote;
 use crate::page::{coverage_card, escape, frame};
 use crate::render::abridged;
 use crate::{Folder, Synopsis, Verdict};

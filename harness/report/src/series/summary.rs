@@ -16,7 +16,7 @@ use super::part::length;
 use super::record::{Definition, Record};
 use super::run_list::{self, ListedRun};
 use crate::exit::{Exit, Refusal};
-use crate::flags::{program, quote};
+use crate::words::{program, quote};
 use crate::formats::TestCase;
 use crate::{Board, Doubt, Example, Folder, FolderError, Group, Known, Output, Rule, Synopsis, Tally, Totals, Verdict, render};
 use crate::results::totals::Note;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::finding::{GroupedFinding, runs_of};
 use super::summary::Summary;
-use crate::flags::quote;
+use crate::words::quote;
 use crate::render::{Lines, abridged};
 use crate::{Folder, TerminalSummary, Verdict};
 

@@ -29,7 +29,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use nemesis::NodeId;
-pub use report::stamp;
+use report::stamp;
 use serde::{Deserialize, Serialize, Serializer};
 
 use self::optional::Unwritten;

@@ -6,12 +6,11 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use nemesis::Roles;
 use system_file::url::take_password;
-use workload::registry::Choice;
+use workload::registry::{self, Choice};
 
 use crate::cluster::interface::system::System;
 use crate::cluster::{disks, upgrade};
 use crate::error::Error;
-use crate::registry;
 use crate::settings::layout::Layout;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::{MOST_CLIENTS, MOST_NODES, Plan, Reads};
@@ -95,7 +94,7 @@ impl Plan {
 
     /// Rejects a workload that the system can't run, and flags that don't apply to the workload.
     fn check_workload(&self, system: &dyn System, workload: &Choice) -> Result<(), String> {
-        let all = registry::workloads().iter();
+        let all = registry::entries().iter();
         if let Some(why) = system.protocol().objection_to(workload.entry()) {
             return Err(format!("the workload {workload} is not allowed on {}: {why}", self.system));
         }

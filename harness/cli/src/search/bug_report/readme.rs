@@ -14,8 +14,7 @@ use history::printable;
 use history::text::count;
 use itertools::Itertools as _;
 use report::Kind;
-use report::flags::quote;
-use report::words::truncate;
+use report::words::{quote, truncate};
 use runner::folder::RunSetup;
 
 use super::files::SystemFiles;

@@ -26,7 +26,7 @@ use history::text::count;
 use itertools::Itertools as _;
 use nemesis::{FaultEntry, FaultList, Kind, Link};
 use report::exit::Refusal;
-use report::flags::quote;
+use report::words::quote;
 use report::series::Definition;
 use report::{Fact, Outcome, Rule, Verdict};
 use runner::systems::System;

@@ -24,7 +24,7 @@ use history::printable;
 
 use self::layout::{Block, Screen, Section};
 use crate::exit::Refusal;
-use crate::flags::quote;
+use crate::words::quote;
 use crate::render::{self, abridged};
 use crate::{Coverage, Folder, Synopsis, Verdict};
 

@@ -7,7 +7,7 @@ use faulty_disk::model::{NameModel, Rules, Sector};
 use history::text::count;
 use itertools::Itertools as _;
 use nemesis::{NodeId, Role};
-use report::flags::quote;
+use report::words::quote;
 use runner::Disk;
 use runner::folder::RunSetup;
 
