@@ -27,9 +27,9 @@ use history::{Answered, Operation, Plain, Seen, printable, show_value, value_num
 use output::Checked;
 use report::exit::{Exit, Refusal};
 use report::flags::{LONGEST, seconds, writable_file};
-use report::words::quote;
 use report::formats::TestCase;
 use report::memory::Mark;
+use report::words::quote;
 use report::{render, threads};
 use serde_json::{Value, json};
 use transactions::{Check, Isolation};

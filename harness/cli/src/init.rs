@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use report::exit::{Exit, Refusal};
 use report::flags::unknown;
-use report::words::{quote, program};
 use report::render;
+use report::words::{program, quote};
 use runner::systems::catalogue::{self, Entry};
 
 use self::examples::{EXAMPLES, Example};

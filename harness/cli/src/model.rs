@@ -11,9 +11,9 @@ use history::text::count;
 use model::{Figures, Limit, Limits, Unknown, Verdict};
 use report::exit::{Exit, Refusal};
 use report::flags::{LONGEST, did_you_mean, seconds};
-use report::words::{program, quote};
 use report::formats::TestCase;
 use report::signals::stop_on_signal;
+use report::words::{program, quote};
 use report::{Board, Output, Synopsis, TerminalSummary, memory, render, threads};
 use serde_json::{Value, json};
 

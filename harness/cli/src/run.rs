@@ -13,9 +13,9 @@ pub(crate) mod virtual_time;
 use std::path::Path;
 
 use report::exit::{Exit, Refusal};
-use report::words::{program, quote};
 use report::formats::TestCase;
 use report::series::seeds;
+use report::words::{program, quote};
 use report::{Board, Output, render};
 use runner::{Password, Plan, RealRun};
 

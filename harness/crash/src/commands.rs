@@ -14,8 +14,8 @@ use nemesis_net::process::describe;
 use nemesis_net::{Launch, Process, Supervisor};
 use report::Scratch;
 use report::exit::Refusal;
-use report::words::quote;
 use report::signals::stop_on_signal;
+use report::words::quote;
 
 use crate::orphans::Orphans;
 

@@ -12,8 +12,8 @@ use itertools::Itertools as _;
 use report::Output;
 use report::exit::Refusal;
 use report::flag_words::{changed_flags, check_values};
-use report::words::quote;
 use report::recheck::{SavedFinding, Variations};
+use report::words::quote;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::args::{Command, CommonArgs, DEFAULT_OUT, TestArgs};

@@ -1,6 +1,8 @@
 //! Implements `harness maelstrom`, `harness challenge` and `harness course`, which test node programs written
-//! for Maelstrom. The logic that drives and checks a run is in the `maelstrom-core` crate, which does no I/O.
+//! for Maelstrom.
 //!
+//! - `driver` drives and checks a run, and does no I/O. `search` executes runs in virtual time, and reduces
+//!   those that fail.
 //! - `args` parses Maelstrom's command line. `challenges` defines the Gossip Glomers challenges.
 //! - `case` holds the flags of any of the three commands. Each run saves its case.
 //! - `test` runs the nodes in real time, using the `program` and `pipes` modules. `live` shows progress and

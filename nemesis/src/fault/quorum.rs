@@ -81,7 +81,9 @@ mod tests {
         let kill = |node: u16| Fault::Kill { nodes: [NodeId(node)].into() };
         let (one, two, apart) = (kill(1), kill(2), blocks(&[&[2], &[1, 3]]));
         assert!(leave_quorums(&[&one], &[cluster(3)]) && leave_quorums(&[&apart], &[cluster(3)]));
-        assert!(!leave_quorums(&[&one, &two], &[cluster(3)]) && !leave_quorums(&[&one, &apart], &[cluster(3)]));
+        assert!(
+            !leave_quorums(&[&one, &two], &[cluster(3)]) && !leave_quorums(&[&one, &apart], &[cluster(3)])
+        );
         assert!(leave_quorums(&[&two, &apart], &[cluster(3)]), "both affect the same node");
     }
 

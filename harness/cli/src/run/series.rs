@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
 use report::exit::{Exit, Refusal};
-use report::words::quote;
 use report::render::{self, Lines};
 use report::series::{Definition, Engine, Inputs, Part, Series};
+use report::words::quote;
 use report::{Outcome, Output, Rule, Totals, Verdict};
 use runner::{Overrides, Plan, RealRun};
 use serde_json::json;

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
 use report::exit::Refusal;
-use report::words::{program, quote};
 use report::recheck::SavedFinding;
+use report::words::{program, quote};
 use report::{Finding, Folder, Kind, Naming, Outcome, RunRecord, SavedEngine, Verdict};
 
 use super::further_faults::{without_damage, without_known_faults};

@@ -46,8 +46,8 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use report::exit::{Exit, Refusal};
 use report::flags::{LONGEST, seconds, writable_folder};
-use report::words::{program, quote};
 use report::series::{Series, seeds};
+use report::words::{program, quote};
 use report::{Board, Folder, Rule, threads};
 use runner::Password;
 

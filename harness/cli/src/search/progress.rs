@@ -9,9 +9,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use history::text::count;
-use report::words::quote;
 use report::render::abridged;
 use report::signals::is_interrupted;
+use report::words::quote;
 use report::{Board, Folder, Outcome, Verdict};
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);

@@ -9,8 +9,8 @@ use history::text::count;
 use nemesis::{Kind, Kinds, LinkConditions, Schedule};
 use report::exit::Refusal;
 use report::flags::{of, writable_folder};
-use report::words::quote;
 use report::series::seeds;
+use report::words::quote;
 use sim::{AnyPlan, Plan, System};
 
 use crate::args::{Common, SimArgs, left_out_of_all};

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use history::text::count;
 use report::exit::{Exit, Refusal};
-use report::words::{program, quote};
 use report::formats::TestCase;
 use report::render::{self, Lines};
 use report::signals::stop_on_signal;
+use report::words::{program, quote};
 use report::{Finding, Output, TerminalSummary, Verdict};
 use serde_json::{Value, json};
 use sim::{ReplayError, ReplayFile, RunOptions, RunOutcome};

@@ -26,8 +26,8 @@ use clap::{Args, ValueEnum};
 use raft::Bug;
 use report::exit::{Exit, Refusal};
 use report::flags::{in_seconds, seconds, writable_folder};
-use report::words::{program, quote};
 use report::formats::TestCase;
+use report::words::{program, quote};
 use report::{Output, bugs, threads};
 use sim::bug_search::{self, Visibility};
 

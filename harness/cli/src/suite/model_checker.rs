@@ -8,8 +8,8 @@ use std::time::Instant;
 use model::{CI, Failure, Found, Limit, Limits, Unknown, Verdict};
 use raft::{Bug, Bugs};
 use report::exit::Refusal;
-use report::words::program;
 use report::signals::{is_interrupted, stop_on_signal};
+use report::words::program;
 use report::{Board, threads};
 
 use super::SuiteArgs;

@@ -3,8 +3,8 @@
 use history::printable;
 use history::text::{count, table};
 use itertools::Itertools as _;
-use report::words::quote;
 use report::render::Lines;
+use report::words::quote;
 use report::{Folder, TerminalSummary, Verdict};
 
 use super::Report;

@@ -1,5 +1,5 @@
 //! The core logic for testing Maelstrom node programs. A run is a pure function of its seed and of the nodes'
-//! output. Processes, files and the command line are in the `maelstrom` crate.
+//! output. Processes, files and the command line are outside this module.
 //!
 //! A node is any program that reads messages from standard input and writes messages to standard output, one
 //! JSON object per line. [`run`] connects the nodes to each other, to clients and to services. It gets both

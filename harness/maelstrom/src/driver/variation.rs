@@ -34,8 +34,8 @@ pub(crate) enum Choice {
     Clients,
 }
 
-/// The generated settings that are needed to replay a [`Script`](crate::driver::Script). They are stored with a saved
-/// case.
+/// The generated settings that are needed to replay a [`Script`](crate::driver::Script). They are stored with
+/// a saved case.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Variation {

@@ -1,9 +1,9 @@
-//! Runs Maelstrom node programs in virtual time, and reduces failing runs. The `maelstrom` crate provides the
+//! Runs Maelstrom node programs in virtual time, and reduces failing runs. The `seeds` module provides the
 //! command line and the reports.
 //!
-//! Reducing a failure works best if runs are repeatable. The `maelstrom-core` crate makes a run depend only
+//! Reducing a failure works best if runs are repeatable. The `driver` module makes a run depend only
 //! on its seed and on the nodes' output. The `virtual-time` crate makes each node's output depend only on a
-//! seed and on the node's input. The `place` module combines these two crates, so a [`Case`] fully determines
+//! seed and on the node's input. The `place` module combines the two, so a [`Case`] fully determines
 //! its [`Run`]. [`shrink`] can therefore rerun a case to find out which operations and faults are needed to
 //! reproduce a failure.
 

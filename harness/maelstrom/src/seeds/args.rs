@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use report::exit::Refusal;
-use report::words::quote;
 use report::series::{self, Part, PartArgs};
+use report::words::quote;
 use report::{Folder, Rule, threads};
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
 //! Implements `--seeds` and `--seed`, which run a program deterministically in virtual time. The
-//! `maelstrom-search` crate executes the runs.
+//! `search` module executes the runs.
 //!
 //! - `args` defines the flags.
 //! - `trials` runs a seed, and repeats the run if it is invalid.

@@ -12,9 +12,9 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use super::finding::{GroupedFinding, file_of, runs_of};
 use super::run_list::{self, ListedRun, Status};
 use super::summary::Summary;
-use crate::words::quote;
 use crate::page::{coverage_card, escape, frame};
 use crate::render::abridged;
+use crate::words::quote;
 use crate::{Folder, Synopsis, Verdict};
 
 /// The files of a finding's example run that the report links to, besides its HTML report and bug report.

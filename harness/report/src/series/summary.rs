@@ -16,10 +16,13 @@ use super::part::length;
 use super::record::{Definition, Record};
 use super::run_list::{self, ListedRun};
 use crate::exit::{Exit, Refusal};
-use crate::words::{program, quote};
 use crate::formats::TestCase;
-use crate::{Board, Doubt, Example, Folder, FolderError, Group, Known, Output, Rule, Synopsis, Tally, Totals, Verdict, render};
 use crate::results::totals::Note;
+use crate::words::{program, quote};
+use crate::{
+    Board, Doubt, Example, Folder, FolderError, Group, Known, Output, Rule, Synopsis, Tally, Totals, Verdict,
+    render,
+};
 
 /// The results of a series, or of some of its parts.
 #[derive(Default)]

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use super::finding::{GroupedFinding, runs_of};
 use super::summary::Summary;
-use crate::words::quote;
 use crate::render::{Lines, abridged};
+use crate::words::quote;
 use crate::{Folder, TerminalSummary, Verdict};
 
 /// A sentence of at most this length fits in one summary row, so it is never shortened.

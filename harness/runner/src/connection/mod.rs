@@ -5,7 +5,7 @@
 //! cluster ([`Remote`]), the transport also handles host names, certificates and any proxies in front of the
 //! hosts.
 //!
-//! This module doesn't implement the client protocols. URLs are parsed by the `system-url` crate.
+//! This module doesn't implement the client protocols. URLs are parsed by [`system_file::url`].
 
 mod error;
 mod grpc;

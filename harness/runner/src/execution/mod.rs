@@ -1,5 +1,5 @@
 //! Runs clients and faults, and records the history. The result is an [`Outcome`](outcome::Outcome), from
-//! which the `report` module derives the verdict.
+//! which the `results` module derives the verdict.
 
 mod aftermath;
 mod any_history;

@@ -9,7 +9,7 @@
 //! Error messages never quote any part of the URL, because there is no way to tell which part of a malformed
 //! URL is the password.
 //!
-//! This module reads only the files that the URL or the caller's [`Environment`] refers to. The `connection`
+//! This module reads only the files that the URL or the caller's [`Environment`] refers to. The `runner`
 //! crate resolves host names and connects to the hosts.
 
 mod clients;

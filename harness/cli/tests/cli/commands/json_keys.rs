@@ -1,7 +1,7 @@
 //! Other programs read our JSON, so a key must not disappear by accident.
 //!
-//! Each constant lists keys, separated by spaces. A nested key is written as `parent.child`. Keys may be added
-//! to the output and to the lists. A key that the manual shows must stay.
+//! Each constant lists keys, separated by spaces. A nested key is written as `parent.child`. Keys may be
+//! added to the output and to the lists. A key that the manual shows must stay.
 
 use std::process::Command;
 

@@ -1,5 +1,6 @@
 //! Tests `harness maelstrom` with real node programs. Most tests use virtual time, so machine load can't
-//! affect them, and a few cover process I/O in real time. Faults and timeouts are tested in `maelstrom-core`.
+//! affect them, and a few cover process I/O in real time. Faults and timeouts are tested in
+//! `maelstrom::driver`.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};

@@ -24,8 +24,8 @@ use history::printable;
 
 use self::layout::{Block, Screen, Section};
 use crate::exit::Refusal;
-use crate::words::quote;
 use crate::render::{self, abridged};
+use crate::words::quote;
 use crate::{Coverage, Folder, Synopsis, Verdict};
 
 /// The result of a command, formatted for a terminal.
