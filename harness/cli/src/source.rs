@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use checker::draw::html::{RunDetails, RunSummary};
 use checker::{Diagnosis, Leadership, Names};
 use compressed::{COMPRESSIONS, Compression};
-use history::{Flaw, Format, History, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
+use history::{Flaw, Format, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
 use infer::Inference;
 pub(crate) use options::{FormatArg, Model, SemanticsArg, UnitArg};
 pub(crate) use remarks::{Remarks, notes};
@@ -368,7 +368,8 @@ impl Source {
 
     /// Reads the whole history with ops of type `O`, as the format's own checker would. In EDN, that ignores
     /// reads of `nil`, so use the result only to compare checkers.
-    pub(crate) fn read<O: Operation>(mut self, chosen: Model) -> Result<History<O, O::Ret>, Refusal> {
+    #[cfg(feature = "full")]
+    fn read<O: Operation>(mut self, chosen: Model) -> Result<history::History<O, O::Ret>, Refusal> {
         self.keeps_nil_reads = false;
         let (path, format) = (self.path.clone(), self.format);
         self.reader()
