@@ -41,7 +41,6 @@ use crate::checks::outcome::{OutcomeKind, RunOutcome};
 use crate::run::RunResult;
 use crate::run::options::RunOptions;
 use crate::run::plan::Plan;
-use crate::shrink::replay_file::bugs_of;
 use crate::sweep::{SweepResult, sweep_by};
 use crate::system::System;
 
@@ -183,17 +182,6 @@ pub struct Found {
     pub kind: OutcomeKind,
     /// The failure in one sentence.
     pub sentence: String,
-}
-
-/// Searches for a bug of `raft`, on one thread. `progress` is called after each run that doesn't fail.
-pub fn search_raft(
-    bug: Bug,
-    visibility: Visibility,
-    budget: Duration,
-    progress: &mut dyn FnMut(&SearchResult),
-    stop: &AtomicBool,
-) -> SearchResult {
-    search(bugs_of(&[bug]), &plans(visibility), visibility, budget, progress, stop)
 }
 
 /// Runs seed after seed with these bugs, on one thread, until a run fails or the budget is spent. `progress`

@@ -113,7 +113,7 @@ mod tests {
             match nemesis.next_turn(now, &SEEN, &mut |_| true) {
                 Turn::Inject(fault) => faults.push(fault.to_string()),
                 Turn::Wait(until) => now = until,
-                Turn::Done => return (faults, nemesis.replay()),
+                Turn::Done => return (faults, nemesis.replay(Time::default())),
                 Turn::Heal(fault) => assert!(faults.contains(&fault.to_string()), "{fault}"),
                 Turn::Skip(..) => {}
             }

@@ -56,7 +56,7 @@ fn play(text: &str, leader_change: u64, writes: &[u64]) -> (Vec<String>, String)
             }
         }
     }
-    (turns, nemesis.replay())
+    (turns, nemesis.replay(Time::default()))
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn only_the_favorite_can_reach_a_majority() {
     let cut = grudge.links();
     let reach = |from: &NodeId| nodes.iter().filter(|to| !cut.contains(&Link::new(*from, **to))).count();
     assert_eq!(nodes.iter().map(reach).collect::<Vec<_>>(), [2, 4, 2, 1, 2]);
-    assert_eq!(AnySchedule::parse(&nemesis.replay(), &roles), Ok(schedule));
+    assert_eq!(AnySchedule::parse(&nemesis.replay(Time::default()), &roles), Ok(schedule));
 }
 
 #[test]
@@ -313,8 +313,7 @@ fn play_with_recoveries(seed: u64, recoveries: &[u64]) -> Vec<String> {
             faults.push(format!("{second}: {fault}"));
         }
     }
-    let saved =
-        AnySchedule::parse(&nemesis.replay(Time::default()), &roles).expect("a saved schedule is valid");
+    let saved = AnySchedule::parse(&nemesis.replay(Time::default()), &roles).expect("a saved schedule is valid");
     assert_eq!(saved.steps, schedule.steps[..faults.len()]);
     faults
 }

@@ -40,7 +40,7 @@ fn step_waits_for_its_moment_at_the_current_leader() {
         Turn::Inject(Fault::Kill { nodes: [NodeId(2)].into() }.into())
     );
     assert!(watched(&nemesis).is_empty());
-    let replay = nemesis.replay();
+    let replay = nemesis.replay(Time::default());
     assert!(replay.contains("at = \"20s\"\nuntil = \"23s\"\non = { sync = \"*.wal\", nth = 3 }"), "{replay}");
 }
 
@@ -51,7 +51,7 @@ fn wait_for_a_random_moment_times_out() {
     let mut nemesis = play(schedule);
     assert!(matches!(nemesis.next_turn(Time::seconds(1), &led_by(1), &mut |_| true), Turn::Wait(_)));
     assert!(matches!(nemesis.next_turn(Time::seconds(2), &led_by(1), &mut |_| true), Turn::Inject(_)));
-    assert!(!nemesis.replay().contains("on ="));
+    assert!(!nemesis.replay(Time::default()).contains("on ="));
 }
 
 #[test]

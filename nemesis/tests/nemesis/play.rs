@@ -80,7 +80,7 @@ fn replay_aims_at_the_current_leader() {
     ];
     let mut first = nemesis(steps);
     let paused = injected(&play(&mut first, led_by(2)))[1].clone();
-    let text = first.replay();
+    let text = first.replay(Time::default());
     assert!(text.contains("[[step]] # kill n2\n") && text.contains("nodes = \"leader\"\n"), "{text}");
     let again = Schedule::parse(&text, &cluster(3)).unwrap();
     let again =
@@ -97,7 +97,7 @@ fn replay_reselects_nodes_for_faults_that_overlap_a_leader_fault() {
     let mut first = nemesis(vec![drift(Who::Leader, -50), drift(Who::Majority, 50)]);
     let done = injected(&play(&mut first, led_by(2)));
     assert_eq!(done[1].1, "clock n1 n3 (drift +50%)");
-    let again = Schedule::parse(&first.replay(), &cluster(3)).unwrap();
+    let again = Schedule::parse(&first.replay(Time::default()), &cluster(3)).unwrap();
     let again =
         injected(&play(&mut Nemesis::playing(again.into(), Roles::single(cluster(3)), 99, LIMIT), led_by(3)));
     assert_eq!((&*again[0].1, &*again[1].1), ("clock n3 (drift -50%)", "clock n1 n2 (drift +50%)"));
@@ -113,7 +113,7 @@ fn replay_reselects_nodes_for_faults_that_overlap_a_leader_fault() {
         };
         let mut first = nemesis(vec![others, leader]);
         play(&mut first, led_by(2));
-        first.replay()
+        first.replay(Time::default())
     };
     assert!(others_for(6).contains("minority") && !others_for(3).contains("minority"));
 }

@@ -67,11 +67,7 @@ fn rare_operation_is_saved_as_the_operation_that_was_caught() {
     caught.activity = Activity::Rename;
     nemesis.moment_has_come(1, caught);
     turn(&mut nemesis, 3);
-    assert!(
-        nemesis.replay(Time::default()).contains("on = { rename = "),
-        "{}",
-        nemesis.replay(Time::default())
-    );
+    assert!(nemesis.replay(Time::default()).contains("on = { rename = "), "{}", nemesis.replay(Time::default()));
 }
 
 #[test]
@@ -84,11 +80,7 @@ fn wait_for_a_moment_that_never_came_is_saved_as_a_delay() {
     let mut nemesis = Nemesis::playing(schedule, roles, 1, Time::seconds(99));
     turn(&mut nemesis, 0);
     turn(&mut nemesis, 2);
-    assert!(
-        nemesis.replay(Time::default()).contains("delay = \"2s\""),
-        "{}",
-        nemesis.replay(Time::default())
-    );
+    assert!(nemesis.replay(Time::default()).contains("delay = \"2s\""), "{}", nemesis.replay(Time::default()));
 }
 
 #[test]
@@ -135,7 +127,7 @@ fn commands(text: &str, roles: &Roles, seed: u64) -> (Vec<String>, String) {
             commands.extend(fault.command().map(str::to_owned));
         }
     }
-    (commands, nemesis.replay())
+    (commands, nemesis.replay(Time::default()))
 }
 
 const MAINTENANCE: &str = "[[step]]\nat = '0s'\nevery = '2s'\nlasting = '1s'\nfault = 'maintenance'\n";

@@ -109,7 +109,7 @@ fn planner_reaches_rare_requests_and_error_handlers() {
     }
     assert!(run.hits[..12].iter().all(|hit| hit.fault != RequestFault::Kill));
 
-    let saved = AnySchedule::parse(&run.nemesis.replay(), &roles()).unwrap();
+    let saved = AnySchedule::parse(&run.nemesis.replay(Time::default()), &roles()).unwrap();
     for (step, hit) in saved.steps.iter().zip_eq(&run.hits) {
         let moment = step.moment.as_ref().unwrap();
         assert!(moment.matches(&hit.name) && !moment.matches("SELECT id FROM d"), "{moment}");

@@ -499,7 +499,7 @@ impl Player {
     /// Saves the faults so far to `schedule.toml`, so that they can be replayed even if the run is killed.
     fn save_schedule(&self) -> Result<(), Error> {
         let begins = Time::default().after(self.recorder.schedule_start());
-        self.folder.write_or_defer("schedule.toml", self.nemesis.replay_from(begins))
+        self.folder.write_or_defer("schedule.toml", self.nemesis.replay(begins))
     }
 
     /// Updates the progress and the schedule after a fault has begun or ended.

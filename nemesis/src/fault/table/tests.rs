@@ -43,7 +43,7 @@ fn play(schedule: AnySchedule) -> (Vec<AnyFault>, String) {
         match nemesis.next_turn(now, &seen, &mut |_| true) {
             Turn::Inject(fault) => faults.push(fault),
             Turn::Wait(until) => now = until,
-            Turn::Done => return (faults, nemesis.replay()),
+            Turn::Done => return (faults, nemesis.replay(Time::default())),
             Turn::Heal(_) | Turn::Skip(..) => {}
         }
     }

@@ -93,7 +93,7 @@ mod tests {
         nemesis.add_step(&schedule.steps[0], Time::seconds(10), Duration::from_secs(3));
         assert_eq!(play(&mut nemesis, Time::seconds(4)), ["5s", "7s", "10s", "13s"]);
 
-        let recorded = AnySchedule::parse(&nemesis.replay(), &roles).unwrap();
+        let recorded = AnySchedule::parse(&nemesis.replay(Time::default()), &roles).unwrap();
         let mut replay = Nemesis::playing(recorded, roles, 2, Time::seconds(20));
         assert_eq!(play(&mut replay, Time(0)), ["1s", "3s", "5s", "7s", "10s", "13s"]);
     }

@@ -15,12 +15,9 @@ impl Nemesis {
     /// - A fault that targeted the leader still targets `leader`, with the original nodes in a comment.
     /// - A fault of the same kind that overlapped it keeps its selector too, such as `minority`.
     /// - A step that started or ended on an event still waits for that event.
-    pub fn replay(&self) -> String {
-        self.replay_from(Time::default())
-    }
-
-    /// Like `replay`, but uses the run's clock, on which the schedule started at `begins`.
-    pub fn replay_from(&self, begins: Time) -> String {
+    ///
+    /// Times use the run's clock, on which the schedule started at `begins`.
+    pub fn replay(&self, begins: Time) -> String {
         let mut steps = Vec::new();
         let mut comments = Vec::new();
         for done in &self.applied {

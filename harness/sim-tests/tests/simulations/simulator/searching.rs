@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use raft::Bug;
 use sim::OutcomeKind;
-use sim::bug_search::{Found, Visibility, control, false_alarm, search_raft};
+use sim::bug_search::{Found, Visibility, control, false_alarm, plans, search};
 
 fn find(bug: Bug, visibility: Visibility) -> Option<Found> {
-    search_raft(bug, visibility, Duration::from_mins(5), &mut |_| {}, &AtomicBool::new(false)).found
+    let (bugs, budget) = (sim::bugs_of(&[bug]), Duration::from_mins(5));
+    search(bugs, &plans(visibility), visibility, budget, &mut |_| {}, &AtomicBool::new(false)).found
 }
 
 #[test]
@@ -20,7 +21,7 @@ fn seed_of_a_search_repeats_its_failure() {
 #[test]
 fn control_has_no_false_alarm() {
     let budget = Duration::from_mins(if crate::simulator::is_night() { 12 } else { 3 });
-    let plans = sim::bug_search::plans(Visibility::WhiteBox);
+    let plans = plans(Visibility::WhiteBox);
     let control = control(&plans, 0, budget, &mut |_| {}, &AtomicBool::new(false));
     let alarm = false_alarm(&control, &plans);
     assert!(alarm.is_none(), "{alarm:?}");
