@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use events::file::{Archive, Damaged, Files, NoFiles};
+use events::{Archive, Damaged, Files, NoFiles};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use wal::attachment::{Sums, file_name};

@@ -20,10 +20,9 @@ use std::time::Duration;
 
 use events::access::{AuthStore, Caller};
 use events::cursor::{Absent, Begin, Request, Source};
-use events::file::{Archive, Damaged, Files};
 use events::group::STREAM_PREFIX;
 use events::links::{self, Item};
-use events::{Cursor, Expected, Filter, Refusal, Reply, State, View};
+use events::{Archive, Cursor, Damaged, Expected, Files, Filter, Refusal, Reply, State, View};
 use futures_util::stream::{self, Stream, StreamExt as _};
 use node::Handle;
 use raft::Wall;

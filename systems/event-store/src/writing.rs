@@ -11,11 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use events::access::{AuthStore, Caller};
 use events::append::check_name;
-use events::file::{Archive, Damaged, Files};
 use events::group::STREAM_PREFIX;
 use events::{
-    Append, Bug, Bugs, Command, Delete, EventId, Expected, Limits, MultiAppend, NewEvent, Refusal, Reply,
-    State, View, Write,
+    Append, Archive, Bug, Bugs, Command, Damaged, Delete, EventId, Expected, Files, Limits, MultiAppend,
+    NewEvent, Refusal, Reply, State, View, Write,
 };
 use node::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

@@ -28,13 +28,13 @@
 //! refers to Diego Ongaro's dissertation.
 #![forbid(unsafe_code)]
 
-pub mod bug;
+mod bug;
 mod checkpoint;
 pub mod codec;
 mod entry;
 mod ids;
 mod interface;
-pub mod invariants;
+mod invariants;
 mod lease;
 mod log;
 pub mod machine;
@@ -58,7 +58,7 @@ mod rules;
 mod transfer;
 mod uncompared;
 
-pub use bug::{Bug, Bugs};
+pub use bug::{Bug, Bugs, UnknownBug};
 pub use checkpoint::Checkpoint;
 pub use entry::{Command, Entry, Payload, Proposal, Request, Suffix, Wanted};
 pub use ids::{EntryId, Index, Mono, NodeId, Now, RequestId, SessionId, Term, Wall};

@@ -72,7 +72,7 @@ pub struct Replica<M: StateMachine, D: Disk> {
     /// The time of the latest event.
     pub(crate) now: Mono,
     halted: bool,
-    torn: Option<wal::recovery::Cut>,
+    torn: Option<wal::Cut>,
     pub(crate) journal: Option<Journal<M>>,
 }
 
@@ -275,7 +275,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
 
     /// The torn tail that recovery truncated, if any. A tail is torn when a power failure interrupts an
     /// unacknowledged write.
-    pub fn torn(&self) -> Option<&wal::recovery::Cut> {
+    pub fn torn(&self) -> Option<&wal::Cut> {
         self.torn.as_ref()
     }
 

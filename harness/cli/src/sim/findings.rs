@@ -1,8 +1,7 @@
 //! Converts the failed checks of a simulated run into findings.
 
 use itertools::Itertools as _;
-use raft::NodeId;
-use raft::invariants::Violation;
+use raft::{NodeId, Violation};
 use report::{Finding, Kind};
 use sim::{Breach, CheckedRun, Failure, RunOutcome, RunResult};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use checker::{Assessment, Budget, Checker as _, Diagnosis, IsolationAnomaly, Leadership, Why};
 use history::{Plain, ReadError, Reader, Txn};
 use nemesis::{AppliedFault, Time};
-use raft::invariants::{Property, Violation};
+use raft::{Property, Violation};
 use report::Synopsis;
 use sim::{Breach, RecordedRun, RunOutcome, RunResult, Settings};
 use transactions::{Check, Isolation};

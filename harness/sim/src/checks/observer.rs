@@ -4,10 +4,9 @@
 use std::hash::Hash;
 
 use litemap::LiteMap;
-use raft::invariants::Invariants;
 use raft::machine::Attachment;
 use raft::script::{Move, What};
-use raft::{Answer, EntryId, Index, NodeId, Raft, RequestId, StateMachine};
+use raft::{Answer, EntryId, Index, Invariants, NodeId, Raft, RequestId, StateMachine};
 use replica::{CallId, Discarded, Effects, Fate, Noted, Outcome, Replica};
 use wal::Source;
 

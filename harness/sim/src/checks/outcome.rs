@@ -3,8 +3,7 @@
 use std::fmt;
 
 use checker::{Verdict, Why};
-use raft::invariants::{Property, Violation};
-use raft::{EntryId, Index, NodeId, RequestId};
+use raft::{EntryId, Index, NodeId, Property, RequestId, Violation};
 use strum::IntoStaticStr;
 
 /// A violation that was detected during the run.

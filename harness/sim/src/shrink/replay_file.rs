@@ -75,7 +75,7 @@ pub enum ReplayError {
     Workload(#[from] workload::UnknownWorkload),
     /// There is no such bug.
     #[error("`bugs`: {0}")]
-    Bug(#[from] raft::bug::UnknownBug),
+    Bug(#[from] raft::UnknownBug),
     /// The schedule is invalid.
     #[error("`schedule`, {0}")]
     Schedule(#[from] nemesis::BadSchedule),

@@ -8,11 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use events::EventId;
 use events::access::AccessError;
 use events::cursor::Source;
-use events::file::Damaged;
 use events::group::{Action, ConsumerId, Delivery, Dispatcher, Group, GroupId, Statistics, Step};
+use events::{Damaged, EventId};
 use raft::Term;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};

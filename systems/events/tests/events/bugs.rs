@@ -5,10 +5,9 @@
 
 use bytes::Bytes;
 use events::cursor::{Begin, Page, Source};
-use events::file::{Archive, Damaged, Files, NoFiles};
 use events::{
-    Append, Bug, Bugs, Command, Cursor, EventId, Expected, Limits, NewEvent, Refusal, Reply, Store, View,
-    Write,
+    Append, Archive, Bug, Bugs, Command, Cursor, Damaged, EventId, Expected, Files, Limits, NewEvent,
+    NoFiles, Refusal, Reply, Store, View, Write,
 };
 use raft::machine::Attachment;
 use raft::{Entry, EntryId, Payload, StateMachine as _, Wall};

@@ -2,8 +2,7 @@
 //! request twice.
 
 use nemesis::{Kind, Kinds};
-use raft::invariants::Property;
-use raft::{Bug, Bugs};
+use raft::{Bug, Bugs, Property};
 use sim::{Breach, Plan, RunOutcome};
 
 use crate::simulator::stored_seeds::replay;

@@ -16,11 +16,10 @@ use std::sync::Arc;
 
 use checker::events::{ALL, Expected, Op, Ret, Seen};
 use events::cursor::{Begin, Source};
-use events::file::Archive;
 use events::filter::Field;
 use events::{
-    Append, Bug, Bugs, Command, Cursor, Event, EventId, Filter, Limits, NewEvent, Refusal, Reply, Store,
-    View, Write,
+    Append, Archive, Bug, Bugs, Command, Cursor, Event, EventId, Filter, Limits, NewEvent, Refusal, Reply,
+    Store, View, Write,
 };
 use history::{Key, Line, Outcome};
 use replica::{Call, Sessions};

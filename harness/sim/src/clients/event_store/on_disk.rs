@@ -6,7 +6,7 @@ use std::io;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use events::file::{Damaged, Files};
+use events::{Damaged, Files};
 use history::Outcome;
 use litemap::LiteMap;
 use wal::attachment::{Sums, file_name};
