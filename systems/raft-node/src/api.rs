@@ -254,7 +254,7 @@ impl Api {
                 Ok(Done { header: self.header(reply.revision), answer })
             }
             AuthReply::Rejected(error) => Err(auth_error(error)),
-            _ => Err(Status::internal("the store returned an unexpected response")),
+            AuthReply::Changed => Err(Status::internal("the store returned an unexpected response")),
         }
     }
 }

@@ -309,7 +309,7 @@ mod tests {
         let log = Log::default();
         assert!(log.has(EntryId::default()));
         assert_eq!(log.last(), EntryId::default());
-        assert!(log.suffix(Index(0), 100).unwrap().is_empty());
+        assert!(log.suffix(Index(0), 100).unwrap().entries().is_empty());
         assert_eq!(log.suffix(Index(1), 100), None);
     }
 

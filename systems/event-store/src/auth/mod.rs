@@ -165,6 +165,6 @@ fn credentials_status(error: CredentialsError) -> Status {
     match error {
         CredentialsError::WrongPassword => Status::unauthenticated(error.to_string()),
         CredentialsError::Busy => Status::resource_exhausted(error.to_string()),
-        _ => Status::invalid_argument(error.to_string()),
+        CredentialsError::TooLong => Status::invalid_argument(error.to_string()),
     }
 }

@@ -110,6 +110,6 @@ pub(crate) fn credentials_error(error: CredentialsError) -> Status {
     match error {
         CredentialsError::Busy => refusal::failed(Failed::Busy),
         CredentialsError::TooLong => Status::invalid_argument(format!("raft-node: {error}")),
-        _ => auth_error(AuthError::LoginFailed),
+        CredentialsError::WrongPassword => auth_error(AuthError::LoginFailed),
     }
 }

@@ -103,7 +103,7 @@ fn permission_message(permission: Permission) -> pb::Permission {
     let perm_type = match permission.mode {
         Mode::Read => permission::Type::Read,
         Mode::Write => permission::Type::Write,
-        _ => permission::Type::Readwrite,
+        Mode::ReadWrite => permission::Type::Readwrite,
     };
     let (key, range_end) = match permission.keys {
         Keys::One(key) => (key, Bytes::new()),

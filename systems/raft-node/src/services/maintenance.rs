@@ -110,7 +110,7 @@ impl Maintenance for Api {
     ) -> Result<Response<pb::DefragmentResponse>, Status> {
         space::reclaim(self.handle(), Reclaim::All).await.map_err(|error| match error {
             ReclaimError::Stopped => refusal::stopped(),
-            error => Status::internal(error.to_string()),
+            error @ ReclaimError::Disk(_) => Status::internal(error.to_string()),
         })?;
         tracing::info!("defragmented");
         Ok(Response::new(pb::DefragmentResponse { header: Some(self.header(self.revision())) }))
