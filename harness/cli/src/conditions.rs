@@ -223,10 +223,12 @@ pub(crate) mod tests {
             run.add_role(role, nodes);
         }
         for (kind, node) in faults {
-            let mut fault = RecordedFault::default();
-            fault.kind = (*kind).to_owned();
+            let mut fault = RecordedFault {
+                kind: (*kind).to_owned(),
+                took_effect: Some(true),
+                ..RecordedFault::default()
+            };
             fault.targets.nodes.insert(NodeId(*node));
-            fault.took_effect = Some(true);
             run.faults.push(fault);
             run.coverage.add_faults(kind, 1);
         }

@@ -87,7 +87,7 @@ fn at_request(step: &AnyStep, roles: &Roles) -> Option<String> {
         RequestFault::LoseResponse => "Drop the response, and reset the connection",
         RequestFault::LoseRequest => "Drop the request, and reset the connection",
         RequestFault::Kill => "Kill the sender just before the response reaches it, and restart it",
-        _ => "Hold the request, and deliver it",
+        RequestFault::DelayRequest => "Hold the request, and deliver it",
     };
     let repeat = step.every.map(|every| format!(" Repeat this every {}.", length(every.mean().duration())));
     Some(format!(
@@ -157,7 +157,7 @@ fn after_trigger(cue: StartCue) -> String {
         Trigger::PreviousReacted => "the cluster reacts to the previous fault",
         Trigger::PreviousHealed => "the previous fault is healed",
         Trigger::Recovered => "all nodes are serving",
-        _ => "the healthy cluster accepts a write",
+        Trigger::Serving => "the healthy cluster accepts a write",
     };
     if cue.delay.is_zero() {
         format!("As soon as {event}")
@@ -169,7 +169,7 @@ fn after_trigger(cue: StartCue) -> String {
 fn after_reaction(cue: HealCue) -> String {
     let event = match cue.reaction {
         Reaction::Failover => "a write succeeds under a new leader",
-        _ => "a new leader appears",
+        Reaction::LeaderChanged => "a new leader appears",
     };
     if cue.linger.is_zero() {
         format!("as soon as {event}")

@@ -144,11 +144,13 @@ fn record_once(
     fs::create_dir(&data).map_err(cannot("create the data directory"))?;
     set_up(settings, commands, &data)?;
 
-    let mut disk_settings = faulty_disk::Settings::default();
-    disk_settings.rules = settings.rules;
-    disk_settings.sync_delay = Duration::ZERO;
-    disk_settings.writes_back = false;
-    disk_settings.sees_writeback = sees_writeback;
+    let disk_settings = faulty_disk::Settings {
+        rules: settings.rules,
+        sync_delay: Duration::ZERO,
+        writes_back: false,
+        sees_writeback,
+        ..faulty_disk::Settings::default()
+    };
     let disk = Disk::open(&data, &socket, disk_settings).map_err(cannot("load the data directory"))?;
 
     let pipe = open_pipe(&stdout).map_err(cannot("create a pipe for the output"))?;

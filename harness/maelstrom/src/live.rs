@@ -103,7 +103,7 @@ impl Observer for Live<'_> {
                     self.print(time, format_args!("{}: {line}", self.nodes[node]));
                 }
             }
-            _ => {}
+            Notice::Received(_) => {}
         }
 
         if time >= self.next_update {

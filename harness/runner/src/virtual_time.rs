@@ -129,7 +129,7 @@ impl Machine {
                 match output.stream {
                     Stream::Stdout => unfinished.extend(output.bytes),
                     // Ignore write errors, because failing to show progress must not end the run.
-                    _ => drop(io::stderr().write_all(&output.bytes)),
+                    Stream::Stderr => drop(io::stderr().write_all(&output.bytes)),
                 }
             }
             while let Some(end) = unfinished.iter().position(|byte| *byte == b'\n') {

@@ -370,7 +370,7 @@ pub(crate) fn simulate(
         (_, Name::UniqueIds) => run.of(StoreWorkload(UniqueIds)),
         (_, Name::Bank | Name::CacheTransactions) => run.of(StoreWorkload(Banks::default())),
         (_, Name::ListAppend) => run.of(StoreWorkload(ListAppend::default())),
-        (_, Name::Lock) => run.of(Leases::default()),
+        (_, Name::Lock) => run.of(Leases),
         (_, Name::Watch) => run.of(Watches::default()),
         (_, Name::Events) => run.of(Events { deletes, ..Events::default() }),
         (_, Name::Subscription) => run.of(Events { deletes, ..Events::subscription() }),

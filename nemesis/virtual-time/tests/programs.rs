@@ -54,7 +54,7 @@ impl Run {
             let text = String::from_utf8_lossy(&output.bytes);
             match output.stream {
                 Stream::Stdout => self.stdout += &text,
-                _ => eprint!("{text}"),
+                Stream::Stderr => eprint!("{text}"),
             }
         }
     }

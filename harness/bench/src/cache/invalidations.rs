@@ -45,6 +45,7 @@ pub(crate) struct Delays {
 
 /// Latency statistics in milliseconds.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
+#[expect(clippy::struct_field_names, reason = "the names are JSON keys")]
 pub(crate) struct Delay {
     /// The median.
     pub(crate) median_ms: f64,

@@ -38,7 +38,7 @@ impl<const IS_RUN: bool> Args for WorkloadFlags<IS_RUN> {
                         .allow_negative_numbers(true)
                         .value_parser(move |text: &str| whole_seconds(text, max)),
                 ),
-                _ => None,
+                Form::Guarantee => None,
             }
         }))
     }
@@ -53,7 +53,7 @@ impl<const IS_RUN: bool> FromArgMatches for WorkloadFlags<IS_RUN> {
         let given = flags_of(IS_RUN).filter_map(|flag| match flag.form() {
             Form::Switch => matches.get_flag(flag.name()).then_some(flag),
             Form::Seconds { .. } => matches.get_one(flag.name()).map(|value| flag.with_seconds(*value)),
-            _ => None,
+            Form::Guarantee => None,
         });
         Ok(WorkloadFlags(given.collect()))
     }

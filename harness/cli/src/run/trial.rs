@@ -68,7 +68,7 @@ pub(super) fn report(plan: &Plan, settings: &Settings, record: &RealRun) -> (Str
         let state = match verdict {
             Ruling::Valid => "ran and holds".to_owned(),
             Ruling::Invalid => format!("ran and is violated: {}", printable(reason)),
-            _ => format!("could not be evaluated: {}", printable(reason)),
+            Ruling::Unknown => format!("could not be evaluated: {}", printable(reason)),
         };
         let _ = writeln!(out, "invariant \"{}\": {state}", printable(name));
         works &= *verdict != Ruling::Unknown;

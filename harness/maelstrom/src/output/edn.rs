@@ -83,7 +83,7 @@ fn validity(verdict: &Verdict) -> &'static str {
     match verdict {
         Verdict::Valid => "true",
         Verdict::Invalid(_) => "false",
-        _ => ":unknown",
+        Verdict::Unknown(_) => ":unknown",
     }
 }
 

@@ -245,7 +245,7 @@ fn typed(verdict: &Verdict) -> report::Verdict {
     match verdict {
         Verdict::Valid => report::Verdict::Valid,
         Verdict::Invalid(_) => report::Verdict::Invalid,
-        _ => report::Verdict::Unknown,
+        Verdict::Unknown(_) => report::Verdict::Unknown,
     }
 }
 

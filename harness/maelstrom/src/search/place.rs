@@ -113,7 +113,7 @@ impl Node {
             // Treat any stream other than standard output as log output.
             self.held.push(match output.stream {
                 Stream::Stdout => Event::Stdout(output.bytes),
-                _ => Event::Stderr(output.bytes),
+                Stream::Stderr => Event::Stderr(output.bytes),
             });
         }
         if let Some(end) = self.process.end() {

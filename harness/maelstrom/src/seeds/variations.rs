@@ -105,9 +105,8 @@ impl NodeVariations {
             Some(case) if number % 2 == 1 => Some(case.varied(seed, self.test.settings.time_limit)),
             _ => None,
         };
-        let mut output = Output::default();
         // JSON mode suppresses the test's text output, so that only `harness recheck` prints results.
-        output.json = true;
+        let output = Output { json: true, ..Output::default() };
         let seeds = Some(Seeds::of_variation(seed, replay, self.is_real_time));
         Test { seeds, output, out: out.to_owned(), ..self.test.with_seed(seed) }
     }

@@ -351,8 +351,7 @@ impl Player {
                 }
                 _ if played.is_healing() => runtime.block_on(pause(Instant::now() + heals::POLL, stop)),
                 _ if let Some(candidate) = played.retries.next() => self.retry(candidate, played),
-                // The schedule is done.
-                _ => {
+                Turn::Done => {
                     self.recorder.note_last_heal();
                     if played.aftermath.is_empty() && !played.requests.is_enabled {
                         runtime.block_on(stop.cancelled());

@@ -32,9 +32,7 @@ impl Machine {
     fn with(change: impl FnOnce(&mut Settings)) -> Option<Machine> {
         let dir = has_fuse().then(|| tempfile::tempdir().unwrap())?;
         fs::create_dir(dir.path().join("data")).unwrap();
-        let mut settings = Settings::default();
-        settings.sync_delay = Duration::ZERO;
-        settings.writes_back = false;
+        let mut settings = Settings { sync_delay: Duration::ZERO, writes_back: false, ..Settings::default() };
         change(&mut settings);
         let disk = Disk::open(&dir.path().join("data"), &dir.path().join("socket"), settings).unwrap();
         Some(Machine { disk, dir })

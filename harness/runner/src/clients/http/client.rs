@@ -260,7 +260,7 @@ impl Client {
                     self.cookies.get(cookie).map(|value| percent_decode(&value).decode_utf8_lossy().into())
                 }
                 Origin::Login(path) => self.login.as_ref().and_then(|answer| part_of(answer, path)).cloned(),
-                _ => arguments.get(name).or_else(|| taken.get(name)).cloned(),
+                Origin::Op => arguments.get(name).or_else(|| taken.get(name)).cloned(),
             };
             match value {
                 Some(value) => drop(values.insert(name.clone(), value)),
@@ -392,11 +392,8 @@ mod tests {
 
     #[test]
     fn op_fails_only_if_no_step_can_have_written() {
-        let steps = [Method::GET, Method::POST, Method::POST].map(|method| {
-            let mut request = HttpRequest::default();
-            request.method = method;
-            request
-        });
+        let steps = [Method::GET, Method::POST, Method::POST]
+            .map(|method| HttpRequest { method, ..HttpRequest::default() });
         let of_step = |position, cause: Cause| of_op(cause.because(""), &steps, position).cause;
         assert_eq!(of_step(0, Cause::Unknown), Cause::NoEffect);
         assert_eq!(of_step(1, Cause::Unknown), Cause::Unknown);

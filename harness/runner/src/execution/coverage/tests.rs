@@ -161,12 +161,7 @@ impl Visitor for Invoked {
 }
 
 fn ops_of_an_application() -> BTreeMap<String, OpSpec> {
-    let spec = |only_reads| {
-        let mut spec = OpSpec::default();
-        spec.weight = 1;
-        spec.only_reads = only_reads;
-        spec
-    };
+    let spec = |only_reads| OpSpec { weight: 1, only_reads, ..OpSpec::default() };
     [("book".to_owned(), spec(false)), ("list".to_owned(), spec(true))].into()
 }
 

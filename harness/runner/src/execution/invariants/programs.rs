@@ -193,9 +193,7 @@ mod tests {
         let check = |key: &str, answer: &str| {
             let script = format!(r#"echo '{{"state":0}}'; while read step; do echo '{answer}'; done"#);
             let program = shell(&script, folder.path(), &Arc::default());
-            let mut scope = Scope::default();
-            scope.ops = vec!["book".to_owned()];
-            scope.key = Some(key.to_owned());
+            let scope = Scope { ops: vec!["book".to_owned()], key: Some(key.to_owned()) };
             check_model("booked once", &program, &scope, CancellationToken::new())
         };
         let accepts = r#"{"state":0}"#;

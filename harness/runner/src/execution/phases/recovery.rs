@@ -351,9 +351,7 @@ mod tests {
             ("never", 1, 0, 0),
             ("final", 0, 0, 0),
         ] {
-            let mut op = OpSpec::default();
-            op.weight = weight;
-            ops.insert(name.to_owned(), op);
+            ops.insert(name.to_owned(), OpSpec { weight, ..OpSpec::default() });
             if ok + info > 0 {
                 tally.by_f.insert(name.to_owned(), Counts { ok, fail: 0, info });
             }

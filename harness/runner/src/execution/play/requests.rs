@@ -244,7 +244,9 @@ impl Player {
             RequestFault::Kill => {
                 format!("{peer} responded to `{name}`, but {sender} was killed before it got the response")
             }
-            _ => format!("the request `{name}` from {sender} was delayed on its way to {peer}"),
+            RequestFault::DelayRequest => {
+                format!("the request `{name}` from {sender} was delayed on its way to {peer}")
+            }
         }
     }
 }

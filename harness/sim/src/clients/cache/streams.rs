@@ -56,7 +56,7 @@ fn part_of(update: &Update, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             let last = if *last { ", the last" } else { "" };
             write!(f, "copy at record {seq}, piece {piece} with {} keys{last}", content.len())
         }
-        other => write!(f, "{other:?}"),
+        other @ Action::Publish { .. } => write!(f, "{other:?}"),
     }
 }
 
