@@ -313,7 +313,8 @@ fn play_with_recoveries(seed: u64, recoveries: &[u64]) -> Vec<String> {
             faults.push(format!("{second}: {fault}"));
         }
     }
-    let saved = AnySchedule::parse(&nemesis.replay(Time::default()), &roles).expect("a saved schedule is valid");
+    let saved =
+        AnySchedule::parse(&nemesis.replay(Time::default()), &roles).expect("a saved schedule is valid");
     assert_eq!(saved.steps, schedule.steps[..faults.len()]);
     faults
 }

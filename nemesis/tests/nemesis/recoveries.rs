@@ -67,7 +67,11 @@ fn rare_operation_is_saved_as_the_operation_that_was_caught() {
     caught.activity = Activity::Rename;
     nemesis.moment_has_come(1, caught);
     turn(&mut nemesis, 3);
-    assert!(nemesis.replay(Time::default()).contains("on = { rename = "), "{}", nemesis.replay(Time::default()));
+    assert!(
+        nemesis.replay(Time::default()).contains("on = { rename = "),
+        "{}",
+        nemesis.replay(Time::default())
+    );
 }
 
 #[test]
@@ -80,7 +84,11 @@ fn wait_for_a_moment_that_never_came_is_saved_as_a_delay() {
     let mut nemesis = Nemesis::playing(schedule, roles, 1, Time::seconds(99));
     turn(&mut nemesis, 0);
     turn(&mut nemesis, 2);
-    assert!(nemesis.replay(Time::default()).contains("delay = \"2s\""), "{}", nemesis.replay(Time::default()));
+    assert!(
+        nemesis.replay(Time::default()).contains("delay = \"2s\""),
+        "{}",
+        nemesis.replay(Time::default())
+    );
 }
 
 #[test]

@@ -83,7 +83,10 @@ fn replay_has_the_times_of_the_run_and_the_same_meaning() {
     let text = nemesis.replay(Time(1_800_000_001));
 
     assert!(text.contains("at = \"3.800000001s\"\nuntil = \"8.800000001s\""), "{text}");
-    assert_eq!(AnySchedule::parse(&text, &roles()), AnySchedule::parse(&nemesis.replay(Time::default()), &roles()));
+    assert_eq!(
+        AnySchedule::parse(&text, &roles()),
+        AnySchedule::parse(&nemesis.replay(Time::default()), &roles())
+    );
     let error = AnySchedule::parse(&text.replace("3.800000001s", "1s"), &roles()).unwrap_err();
     assert_eq!(error.to_string(), "line 5: 1s is earlier than `begins`, which is 1.800000001s");
 }

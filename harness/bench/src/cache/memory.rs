@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use runner::Error;
+use runner::{Error, Overrides};
 use serde::Serialize;
 
 use super::{Subject, System};

@@ -26,7 +26,7 @@ use nemesis_net::Cores;
 use runner::{Error, Overrides, Plan};
 use subject::{Subject, System};
 use table::VALUE;
-pub(crate) use table::{Measured, Row, Sample, Table};
+use table::{Row, Table};
 
 use crate::turns::order;
 

@@ -71,7 +71,7 @@ impl Case {
     pub(super) fn layout_of(&self, system: &str) -> Result<Layout, Refusal> {
         let flags = self.flags();
         let overrides = Overrides { role_nodes: flags.common.role_nodes(), ..Overrides::default() };
-        let system = runner::system::find_with(system, &overrides).map_err(Refusal::wrong)?;
+        let system = runner::systems::find(system, &overrides).map_err(Refusal::wrong)?;
         let mut settings = BTreeMap::new();
         for setting in &flags.settings {
             // Keep the unresolved value if a secret's variable is not set, because secrets don't affect the

@@ -18,7 +18,6 @@ use raft::Bug;
 use report::exit::Refusal;
 use report::signals::stop_on_signal;
 
-use super::{Method, stored};
 use super::results::{Reduction, Results, Search};
 use super::{Method, stored};
 

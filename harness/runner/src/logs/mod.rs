@@ -29,7 +29,7 @@ pub(crate) use self::growth::Growth;
 pub(crate) use self::id_matcher::{IdMatcher, is_distinctive, noun};
 pub(crate) use self::mentions::{Mention, Mentions, Output};
 pub(crate) use self::merge::{Mark, Merge};
-pub use self::reported::LogReport;
+pub(crate) use self::reported::LogReport;
 
 /// The name of the merged log in the run directory.
 pub(crate) const FILE: &str = "nodes.log";
