@@ -19,13 +19,13 @@ use super::results::{Detection, Results, Row, Search, Undetectable};
 pub(super) fn run(bugs: &[Bug], args: &SuiteArgs) -> Result<Results, Refusal> {
     if let Some(bug) = bugs.iter().find(|bug| !model::shows(**bug)) {
         return Err(Refusal::wrong(format_args!(
-            "--only {bug}: this bug is in the module {}; the model checker runs only the Raft core and cannot find it",
+            "--only {bug}: this bug is in the crate {}; the model checker runs only the Raft core and cannot find it",
             bug.crate_name()
         )));
     }
     let mut results = Results::default();
     for bug in Bug::ALL.into_iter().filter(|bug| !model::shows(*bug)) {
-        let why = format!("it is in the module {}, which the model checker does not run", bug.crate_name());
+        let why = format!("it is in the crate {}, which the model checker does not run", bug.crate_name());
         results.undetectable.push(Undetectable::new(bug.known(), why));
     }
 

@@ -29,7 +29,7 @@ pub struct KnownBug {
 pub struct UnknownBug(String);
 
 impl UnknownBug {
-    /// Creates the error, for bug lists that are defined outside this module.
+    /// Creates the error, for bug lists that are defined outside this crate.
     pub fn new(name: &str) -> UnknownBug {
         UnknownBug(name.to_owned())
     }

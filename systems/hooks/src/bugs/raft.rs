@@ -199,7 +199,7 @@ impl Bug {
         self.known().number
     }
 
-    /// The module that has the bug: `raft`, `wal` or `replica`.
+    /// The crate that has the bug: `raft`, `wal` or `replica`.
     pub fn crate_name(self) -> &'static str {
         match self {
             Bug::SkipChecksum
