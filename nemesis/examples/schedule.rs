@@ -24,9 +24,10 @@ nodes = ["n3"]
 
 fn main() -> Result<(), BadSchedule> {
     let nodes = cluster(3);
-    let schedule = Schedule::parse(SCHEDULE, &nodes)?;
+    let roles = Roles::single(nodes);
+    let schedule = Schedule::parse(SCHEDULE, &roles)?;
     let seed = 1;
-    let mut nemesis = Nemesis::playing(schedule.into(), Roles::single(nodes), seed, Time::seconds(9));
+    let mut nemesis = Nemesis::playing(schedule, roles, seed, Time::seconds(9));
     let mut now = Time::default();
     loop {
         // A real caller would report the current leader here, so that the nemesis can resolve

@@ -113,16 +113,14 @@ impl Aim {
     /// The selectors for a membership fault, which replaces only one member at a time.
     pub(crate) const REPLACEABLE: [Who; 2] = [Who::Leader, Who::One];
 
-    /// Returns the aim that is most likely to find bugs for this kind. It targets the leader, because a
-    /// leader that doesn't know it was deposed is a common cause of violations.
+    /// Returns the aim that is most likely to find bugs for this built-in kind. It targets the leader,
+    /// because a leader that doesn't know it was deposed is a common cause of violations.
     pub fn telling(kind: Kind) -> Aim {
         match kind {
             Kind::Partition => Aim::Partition { shape: Shape::IsolateLeader, sever: Sever::Hold },
             Kind::Packets => Aim::Packets { route: Route::Leader, weather: random::default_conditions() },
             Kind::Membership => Aim::Membership { who: Who::Leader },
-            _ => {
-                Aim::Harm { who: Who::Leader, harm: kind.spec().harm.expect("every other kind harms nodes") }
-            }
+            _ => Aim::Harm { who: Who::Leader, harm: Harm::default_for(kind) },
         }
     }
 
@@ -142,7 +140,7 @@ impl Aim {
         Aim::Packets { route, weather }
     }
 
-    /// Returns a random aim of this kind for a cluster of this size.
+    /// Returns a random aim of this generic kind for a cluster of this size.
     pub fn random(kind: Kind, nodes: usize, rng: &mut impl Rng) -> Aim {
         let harm = match kind {
             Kind::Partition => {
@@ -156,13 +154,11 @@ impl Aim {
                 let route = *Route::ALL.choose(rng).expect("there are four of them");
                 return Aim::Packets { route, weather: random::conditions(rng) };
             }
-            Kind::Clock => Harm::Clock(random::skew(rng)),
-            Kind::SlowDisk => Harm::SlowDisk(random::pace(rng)),
             Kind::Membership => {
                 let who = Aim::REPLACEABLE.choose(rng).expect("there are two of them").clone();
                 return Aim::Membership { who };
             }
-            _ => kind.spec().harm.expect("every other kind harms nodes"),
+            _ => Harm::random(kind, rng),
         };
         // Limit permanent data loss to a minority (the first three selectors), because no cluster can recover
         // from losing a majority of its disks.
@@ -179,6 +175,43 @@ impl Aim {
             Aim::Harm { harm, .. } => harm.kind(),
             Aim::Membership { .. } => Kind::Membership,
             Aim::Exactly(fault) => fault.kind(),
+        }
+    }
+
+    /// The fault's name in `--nemesis` and schedules.
+    pub fn name(&self) -> &str {
+        match self {
+            Aim::Harm { harm, .. } => harm.name(),
+            Aim::Exactly(fault) => fault.name(),
+            _ => self.kind().name(),
+        }
+    }
+
+    /// Returns the name of the command that a `maintenance` step runs, or `None` if the step doesn't specify
+    /// one.
+    pub fn command(&self) -> Option<&str> {
+        match self {
+            Aim::Harm { harm: Harm::Maintenance(command), .. } => command.as_deref(),
+            Aim::Exactly(fault) => fault.command(),
+            _ => None,
+        }
+    }
+
+    /// Sets the command of a `maintenance` aim. Other aims are unchanged.
+    pub(crate) fn with_command(mut self, name: Option<&str>) -> Aim {
+        if let Aim::Harm { harm: Harm::Maintenance(command), .. } = &mut self {
+            *command = name.map(str::to_owned);
+        }
+        self
+    }
+
+    /// Returns the concrete fault if the target is a fixed set of nodes or links, rather than a selector such
+    /// as `leader`.
+    pub(crate) fn exact_fault(&self) -> Option<Fault> {
+        match self {
+            Aim::Exactly(fault) => Some(fault.clone()),
+            Aim::Harm { who: Who::These(nodes), harm } => Some(harm.on(nodes.clone())),
+            _ => None,
         }
     }
 
@@ -222,11 +255,13 @@ impl Aim {
 
 impl fmt::Display for Aim {
     /// Formats the aim, as in `partition isolate-leader (hold)`, `kill leader` or `clock one (drift -20%)`.
+    /// A fault that is not generic only shows its name.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = self.kind();
         match self {
             Aim::Partition { shape, sever } => write!(f, "{kind} {shape} ({sever})"),
             Aim::Packets { route, weather } => write!(f, "{kind} {route} ({weather})"),
+            Aim::Harm { harm, .. } if !kind.is_generic() => f.write_str(harm.name()),
             Aim::Harm { who, harm } => write!(f, "{kind} {who}{harm}"),
             Aim::Membership { who } => write!(f, "{kind} {who}"),
             Aim::Exactly(fault) => fault.fmt(f),
@@ -265,7 +300,7 @@ mod tests {
     fn default_aim_requires_and_targets_the_leader() {
         let nodes = cluster(3);
         let mut rng = ChaCha8Rng::seed_from_u64(3);
-        for kind in Kind::ALL {
+        for kind in Kind::GENERIC {
             let aim = Aim::telling(kind);
             assert_eq!(aim.resolve(&nodes, None, &mut rng), Err(Impossible::NoLeader));
             let fault = aim.resolve(&nodes, Some(NodeId(2)), &mut rng).unwrap();

@@ -1,7 +1,8 @@
 //! Faults: what is broken, where, and how to heal it.
 //!
-//! The [table] describes each kind of fault. A [`Fault`] can inject and heal itself on a [`Target`], an
-//! interface to real processes and proxies, or to a simulated cluster.
+//! The [table](kind) describes each kind of fault. A generic [`Fault`] can inject and heal itself on a
+//! [`Target`], an interface to real processes and proxies, or to a simulated cluster. The runner executes the
+//! faults that run commands or intercept requests.
 //!
 //! Faults can overlap, so healing one must not undo another. For example, healing a kill must not start a
 //! node that has no power. Each fault therefore [claims](Fault::claims) the resources that it acts on. The
@@ -18,9 +19,9 @@ pub mod evidence;
 pub(crate) mod grudge;
 pub(crate) mod harm;
 pub(crate) mod kind;
+pub(crate) mod names;
+pub(crate) mod properties;
 pub(crate) mod quorum;
-pub(crate) mod spec;
-mod table;
 pub(crate) mod target;
 mod weaker;
 
@@ -30,9 +31,10 @@ use std::io;
 
 use serde::{Deserialize, Serialize};
 
+use crate::fault::at_request::RequestFault;
 use crate::fault::evidence::Evidence;
 use crate::fault::kind::Kind;
-use crate::fault::spec::Outage;
+use crate::fault::properties::Outage;
 use crate::ids::{Link, NodeId, Nodes, list};
 
 pub(crate) use claim::Claim;
@@ -41,7 +43,11 @@ pub use grudge::{Grudge, Sever};
 pub use harm::{Harm, Pace, Skew};
 pub(crate) use quorum::leave_quorums;
 pub use target::{Target, Trouble};
+
 /// A fault with resolved targets. Injecting it again affects the same nodes and links.
+///
+/// The JSON form holds the fault's [name](Fault::name) under the key `fault`. Only generic faults can be
+/// deserialized, because the JSON of the others is incomplete.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(tag = "fault", rename_all = "kebab-case")]
 pub enum Fault {
@@ -139,6 +145,38 @@ pub enum Fault {
         /// The nodes that are asked to give up leadership, if they have it.
         nodes: Nodes,
     },
+    /// These nodes run one of the system's maintenance commands, such as a compaction. Other faults may
+    /// interrupt the command.
+    #[serde(skip_deserializing)]
+    Maintenance {
+        /// The nodes that run the command.
+        nodes: Nodes,
+        /// The command's name. The [`Nemesis`](crate::Nemesis) chooses one if the step doesn't.
+        #[serde(skip)]
+        command: Option<String>,
+    },
+    /// One request or its response is lost or delayed. A kill at a request is an ordinary [`Fault::Kill`].
+    #[serde(untagged, skip_deserializing)]
+    Request {
+        /// What happens to the request.
+        #[serde(rename = "fault")]
+        kind: RequestFault,
+        /// The node that sends the request.
+        nodes: Nodes,
+        /// The ID of the [intercepted request](crate::RequestHit), once there is one. A node can have several
+        /// of these faults at the same time.
+        #[serde(skip)]
+        hit: Option<u64>,
+    },
+    /// A fault that the commands of a system file inject and heal, such as a switchover or a firewall rule.
+    #[serde(untagged, skip_deserializing)]
+    Custom {
+        /// The fault's name in the system file.
+        #[serde(rename = "fault")]
+        name: String,
+        /// The nodes that the commands act on.
+        nodes: Nodes,
+    },
 }
 
 impl Fault {
@@ -147,49 +185,36 @@ impl Fault {
         match self {
             Fault::Partition { .. } => Kind::Partition,
             Fault::Packets { .. } => Kind::Packets,
-            Fault::Kill { .. } => Kind::Kill,
-            Fault::Pause { .. } => Kind::Pause,
-            Fault::Power { .. } => Kind::Power,
-            Fault::Clock { .. } => Kind::Clock,
-            Fault::SlowDisk { .. } => Kind::SlowDisk,
-            Fault::FullDisk { .. } => Kind::FullDisk,
-            Fault::FailedSync { .. } => Kind::FailedSync,
-            Fault::BitFlip { .. } => Kind::BitFlip,
-            Fault::Wipe { .. } => Kind::Wipe,
-            Fault::Restart { .. } => Kind::Restart,
             Fault::Membership { .. } => Kind::Membership,
-            Fault::Transfer { .. } => Kind::Transfer,
+            _ => self.harm().expect("every other fault harms nodes").0.kind(),
         }
     }
 
-    /// Splits a node fault into its action and its targets. Returns `None` for network and membership faults.
-    pub fn harm(&self) -> Option<(Harm, &Nodes)> {
-        Some(match self {
-            Fault::Partition { .. } | Fault::Packets { .. } | Fault::Membership { .. } => return None,
-            Fault::Kill { nodes } => (Harm::Kill, nodes),
-            Fault::Pause { nodes } => (Harm::Pause, nodes),
-            Fault::Power { nodes } => (Harm::Power, nodes),
-            Fault::Clock { nodes, skew } => (Harm::Clock(*skew), nodes),
-            Fault::SlowDisk { nodes, pace } => (Harm::SlowDisk(*pace), nodes),
-            Fault::FullDisk { nodes } => (Harm::FullDisk, nodes),
-            Fault::FailedSync { nodes } => (Harm::FailedSync, nodes),
-            Fault::BitFlip { nodes } => (Harm::BitFlip, nodes),
-            Fault::Wipe { nodes } => (Harm::Wipe, nodes),
-            Fault::Restart { nodes } => (Harm::Restart, nodes),
-            Fault::Transfer { nodes } => (Harm::Transfer, nodes),
-        })
+    /// Returns the fault's name in `--nemesis` and schedules, which is also its op name (`f`) in histories.
+    pub fn name(&self) -> &str {
+        if let Fault::Custom { name, .. } = self { name } else { self.kind().name() }
+    }
+
+    /// Returns the op name (`f`) that histories use for healing this fault, such as `heal-kill`.
+    pub fn heal_name(&self) -> String {
+        format!("heal-{}", self.name())
+    }
+
+    /// Returns the name of the command that a `maintenance` fault runs.
+    pub fn command(&self) -> Option<&str> {
+        if let Fault::Maintenance { command, .. } = self { command.as_deref() } else { None }
     }
 
     /// True if the fault always stops the processes of its nodes, and its heal starts new ones.
     pub fn restarts_nodes(&self) -> bool {
-        self.kind().spec().outage == Outage::Restarted
+        self.kind().properties().outage == Outage::Restarted
     }
 
     /// Returns the node that the fault stops or isolates without damaging it, if there is exactly one.
     pub fn victim(&self) -> Option<NodeId> {
         let nodes = match self {
             Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => blocks.first()?.clone(),
-            _ if self.harm()?.0.only_stops_nodes() => self.nodes(),
+            _ if self.harm()?.0.kind().only_stops_nodes() => self.nodes(),
             _ => return None,
         };
         if nodes.len() == 1 { nodes.first().copied() } else { None }
@@ -206,6 +231,7 @@ impl Fault {
     }
 
     /// Injects the fault into `target`, and returns evidence of its effect, such as the killed processes.
+    /// Fails if the fault is not generic.
     pub fn inject(&self, target: &mut dyn Target) -> io::Result<Evidence> {
         let mut found = Evidence::default();
         match self {
@@ -232,6 +258,9 @@ impl Fault {
                 let (removal, deaths) = target.remove(*node)?;
                 found.removals = [(*node, removal)].into();
                 found.deaths = deaths;
+            }
+            Fault::Maintenance { .. } | Fault::Request { .. } | Fault::Custom { .. } => {
+                return target::unsupported(self.name());
             }
         }
         Ok(found)
@@ -263,11 +292,10 @@ impl Fault {
             // The other faults only need the restart below.
             _ => {}
         }
-        if let Some((harm, nodes)) = self.harm()
-            && harm.ends_nodes()
-        {
-            found.births = target.restart(nodes)?;
-            found.refusals = target.refusals(nodes)?;
+        if self.kind().ends_nodes() {
+            let nodes = self.nodes();
+            found.births = target.restart(&nodes)?;
+            found.refusals = target.refusals(&nodes)?;
         }
         if let Fault::BitFlip { nodes } = self {
             found.rotten = target.rot_read(nodes)?;
@@ -279,12 +307,12 @@ impl Fault {
 impl fmt::Display for Fault {
     /// Formats the fault, as in `partition n1 | n2 n3 (hold)`, `kill n2` or `clock n1 (jump +2.5s)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kind = self.kind();
+        let name = self.name();
         match self {
-            Fault::Partition { grudge, sever } => write!(f, "{kind} {grudge} ({sever})"),
-            Fault::Packets { links, weather } => write!(f, "{kind} {} ({weather})", list(links)),
-            Fault::Membership { node } => write!(f, "{kind} {node}"),
-            _ => self.harm().map_or(Ok(()), |(harm, nodes)| write!(f, "{kind} {}{harm}", list(nodes))),
+            Fault::Partition { grudge, sever } => write!(f, "{name} {grudge} ({sever})"),
+            Fault::Packets { links, weather } => write!(f, "{name} {} ({weather})", list(links)),
+            Fault::Membership { node } => write!(f, "{name} {node}"),
+            _ => self.harm().map_or(Ok(()), |(harm, nodes)| write!(f, "{name} {}{harm}", list(nodes))),
         }
     }
 }

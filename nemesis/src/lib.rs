@@ -41,21 +41,20 @@ pub use fault::evidence::{
     ClockReading, ConnectionCounts, DiskCounts, Evidence, Joining, LinkCounts, Loss, Offsets, PacketCounts,
     ProcessExit, ProcessStart, ProcessState, Refusal, Removal, Rot,
 };
-pub use fault::kind::{Kind, Kinds, UnknownFault};
-pub use fault::spec::{Capability, KindSpec};
+pub use fault::kind::Kind;
+pub use fault::names::UnknownFault;
+pub use fault::properties::Capability;
 pub use fault::{Fault, Grudge, Harm, Pace, Sever, Skew, Target, Trouble};
 pub use ids::{Link, NodeId, Nodes, Time, cluster};
 pub use request::{BadFaults, FaultEntry, FaultList, Faults};
 pub use roles::{BadTarget, CallGraph, LinkTraffic, Role, Roles};
-pub use schedule::any::{AnySchedule, AnyStep};
 pub use schedule::chain_style::ChainStyle;
 pub use schedule::cue::{HealCue, Reaction, StartCue, Trigger};
 pub use schedule::file::BadSchedule;
 pub use schedule::moment::{Activity, Moment};
-pub use schedule::player::{Nemesis, Seen};
+pub use schedule::player::{Nemesis, Seen, Turn};
 pub use schedule::random::{RandomFaults, Weights};
 pub use schedule::steering::Favorite;
-pub use schedule::turn::{AnyAim, AnyFault, Turn};
 pub use schedule::{AppliedFault, End, Happening, Rhythm, Schedule, Start, Step};
 pub use span::{Shift, Span, Wait};
 pub use traps::{RequestCounts, RequestHit, RequestTraps};

@@ -11,31 +11,31 @@ use itertools::Itertools as _;
 use crate::aim::Aim;
 use crate::fault::Fault;
 use crate::fault::at_request::{RequestFault, Sweep};
-use crate::fault::kind::{Kind, Kinds, UnknownFault};
-use crate::fault::spec::KindSpec;
+use crate::fault::kind::Kind;
+use crate::fault::names::UnknownFault;
 use crate::ids::{Link, NodeId, Nodes};
 use crate::roles::{BadTarget, Role, Roles, Target};
-use crate::schedule::any::{AnySchedule, AnyStep};
 use crate::schedule::chain_style::ChainStyle;
 use crate::schedule::moment::Moment;
+use crate::schedule::{Schedule, Step};
 
 pub use list::{FaultEntry, FaultList};
 
 /// The requested faults of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Faults {
-    /// The built-in kinds to generate faults from.
-    pub(crate) kinds: Kinds,
+    /// The faults to generate, each in its [default form](Aim::telling). The generic faults come last.
+    pub(crate) aims: Vec<Aim>,
     /// The entries of the `--nemesis` list. If a fault has several entries, its injections rotate through
     /// their targets.
     pub(crate) entries: Vec<Entry>,
     /// The `--nemesis` entries that inject faults at every request. They run concurrently with the scheduled
     /// faults.
     pub(crate) sweeps: Vec<Sweep>,
-    /// The `--nemesis` list as a string. `None` if it only has `Kind` names without targets.
+    /// The `--nemesis` list as a string. `None` if it only has generic kinds without targets.
     pub(crate) text: Option<String>,
     /// An explicit schedule, which replaces the generated faults.
-    pub(crate) schedule: Option<AnySchedule>,
+    pub(crate) schedule: Option<Schedule>,
     /// The number of faults to generate as a chain, in which each fault is timed relative to the previous
     /// fault. `None` if no chain was requested.
     pub(crate) chain: Option<u32>,
@@ -45,10 +45,7 @@ pub struct Faults {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Entry {
     pub(crate) name: String,
-    pub(crate) is_own: bool,
-    /// The fault's properties, if it is built in but has no [`Kind`] variant, such as `maintenance`.
-    spec: Option<&'static KindSpec>,
-    /// The fault's target. Always set for a user-defined fault.
+    /// The fault's target. Always set if the fault is not generic.
     pub(crate) target: Option<Target>,
 }
 
@@ -63,15 +60,16 @@ pub enum BadFaults {
     Target(#[from] BadTarget),
 }
 
-impl From<AnySchedule> for Faults {
-    fn from(schedule: AnySchedule) -> Faults {
+impl From<Schedule> for Faults {
+    fn from(schedule: Schedule) -> Faults {
         Faults { schedule: Some(schedule), ..Faults::default() }
     }
 }
 
-impl From<Kinds> for Faults {
-    fn from(kinds: Kinds) -> Faults {
-        Faults { kinds, ..Faults::default() }
+impl From<Vec<Kind>> for Faults {
+    /// Requests these generic kinds, without targets.
+    fn from(kinds: Vec<Kind>) -> Faults {
+        Faults { aims: kinds.into_iter().unique().map(Aim::telling).collect(), ..Faults::default() }
     }
 }
 
@@ -85,14 +83,16 @@ impl Faults {
 
     /// Like [`parse`](Faults::parse), for a list that is already parsed.
     pub fn resolve(list: &FaultList, roles: &Roles, supported: &[Kind]) -> Result<Faults, BadFaults> {
-        let (built_in, faults) = Faults::resolve_targets(list, roles)?;
-        Ok(Faults { kinds: Kinds::resolve(&built_in, supported)?, ..faults })
+        let (generic, mut faults) = Faults::resolve_targets(list, roles)?;
+        faults.aims.extend(generic.kinds(supported)?.into_iter().map(Aim::telling));
+        Ok(faults)
     }
 
-    /// Resolves each entry's target, and the faults that have no [`Kind`] variant. Returns the names of the
-    /// remaining faults, for the caller to pass to `Kinds::resolve`, and the partly filled `Faults`.
+    /// Resolves each entry's target, and the faults that the system defines. Returns the names of the
+    /// remaining faults, which should be generic, and the partly filled `Faults`.
     fn resolve_targets(list: &FaultList, roles: &Roles) -> Result<(FaultList, Faults), BadTarget> {
-        let mut built_in = Vec::new();
+        let mut generic = Vec::new();
+        let mut aims = Vec::new();
         let mut entries = Vec::new();
         let mut sweeps = Vec::new();
         for item in &list.entries {
@@ -102,63 +102,62 @@ impl Faults {
             }
             let name = item.name.as_str();
             let target = item.target.as_deref();
-            if let Some(fault) = roles.named_fault(name) {
-                let targets =
-                    if roles.is_maintenance(name) && target.is_none_or(|target| target == Roles::ALL) {
-                        // Call `aimed_at` only for its validation, which fails if no role has maintenance
-                        // commands.
-                        fault.aimed_at(&fault.role, roles)?;
-                        roles.maintained().map(|role| Some(role.name())).collect()
-                    } else {
-                        turns(target, None, roles)
-                    };
-                let spec = roles.named_aim(name, fault.who.clone()).spec();
+            if let Some(fault) = roles.definition(name) {
+                let targets = if fault.harm.kind() == Kind::Maintenance
+                    && target.is_none_or(|target| target == Roles::ALL)
+                {
+                    // Call `aimed_at` only for its validation, which fails if no role has maintenance
+                    // commands.
+                    fault.aimed_at(&fault.role, roles)?;
+                    roles.maintained().map(|role| Some(role.name())).collect()
+                } else {
+                    turns(target, fault.harm.kind(), roles)
+                };
+                aims.push(fault.default_aim());
                 for target in targets {
                     let aimed = target.map_or(Ok(fault.clone()), |target| fault.aimed_at(target, roles))?;
-                    entries.push(Entry {
-                        name: name.to_owned(),
-                        is_own: true,
-                        spec,
-                        target: Some(aimed.target()),
-                    });
+                    entries.push(Entry { name: name.to_owned(), target: Some(aimed.target()) });
                 }
                 continue;
             }
-            built_in.push(FaultEntry::new(name, None));
+            generic.push(FaultEntry::new(name, None));
             if target.is_some() && ["all", "none"].contains(&name) {
                 return Err(BadTarget(format!("`{item}`: only a single fault can have a target")));
             }
-            // Unknown names are reported later, by `Kinds::resolve`.
+            // Unknown names are reported later, by `FaultList::kinds`.
             let Some(kind) = item.kind() else { continue };
-            for target in turns(target, Some(kind), roles) {
+            for target in turns(target, kind, roles) {
                 let target = target.map(|target| Target::parse(target, kind, roles)).transpose()?;
-                entries.push(Entry { name: kind.name().to_owned(), is_own: false, spec: None, target });
+                entries.push(Entry { name: kind.name().to_owned(), target });
             }
         }
         if list.is_all() {
             for fault in &roles.own {
-                entries.push(Entry {
-                    name: fault.name.clone(),
-                    is_own: true,
-                    spec: None,
-                    target: Some(fault.target()),
-                });
+                aims.push(fault.default_aim());
+                entries.push(Entry { name: fault.harm.name().to_owned(), target: Some(fault.target()) });
             }
         }
 
         // Entries only serve to assign targets, so return none if no fault has a target.
         entries.dedup();
         if sweeps.is_empty() && entries.iter().all(|entry| entry.target.is_none()) {
-            return Ok((built_in.into(), Faults::default()));
+            return Ok((generic.into(), Faults::default()));
         }
-        Ok((built_in.into(), Faults { entries, sweeps, text: Some(list.to_string()), ..Faults::default() }))
+        let aims = aims.into_iter().unique().collect();
+        let text = Some(list.to_string());
+        Ok((generic.into(), Faults { aims, entries, sweeps, text, ..Faults::default() }))
     }
 
     /// Removes and returns the kinds that can't affect a cluster of this size.
-    pub fn leave_out_for(&mut self, nodes: usize) -> Kinds {
-        let (kept, left_out) = std::mem::take(&mut self.kinds).on(nodes);
-        self.kinds = kept;
-        left_out
+    pub fn leave_out_for(&mut self, nodes: usize) -> Vec<Kind> {
+        self.aims.extract_if(.., |aim| aim.kind().needs_nodes() > nodes).map(|aim| aim.kind()).collect()
+    }
+
+    /// Stops generating faults of this kind.
+    #[must_use]
+    pub fn without(mut self, kind: Kind) -> Faults {
+        self.aims.retain(|aim| aim.kind() != kind);
+        self
     }
 
     /// Generates the faults as a [chain](Faults::draw_chain) of this length, instead of at fixed intervals.
@@ -190,31 +189,32 @@ impl Faults {
     }
 
     /// The schedule, if the user has given one.
-    pub fn schedule(&self) -> Option<&AnySchedule> {
+    pub fn schedule(&self) -> Option<&Schedule> {
         self.schedule.as_ref()
     }
 
-    /// Returns the requested built-in fault kinds. If there is a schedule, they are taken from it.
-    pub fn kinds(&self) -> Kinds {
-        let Some(schedule) = &self.schedule else { return self.kinds.clone() };
-        let drawn = schedule.random.iter().flat_map(|random| random.kinds.as_slice().iter().copied());
-        Kinds::of(schedule.aims().map(Aim::kind).chain(drawn))
+    /// Returns the distinct kinds of fault that are generated, or that the schedule has.
+    pub fn kinds(&self) -> Vec<Kind> {
+        match &self.schedule {
+            Some(schedule) => schedule.kinds(),
+            None => self.aims.iter().map(Aim::kind).unique().collect(),
+        }
     }
 
-    /// Returns the [`KindSpec`] of each requested kind. User-defined faults don't have one.
-    pub fn specs(&self) -> impl Iterator<Item = &'static KindSpec> {
-        let built_in = self.kinds().as_slice().iter().map(|kind| kind.spec()).collect_vec();
-        let drawn = self.entries.iter().filter_map(|entry| entry.spec);
-        let listed = self.steps().filter_map(|step| step.aim.spec());
-        built_in.into_iter().chain(drawn).chain(listed).unique_by(|spec| spec.name)
+    /// Returns the distinct names of the faults that are generated, or that the schedule has. The generic
+    /// faults come last.
+    pub fn names(&self) -> Vec<&str> {
+        let aims = self.aims.iter().chain(self.steps().map(|step| &step.aim));
+        let mut names = aims.filter(|aim| !aim.kind().is_generic()).map(Aim::name).unique().collect_vec();
+        for kind in self.kinds().into_iter().filter(|kind| kind.is_generic()) {
+            names.push(kind.name());
+        }
+        names
     }
 
-    /// Returns the names of the requested faults that have no [`Kind`] variant: user-defined faults, and
-    /// built-in faults such as `maintenance`.
-    pub fn own(&self) -> Vec<&str> {
-        let drawn = self.entries.iter().filter(|entry| entry.is_own).map(|entry| entry.name.as_str());
-        let listed = self.steps().filter(|step| step.aim.kind().is_none()).map(|step| step.aim.name());
-        drawn.chain(listed).unique().collect()
+    /// True if faults of this kind are generated.
+    pub(crate) fn generates(&self, kind: Kind) -> bool {
+        self.aims.iter().any(|aim| aim.kind() == kind)
     }
 
     /// True if no faults were requested.
@@ -224,7 +224,7 @@ impl Faults {
 
     /// True if some faults are listed or generated before the run starts.
     fn has_steps(&self) -> bool {
-        !self.kinds().is_empty() || !self.own().is_empty()
+        !self.kinds().is_empty()
     }
 
     /// True if faults are injected at every request, as with `--nemesis requests`.
@@ -279,7 +279,7 @@ impl Faults {
             }
             return (!all.is_empty()).then_some(all);
         };
-        if schedule.random.as_ref().is_some_and(|random| random.kinds.as_slice().contains(&kind)) {
+        if schedule.random.as_ref().is_some_and(|random| random.kinds.contains(&kind)) {
             return None;
         }
         for aim in schedule.aims().filter(|aim| aim.kind() == kind) {
@@ -300,7 +300,7 @@ impl Faults {
     }
 
     /// Assigns targets to the steps, rotating through the targets requested for each fault.
-    pub fn aim(&self, steps: &mut [AnyStep]) {
+    pub fn aim(&self, steps: &mut [Step]) {
         let mut turns: BTreeMap<String, usize> = BTreeMap::new();
         for step in steps.iter_mut().filter(|step| !step.keeps_target) {
             let turn = turns.entry(step.aim.name().to_owned()).or_default();
@@ -316,13 +316,13 @@ impl Faults {
     /// Returns a note that tells the user which roles are skipped. A fault without a target, such as plain
     /// `kill`, hits only one role even if others allow it.
     pub fn note_on_roles(&self, roles: &Roles) -> Option<String> {
-        let is_plain = |kind: &&Kind| self.entries_of(kind.name()).all(|entry| entry.target.is_none());
+        let is_plain = |aim: &&Aim| self.entries_of(aim.name()).all(|entry| entry.target.is_none());
         let mut kinds = Vec::new();
         let mut left_out = Vec::new();
-        for kind in self.kinds.as_slice().iter().filter(is_plain) {
-            let hit = roles.role_for(Some(*kind), None);
-            for role in roles.as_slice().iter().filter(|role| role.allows(*kind) && **role != *hit) {
-                kinds.push(*kind);
+        for kind in self.aims.iter().filter(is_plain).map(Aim::kind) {
+            let hit = roles.role_for(kind, None);
+            for role in roles.as_slice().iter().filter(|role| role.allows(kind) && **role != *hit) {
+                kinds.push(kind);
                 left_out.push(role.name());
             }
         }
@@ -331,7 +331,7 @@ impl Faults {
         let noun = if left_out.len() == 1 { "role" } else { "roles" };
         Some(format!(
             "--nemesis {} skips the {noun} {}; use `{first}:{}` to target each role in turn",
-            Kinds::of(kinds),
+            kinds.iter().unique().join(","),
             left_out.join(", "),
             Roles::ALL
         ))
@@ -341,32 +341,31 @@ impl Faults {
     /// any node of that role.
     pub(crate) fn may_hit_any_node(&self, kind: Kind, roles: &Roles) -> bool {
         let is_untargeted = self.entries_of(kind.name()).all(|entry| entry.target.is_none());
-        let is_requested = self.kinds.as_slice().contains(&kind);
-        is_requested && is_untargeted && roles.default_role().allows(kind)
+        self.generates(kind) && is_untargeted && roles.default_role().allows(kind)
     }
 
     /// True if this kind of fault may hit any node of `role`. For example, `kill:db` qualifies, but
     /// `kill:db.leader` does not.
     pub(crate) fn may_hit_role(&self, kind: Kind, role: &Role, roles: &Roles) -> bool {
-        let is_default = *roles.role_for(Some(kind), None) == *role;
+        let is_default = *roles.role_for(kind, None) == *role;
         let matches = self.entries_of(kind.name()).map(|entry| match &entry.target {
             None => is_default,
             Some(Target::Role(name, None)) => name == role.name(),
             Some(_) => false,
         });
-        self.kinds.as_slice().contains(&kind) && role.allows(kind) && matches.max().unwrap_or(is_default)
+        self.generates(kind) && role.allows(kind) && matches.max().unwrap_or(is_default)
     }
 
     fn entries_of(&self, name: &str) -> impl Iterator<Item = &Entry> {
         self.entries.iter().filter(move |entry| entry.name == name)
     }
 
-    fn steps(&self) -> impl Iterator<Item = &AnyStep> {
+    fn steps(&self) -> impl Iterator<Item = &Step> {
         self.schedule.iter().flat_map(|schedule| &schedule.steps)
     }
 
     fn exact_faults(&self) -> impl Iterator<Item = &Fault> {
-        self.steps().filter_map(|step| match step.aim.built_in()? {
+        self.steps().filter_map(|step| match &step.aim {
             Aim::Exactly(fault) => Some(fault),
             _ => None,
         })
@@ -374,7 +373,7 @@ impl Faults {
 }
 
 /// Expands the target of a list entry. `all-roles` becomes one target for each role that allows the fault.
-fn turns<'a>(target: Option<&'a str>, kind: Option<Kind>, roles: &'a Roles) -> Vec<Option<&'a str>> {
+fn turns<'a>(target: Option<&'a str>, kind: Kind, roles: &'a Roles) -> Vec<Option<&'a str>> {
     let each = roles.that_allow(kind).map(Role::name).map(Some).collect_vec();
     let means_each = target == Some(Roles::ALL) && roles.get(Roles::ALL).is_none();
     if means_each && !each.is_empty() { each } else { vec![target] }
@@ -383,15 +382,10 @@ fn turns<'a>(target: Option<&'a str>, kind: Option<Kind>, roles: &'a Roles) -> V
 impl fmt::Display for Faults {
     /// Writes the fault names without targets, such as `switchover,kill`, or `none`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kinds = self.kinds();
-        let mut own = self.own();
-        for name in self.sweeps.iter().map(Sweep::name).unique() {
-            own.push(name);
-        }
-        if own.is_empty() {
-            return kinds.fmt(f);
-        }
-        let built_in = kinds.as_slice().iter().map(|kind| kind.name());
-        write!(f, "{}", own.into_iter().chain(built_in).format(","))
+        let mut names = self.names();
+        // List the faults at every request before the generic faults.
+        let position = names.iter().take_while(|name| name.parse::<Kind>().is_err()).count();
+        names.splice(position..position, self.sweeps.iter().map(|sweep| -> &str { sweep.name() }).unique());
+        if names.is_empty() { f.write_str("none") } else { f.write_str(&names.join(",")) }
     }
 }

@@ -9,9 +9,9 @@
 //! doesn't allow partitions stay connected to both sides, as clients do.
 
 mod calls;
+mod definitions;
 mod labels;
 mod maintenance;
-mod own;
 mod targets;
 
 use std::borrow::Cow;
@@ -27,10 +27,9 @@ use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
 use crate::fault::{Fault, Grudge};
 use crate::ids::{Link, NodeId, Nodes, list};
-use crate::schedule::turn::{Aimed, AnyAim, AnyFault, Name, Resolved};
 
 pub use calls::{CallGraph, LinkTraffic};
-pub(crate) use own::OwnFault;
+pub(crate) use definitions::Definition;
 pub use targets::BadTarget;
 pub(crate) use targets::{Scope, Target, names_links};
 
@@ -64,9 +63,10 @@ impl Role {
         self.has_leader
     }
 
-    /// True if this kind of fault may be injected into the role's nodes.
+    /// True if this kind of fault may be injected into the role's nodes. A role only restricts the generic
+    /// kinds.
     pub fn allows(&self, kind: Kind) -> bool {
-        self.faults.contains(&kind)
+        !kind.is_generic() || self.faults.contains(&kind)
     }
 }
 
@@ -75,7 +75,8 @@ impl Role {
 pub struct Roles {
     all: Vec<Role>,
     default: usize,
-    pub(crate) own: Vec<OwnFault>,
+    /// The custom faults.
+    pub(crate) own: Vec<Definition>,
     /// The role and the name of each maintenance command.
     pub(crate) maintenance: Vec<(String, String)>,
 }
@@ -90,7 +91,7 @@ impl Roles {
 
     /// Creates a single role that contains all nodes and allows every fault.
     pub fn single(nodes: Nodes) -> Roles {
-        Roles::new(vec![Role::new(Roles::ONLY, nodes, &Kind::ALL, true)], 0)
+        Roles::new(vec![Role::new(Roles::ONLY, nodes, &Kind::GENERIC, true)], 0)
     }
 
     /// Creates a set of roles. Faults that name no role target the role at index `default`.
@@ -120,30 +121,29 @@ impl Roles {
         self.all.iter().flat_map(|role| role.nodes.iter().copied()).collect()
     }
 
-    /// Returns the roles that allow this kind. `None` means a fault without a `Kind` variant, such as a
-    /// user-defined fault, and selects every role.
-    pub(crate) fn that_allow(&self, kind: Option<Kind>) -> impl Iterator<Item = &Role> {
-        self.all.iter().filter(move |role| kind.is_none_or(|kind| role.allows(kind)))
+    /// Returns the roles that allow this kind.
+    pub(crate) fn that_allow(&self, kind: Kind) -> impl Iterator<Item = &Role> {
+        self.all.iter().filter(move |role| role.allows(kind))
     }
 
     /// Looks up a role by name. For [`Roles::ALL`], merges the roles that allow `kind` into one leaderless
     /// role.
-    pub(crate) fn get_or_all(&self, name: &str, kind: Option<Kind>) -> Option<Cow<'_, Role>> {
+    pub(crate) fn get_or_all(&self, name: &str, kind: Kind) -> Option<Cow<'_, Role>> {
         if name != Roles::ALL || self.get(name).is_some() {
             return self.get(name).map(Cow::Borrowed);
         }
         let nodes: Nodes = self.that_allow(kind).flat_map(|role| role.nodes.iter().copied()).collect();
-        let allowed = kind.filter(|_| !nodes.is_empty());
+        let allowed = (!nodes.is_empty()).then_some(kind);
         Some(Cow::Owned(Role::new(name, nodes, allowed.as_slice(), false)))
     }
 
     /// Returns the role that a fault of this kind targets.
-    pub(crate) fn role_for(&self, kind: Option<Kind>, scope: Option<&Scope>) -> Cow<'_, Role> {
+    pub(crate) fn role_for(&self, kind: Kind, scope: Option<&Scope>) -> Cow<'_, Role> {
         if let Some(scope) = scope {
             return self.get_or_all(&scope.role, kind).expect("a scope was parsed for these roles");
         }
         let default = self.default_role();
-        let is_allowed = kind.is_none_or(|kind| default.allows(kind));
+        let is_allowed = default.allows(kind);
         Cow::Borrowed(if is_allowed { default } else { self.that_allow(kind).next().unwrap_or(default) })
     }
 
@@ -151,45 +151,22 @@ impl Roles {
     /// role](Roles::role_for).
     pub(crate) fn resolve(
         &self,
-        aim: &AnyAim,
+        aim: &Aim,
         scope: Option<&Scope>,
         leader: Option<NodeId>,
         rng: &mut impl Rng,
-    ) -> Result<AnyFault, Impossible> {
+    ) -> Result<Fault, Impossible> {
         let role = self.role_for(aim.kind(), scope);
         // If the role has no leader, use a random node instead.
         let leader = if role.has_leader { leader } else { role.nodes.iter().copied().choose(rng) };
         let isolated = scope.and_then(|scope| scope.isolated.as_ref());
-        Ok(AnyFault(match &aim.0 {
-            Aimed::BuiltIn(aim) => {
-                Resolved::BuiltIn(self.resolve_built_in(aim, &role, isolated, leader, rng)?)
-            }
-            Aimed::Named { name, who } => {
-                let name = if self.is_user_defined(aim.name()) {
-                    Name::User(aim.name().to_owned())
-                } else {
-                    name.clone()
-                };
-                Resolved::Named { name, nodes: who.resolve(&role.nodes, leader, rng)? }
-            }
-        }))
-    }
-
-    fn resolve_built_in(
-        &self,
-        aim: &Aim,
-        role: &Role,
-        isolated: Option<&Who>,
-        leader: Option<NodeId>,
-        rng: &mut impl Rng,
-    ) -> Result<Fault, Impossible> {
         match aim {
             Aim::Partition { shape, sever } if self.all.len() > 1 || isolated.is_some() => {
-                let grudge = self.partition(role, *shape, isolated, leader, rng)?;
+                let grudge = self.partition(&role, *shape, isolated, leader, rng)?;
                 Ok(Fault::Partition { grudge, sever: *sever })
             }
             Aim::Packets { route, weather } if self.all.len() > 1 => {
-                Ok(Fault::Packets { links: self.links(role, *route, leader, rng)?, weather: *weather })
+                Ok(Fault::Packets { links: self.links(&role, *route, leader, rng)?, weather: *weather })
             }
             _ => aim.resolve(&role.nodes, leader, rng),
         }
@@ -249,7 +226,7 @@ impl Roles {
     }
 
     fn nodes_that_allow(&self, kind: Kind) -> Nodes {
-        self.that_allow(Some(kind)).flat_map(|role| role.nodes.iter().copied()).collect()
+        self.that_allow(kind).flat_map(|role| role.nodes.iter().copied()).collect()
     }
 }
 

@@ -12,7 +12,6 @@
 //! - [`Schedule::overlapping`] is for the simulator, where time is cheap and thousands of runs are possible.
 //!   Faults overlap, and each run has a different mix. See [`random`].
 
-pub(crate) mod any;
 mod chain;
 pub(crate) mod chain_style;
 pub(crate) mod cue;
@@ -21,106 +20,23 @@ pub(crate) mod moment;
 pub(crate) mod player;
 pub(crate) mod random;
 pub(crate) mod steering;
-pub(crate) mod turn;
+mod step;
 
-use std::fmt;
 use std::time::Duration;
 
-use strum::{IntoStaticStr, VariantArray};
-
+use itertools::Itertools as _;
+use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::aim::Aim;
-use crate::fault::kind::{Kind, Kinds};
+use crate::fault::kind::Kind;
 use crate::fault::{Fault, LinkConditions};
 use crate::ids::{NodeId, Time};
-use crate::schedule::any::AnySchedule;
+use crate::request::Faults;
 use crate::schedule::random::RandomFaults;
-use crate::span::Wait;
 
-/// A planned fault.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Step {
-    /// The condition for injecting the fault.
-    pub start: Start,
-    /// The interval between starts, if the step repeats.
-    pub every: Option<Wait>,
-    /// The condition for healing the fault.
-    pub end: End,
-    /// The fault and its target.
-    pub aim: Aim,
-}
-
-/// The condition for injecting a fault.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Start {
-    /// Start at this time.
-    At(Time),
-    /// Start once this many ops have been invoked in the run.
-    After(u64),
-    /// Start when this event first occurs after the previous step has begun. The first step waits from the
-    /// start of the run.
-    When(Happening),
-}
-
-/// Events that can start a fault.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr, VariantArray)]
-#[strum(serialize_all = "kebab-case")]
-pub enum Happening {
-    /// A different node becomes the leader, or the same node is re-elected.
-    LeaderChanged,
-}
-
-/// The condition for healing a fault.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum End {
-    /// Heal at this time.
-    Until(Time),
-    /// Heal this long after the fault was injected.
-    Lasting(Wait),
-}
-
-impl Step {
-    /// A single fault, from `at` to `until`.
-    pub fn at(at: Time, until: Time, aim: Aim) -> Step {
-        Step { start: Start::At(at), every: None, end: End::Until(until), aim }
-    }
-
-    /// Returns the step's end time, if it is known in advance.
-    pub fn until(&self) -> Option<Time> {
-        known_end(self.start, self.every, self.end)
-    }
-}
-
-fn known_end(start: Start, every: Option<Wait>, end: End) -> Option<Time> {
-    match (every, start, end) {
-        (None, _, End::Until(until)) => Some(until),
-        (None, Start::At(at), End::Lasting(Wait::Exactly(span))) => Some(at.after(span.duration())),
-        _ => None,
-    }
-}
-
-impl Happening {
-    /// All events.
-    pub(crate) const ALL: [Happening; 1] = *Happening::VARIANTS.as_array().unwrap();
-
-    /// The name used in schedules.
-    pub fn name(self) -> &'static str {
-        self.into()
-    }
-}
-
-impl fmt::Display for Start {
-    /// Formats the start as in `at 2s`, `after 1200 ops` or `when leader-changed`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Start::At(at) => write!(f, "at {at}"),
-            Start::After(ops) => write!(f, "after {ops} ops"),
-            Start::When(happening) => write!(f, "when {}", happening.name()),
-        }
-    }
-}
+pub use step::{End, Happening, Start, Step};
 
 /// A fault with exact nodes and times, as recorded from a run or used in a replay.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -191,21 +107,61 @@ impl FromIterator<AppliedFault> for Schedule {
 impl Schedule {
     /// Deterministically generates a schedule that ends by `limit`, for a cluster of this size. Omits a final
     /// fault that would be cut short, since its effect would depend on the limit.
-    pub fn draw(seed: u64, kinds: &Kinds, nodes: usize, rhythm: Rhythm, limit: Time) -> Schedule {
-        AnySchedule::draw(seed, &[], kinds, nodes, rhythm, limit).built_in()
+    pub fn draw(seed: u64, faults: &Faults, nodes: usize, rhythm: Rhythm, limit: Time) -> Schedule {
+        // Each fault occurs once per round. The first round keeps the requested order, and uses the form of
+        // each fault that is most likely to expose a bug.
+        let mut telling = faults.aims.clone();
+        for aim in telling.iter_mut().filter(|aim| aim.kind() == Kind::Packets) {
+            *aim = Aim::telling_on_connections();
+        }
+        if telling.is_empty() || rhythm.on.is_zero() {
+            return Schedule::default();
+        }
+        let mut round: Vec<Aim> = telling.iter().rev().cloned().collect();
+
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let mut steps = Vec::new();
+        let mut at = Time::default().after(rhythm.calm);
+        while at.after(rhythm.on) <= limit {
+            if round.is_empty() {
+                round.clone_from(&telling);
+                round.shuffle(&mut rng);
+                for aim in round.iter_mut().filter(|aim| aim.kind().is_generic()) {
+                    *aim = match aim.kind() {
+                        Kind::Packets => Aim::random_on_connections(&mut rng),
+                        kind => Aim::random(kind, nodes, &mut rng),
+                    };
+                }
+            }
+            let aim = round.pop().expect("an empty round was refilled above");
+            let until = at.after(rhythm.on);
+            steps.push(Step::once(Start::At(at), End::Until(until), aim));
+            at = until.after(rhythm.off);
+        }
+        steps.into()
     }
 
     /// Deterministically generates a schedule of overlapping faults that ends by `limit`, for a cluster of
     /// this size.
-    pub fn overlapping(seed: u64, kinds: &Kinds, nodes: usize, limit: Time) -> Schedule {
-        RandomFaults::of(kinds.clone()).draw(seed, nodes, limit).into()
+    pub fn overlapping(seed: u64, kinds: &[Kind], nodes: usize, limit: Time) -> Schedule {
+        RandomFaults::of(kinds.to_vec()).draw(seed, nodes, limit).into()
     }
 
-    /// Returns all fault kinds in the schedule.
-    pub fn kinds(&self) -> Kinds {
-        let listed = self.steps.iter().map(|step| step.aim.kind());
-        let drawn = self.random.iter().flat_map(|random| random.kinds.as_slice().iter().copied());
-        Kinds::of(listed.chain(drawn))
+    /// Returns the fault and target of each explicit step.
+    pub fn aims(&self) -> impl Iterator<Item = &Aim> {
+        self.steps.iter().map(|step| &step.aim)
+    }
+
+    /// Returns mutable references to the aims of the explicit steps.
+    pub fn aims_mut(&mut self) -> impl Iterator<Item = &mut Aim> {
+        self.steps.iter_mut().map(|step| &mut step.aim)
+    }
+
+    /// Returns the distinct fault kinds in the schedule.
+    pub fn kinds(&self) -> Vec<Kind> {
+        let listed = self.aims().map(Aim::kind);
+        let drawn = self.random.iter().flat_map(|random| random.kinds.iter().copied());
+        listed.chain(drawn).unique().collect()
     }
 
     /// Deterministically replaces each `packets` fault with a random one that works on TCP connections
@@ -217,6 +173,31 @@ impl Schedule {
             if step.aim.kind() == Kind::Packets {
                 step.aim = Aim::random_on_connections(&mut rng);
             }
+        }
+        self
+    }
+
+    /// Adapts the `packets` faults to a network that can drop or reorder individual packets. A fault with the
+    /// default conditions for TCP gets the simulator's defaults instead. About half of the other `packets`
+    /// faults are regenerated from `seed`.
+    #[must_use]
+    pub fn on_packets(mut self, seed: u64) -> Schedule {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        for aim in self.aims_mut().filter(|aim| aim.kind() == Kind::Packets) {
+            if *aim == Aim::telling_on_connections() {
+                *aim = Aim::telling(Kind::Packets);
+            } else if rng.random() {
+                *aim = Aim::random(Kind::Packets, Kind::Packets.needs_nodes(), &mut rng);
+            }
+        }
+        self
+    }
+
+    /// Makes every step choose its targets from the whole cluster. The simulator has no roles.
+    #[must_use]
+    pub fn without_roles(mut self) -> Schedule {
+        for step in &mut self.steps {
+            step.scope = None;
         }
         self
     }
@@ -252,45 +233,35 @@ impl Schedule {
 
     /// Returns `until` if it is set, and otherwise the time of the last heal, if that is known in advance.
     pub fn last(&self) -> Option<Time> {
-        last_heal(self.until, self.random.as_ref(), self.steps.iter().map(Step::until))
+        if self.until.is_some() || self.random.is_some() {
+            return self.until;
+        }
+        let ends: Vec<Time> = self.steps.iter().map(Step::until).collect::<Option<_>>()?;
+        ends.into_iter().max()
     }
-}
 
-fn aim_at_packets<'a>(aims: impl Iterator<Item = &'a mut Aim>, seed: u64) {
-    let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    for aim in aims.filter(|aim| aim.kind() == Kind::Packets) {
-        if *aim == Aim::telling_on_connections() {
-            *aim = Aim::telling(Kind::Packets);
-        } else if rng.random() {
-            *aim = Aim::random(Kind::Packets, Kind::Packets.needs_nodes(), &mut rng);
+    /// Applies `convert` to every absolute time in the schedule.
+    pub(crate) fn convert_times(&mut self, convert: impl Fn(Time) -> Time) {
+        self.until = self.until.map(&convert);
+        for step in &mut self.steps {
+            if let Start::At(at) = &mut step.start {
+                *at = convert(*at);
+            }
+            if let End::Until(until) = &mut step.end {
+                *until = convert(*until);
+            }
         }
     }
 }
 
-/// Returns `until` if it is set, and otherwise the time of the last heal, if known. `ends` yields each
-/// explicit step's end time, if known.
-fn last_heal(
-    until: Option<Time>,
-    random: Option<&RandomFaults>,
-    ends: impl Iterator<Item = Option<Time>>,
-) -> Option<Time> {
-    if until.is_some() || random.is_some() {
-        return until;
-    }
-    let ends: Vec<Time> = ends.collect::<Option<_>>()?;
-    ends.into_iter().max()
-}
-
 #[cfg(test)]
 mod tests {
-    use itertools::Itertools as _;
     use proptest::prelude::*;
 
     use super::*;
 
     fn draw(seed: u64, kinds: &[Kind], limit: u64) -> Schedule {
-        let kinds = Kinds::of(kinds.iter().copied());
-        Schedule::draw(seed, &kinds, 5, Rhythm::default(), Time::seconds(limit))
+        Schedule::draw(seed, &kinds.to_vec().into(), 5, Rhythm::default(), Time::seconds(limit))
     }
 
     fn start_of(step: &Step) -> Time {
@@ -302,8 +273,8 @@ mod tests {
 
     #[test]
     fn draw_depends_on_the_seed() {
-        assert_eq!(draw(7, &Kind::ALL, 600), draw(7, &Kind::ALL, 600));
-        assert_ne!(draw(7, &Kind::ALL, 600), draw(8, &Kind::ALL, 600));
+        assert_eq!(draw(7, &Kind::GENERIC, 600), draw(7, &Kind::GENERIC, 600));
+        assert_ne!(draw(7, &Kind::GENERIC, 600), draw(8, &Kind::GENERIC, 600));
     }
 
     #[test]
@@ -321,13 +292,13 @@ mod tests {
     #[test]
     fn draw_without_kinds_or_time_is_empty() {
         assert_eq!(draw(7, &[], 30), Schedule::default());
-        assert_eq!(draw(7, &Kind::ALL, 2), Schedule::default());
+        assert_eq!(draw(7, &Kind::GENERIC, 2), Schedule::default());
     }
 
     #[test]
     fn draw_omits_a_fault_that_the_limit_would_shorten() {
         let ends = |limit| {
-            draw(7, &Kind::ALL, limit).steps.iter().map(|step| step.until().unwrap()).collect::<Vec<_>>()
+            draw(7, &Kind::GENERIC, limit).steps.iter().map(|step| step.until().unwrap()).collect::<Vec<_>>()
         };
         assert_eq!(ends(16), [Time::seconds(7)]);
         assert_eq!(ends(17), [7, 17].map(Time::seconds));
@@ -336,7 +307,7 @@ mod tests {
     proptest! {
         #[test]
         fn draw_alternates_calm_and_faults_within_the_limit(seed: u64, limit in 0_u64..200) {
-            let schedule = draw(seed, &Kind::ALL, limit);
+            let schedule = draw(seed, &Kind::GENERIC, limit);
             let mut calm_since = Time::default();
             for step in &schedule.steps {
                 let (at, until) = (start_of(step), step.until().unwrap());
@@ -346,7 +317,7 @@ mod tests {
                 prop_assert!(until <= Time::seconds(limit));
                 calm_since = until;
             }
-            for round in schedule.steps.as_chunks::<{ Kind::ALL.len() }>().0 {
+            for round in schedule.steps.as_chunks::<{ Kind::GENERIC.len() }>().0 {
                 let kinds = round.iter().map(|step| step.aim.kind());
                 prop_assert!(kinds.clone().all_unique(), "each kind once in a round");
             }

@@ -22,7 +22,7 @@ use self::catalog::{Catalog, Key};
 use self::planner::{Plan, Planner};
 use crate::schedule::moment::literal_pattern;
 use crate::{
-    Activity, AnyStep, Faults, Link, Moment, Nemesis, NodeId, Nodes, RequestFault, Roles, Sever, Span, Time,
+    Activity, Faults, Link, Moment, Nemesis, NodeId, Nodes, RequestFault, Roles, Sever, Span, Step, Time,
 };
 
 /// The end of the warm-up, during which the planner injects no faults and only learns which requests are
@@ -263,7 +263,7 @@ impl RequestTraps {
 }
 
 impl StepTrap {
-    fn new(step: &AnyStep, roles: &Roles) -> Option<StepTrap> {
+    fn new(step: &Step, roles: &Roles) -> Option<StepTrap> {
         Some(StepTrap {
             senders: step.example_fault(roles)?.nodes(),
             moment: step.moment.clone()?,

@@ -19,7 +19,6 @@
 mod excerpt;
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use history::{Attempt, History, NemesisOp, Operation};
 use nemesis::{CallGraph, Fault, Link, NodeId, Nodes};
@@ -177,7 +176,7 @@ impl Timing {
 
 /// A fault that took effect on line `from`, and whose end was requested on line `to`.
 pub(crate) struct Window {
-    cause: Cause,
+    cause: Fault,
     pub(crate) from: u64,
     pub(crate) to: u64,
     /// The times of the lines `from` and `to`, in nanoseconds.
@@ -187,44 +186,21 @@ pub(crate) struct Window {
     healed: u64,
 }
 
-/// The fault that is active during a [`Window`].
-#[derive(PartialEq)]
-enum Cause {
-    BuiltIn(Fault),
-    /// The name and target nodes of a user-defined fault, whose effect is unknown.
-    Command(String, Nodes),
+/// Parses the fault that a nemesis line injects or heals. A maintenance command is read as a custom fault,
+/// because the effect of both is unknown.
+fn cause(line: &NemesisOp) -> Option<Fault> {
+    if line.value.get("by").is_none_or(|by| by != BY_COMMAND) {
+        return fault(line);
+    }
+    let name = line.f.strip_prefix(HEAL).unwrap_or(&line.f);
+    let nodes = serde_json::from_value(line.value.get("nodes")?.clone()).ok()?;
+    Some(Fault::Custom { name: name.to_owned(), nodes })
 }
 
-impl Cause {
-    fn of(line: &NemesisOp) -> Option<Cause> {
-        if line.value.get("by").is_none_or(|by| by != BY_COMMAND) {
-            return fault(line).map(Cause::BuiltIn);
-        }
-        let name = line.f.strip_prefix(HEAL).unwrap_or(&line.f);
-        let nodes = serde_json::from_value(line.value.get("nodes")?.clone()).ok()?;
-        Some(Cause::Command(name.to_owned(), nodes))
-    }
-
-    /// Returns the fault if its effect on availability is predictable. Returns `None` for membership changes
-    /// and user-defined faults, which may stop all service even when a quorum remains.
-    fn predictable(&self) -> Option<&Fault> {
-        match self {
-            Cause::BuiltIn(Fault::Membership { .. }) | Cause::Command(..) => None,
-            Cause::BuiltIn(fault) => Some(fault),
-        }
-    }
-}
-
-impl fmt::Display for Cause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Cause::BuiltIn(fault) => fault.fmt(f),
-            Cause::Command(name, nodes) => {
-                f.write_str(name)?;
-                nodes.iter().try_for_each(|node| write!(f, " {node}"))
-            }
-        }
-    }
+/// Returns the fault if its effect on availability is predictable. Returns `None` for membership changes and
+/// custom faults, which may stop all service even when a quorum remains.
+fn predictable(fault: &Fault) -> Option<&Fault> {
+    if matches!(fault, Fault::Membership { .. } | Fault::Custom { .. }) { None } else { Some(fault) }
 }
 
 /// The value of the `by` field in the nemesis lines of a user-defined fault.
@@ -269,7 +245,7 @@ fn idle_in_windows(ops: &[Timing], nemesis: &[NemesisOp], mut windows: Vec<Windo
     let could_serve = |window: &&Window| {
         let at_same_time = |other: &&Window| other.from < window.to && window.from < other.healed;
         let faults: Option<Vec<&Fault>> =
-            windows.iter().filter(at_same_time).map(|other| other.cause.predictable()).collect();
+            windows.iter().filter(at_same_time).map(|other| predictable(&other.cause)).collect();
         window.ended - window.began > ELECTION_TIME && faults.is_some_and(|faults| graph.can_serve(&faults))
     };
     if let Some(Window { cause: fault, .. }) = windows.iter().find(could_serve) {
@@ -330,7 +306,7 @@ fn nodes(ops: &[Timing], nemesis: &[NemesisOp]) -> Nodes {
 pub(crate) fn windows(nemesis: &[NemesisOp], lines: u64) -> Vec<Window> {
     let mut windows: Vec<Window> = Vec::new();
     for line in nemesis {
-        let Some(cause) = Cause::of(line) else { continue };
+        let Some(cause) = cause(line) else { continue };
         let known = windows.iter_mut().rfind(|window| window.cause == cause && window.to == lines);
         match known {
             Some(window) if line.f.starts_with(HEAL) => {
@@ -356,7 +332,7 @@ pub(crate) fn windows(nemesis: &[NemesisOp], lines: u64) -> Vec<Window> {
 /// The name prefix of nemesis lines that heal a fault.
 pub(crate) const HEAL: &str = "heal-";
 
-/// Parses the built-in fault that a nemesis line injects or heals.
+/// Parses the generic fault that a nemesis line injects or heals.
 pub(crate) fn fault(line: &NemesisOp) -> Option<Fault> {
     let mut fields = line.value.as_object()?.clone();
     fields.remove("evidence");

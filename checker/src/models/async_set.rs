@@ -356,7 +356,7 @@ fn check_count<'a>(
     losses: Losses,
 ) -> Result<(), Clash<'a>> {
     let Losses { writes, unknown, window } = losses;
-    let may_end = |fault: &Fault| fault.harm().is_some_and(|(harm, _)| harm.ends_nodes());
+    let may_end = |fault: &Fault| fault.kind().ends_nodes();
     // A removed member exits after handing off its data. The history doesn't record when, so assume that it
     // exits at the very end.
     let is_removed = history.nemesis.iter().any(|line| line.f == "membership");

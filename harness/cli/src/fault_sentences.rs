@@ -6,8 +6,8 @@ use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
 use nemesis::{
-    Activity, Aim, AnyStep, End, Fault, Favorite, Grudge, HealCue, Link, Moment, NodeId, Nodes, Reaction,
-    RequestFault, Roles, Route, Sever, Shape, Start, StartCue, Time, Trigger, Wait, Who,
+    Activity, Aim, End, Fault, Favorite, Grudge, HealCue, Kind, Link, Moment, NodeId, Nodes, Reaction,
+    RequestFault, Roles, Route, Sever, Shape, Start, StartCue, Step, Time, Trigger, Wait, Who,
 };
 
 const PREVIOUS_NODE: &str = "the node that the previous fault hit";
@@ -15,23 +15,23 @@ const PREVIOUS_NODE: &str = "the node that the previous fault hit";
 /// Describes a schedule step as instructions in English. `observed` holds the times at which a run actually
 /// injected and healed the fault. `decimals` is the precision of the printed times.
 pub(crate) fn instruction(
-    step: &AnyStep,
+    step: &Step,
     roles: &Roles,
     observed: Option<(Time, Time)>,
     decimals: usize,
 ) -> String {
-    let inject = match step.aim.spec() {
-        _ if let Some(name) = step.aim.command() => {
-            format!("run the maintenance command `{name}` on {}", target_of_step(step, roles))
+    let kind = step.aim.kind();
+    let name = step.aim.name();
+    let target = target_of_step(step, roles);
+    let inject = match kind {
+        _ if let Some(command) = step.aim.command() => {
+            format!("run the maintenance command `{command}` on {target}")
         }
-        Some(spec) => spec.instruction(&target_of_step(step, roles)),
-        None if roles.as_slice().len() == 1 => format!("inject the fault `{}`", step.aim),
-        None => format!("inject the fault `{}` into {}", step.aim.name(), target_of_step(step, roles)),
+        Kind::Custom if roles.as_slice().len() == 1 => format!("inject the fault `{name}`"),
+        Kind::Custom => format!("inject the fault `{name}` into {target}"),
+        _ => kind.instruction(&target),
     };
-    let heal = match step.aim.spec() {
-        Some(spec) => spec.heal_instruction(hits_one_node(step)),
-        None => Some("Heal it".to_owned()),
-    };
+    let heal = kind.heal_instruction(hits_one_node(step));
     let mut text = match (stated_start(step, observed), step.start_cue, step.start) {
         (Some(at), ..) | (None, None, Start::At(at)) => format!("At {:.decimals$} s", seconds(at)),
         (None, Some(cue), _) => after_trigger(cue),
@@ -69,7 +69,7 @@ pub(crate) fn instruction(
 
 /// Describes a step that injects a fault into a request, as in "wait until api sends …". Returns `None` for
 /// other steps.
-fn at_request(step: &AnyStep, roles: &Roles) -> Option<String> {
+fn at_request(step: &Step, roles: &Roles) -> Option<String> {
     let fault = step.request_fault()?;
     let Moment { pattern, peer, nth, .. } = step.moment.as_ref()?;
     let nodes = step.example_fault(roles)?.nodes();
@@ -98,7 +98,7 @@ fn at_request(step: &AnyStep, roles: &Roles) -> Option<String> {
 
 /// Returns the start time that the step's [`instruction`] states, as in "At 1.1 s". Returns `None` if the
 /// instruction names a triggering event instead.
-pub(crate) fn stated_start(step: &AnyStep, observed: Option<(Time, Time)>) -> Option<Time> {
+pub(crate) fn stated_start(step: &Step, observed: Option<(Time, Time)>) -> Option<Time> {
     match (observed, step.start_cue, step.start) {
         // Use the observed time, unless the step waits for an event such as the third sync. Those events are
         // counted from the planned time.
@@ -111,7 +111,7 @@ pub(crate) fn stated_start(step: &AnyStep, observed: Option<(Time, Time)>) -> Op
 /// Returns a fault in the past tense, such as `killed n1 and n2`.
 #[cfg_attr(not(feature = "full"), expect(dead_code, reason = "only the simulator needs it"))]
 pub(crate) fn in_past_tense(fault: &Fault) -> String {
-    fault.kind().spec().in_past_tense(&target_of_fault(fault, &Roles::single(fault.nodes())))
+    fault.kind().in_past_tense(&target_of_fault(fault, &Roles::single(fault.nodes())))
 }
 
 /// Joins items as in `a, b and c`.
@@ -178,11 +178,11 @@ fn after_reaction(cue: HealCue) -> String {
     }
 }
 
-fn hits_one_node(step: &AnyStep) -> bool {
-    match (step.aim.built_in(), step.aim.who()) {
+fn hits_one_node(step: &Step) -> bool {
+    match &step.aim {
         _ if step.hits_previous => true,
-        (Some(Aim::Exactly(fault)), _) => fault.nodes().len() == 1,
-        (Some(Aim::Harm { who, .. }), _) | (_, Some(who)) => match who {
+        Aim::Exactly(fault) => fault.nodes().len() == 1,
+        Aim::Harm { who, .. } => match who {
             Who::Leader | Who::One => true,
             Who::These(nodes) => nodes.len() == 1,
             Who::Minority | Who::Majority | Who::All => false,
@@ -192,7 +192,7 @@ fn hits_one_node(step: &AnyStep) -> bool {
 }
 
 /// Names the nodes or links of a step, followed by the fault's parameters: `the leader (jump +10s)`.
-fn target_of_step(step: &AnyStep, roles: &Roles) -> String {
+fn target_of_step(step: &Step, roles: &Roles) -> String {
     let (role, isolated) = step.target_in(roles);
     let has_role = roles.as_slice().len() > 1 && roles.get(&role).is_some();
     let in_role = if has_role { format!(" in the role {role}") } else { String::new() };
@@ -206,8 +206,7 @@ fn target_of_step(step: &AnyStep, roles: &Roles) -> String {
         Who::All => format!("all nodes{in_role}"),
         Who::These(nodes) => labels(nodes, roles),
     };
-    let Some(aim) = step.aim.built_in() else { return step.aim.who().map_or_default(nodes) };
-    match aim {
+    match &step.aim {
         Aim::Exactly(fault) => target_of_fault(fault, roles),
         Aim::Harm { harm, .. } if step.hits_previous => format!("{PREVIOUS_NODE}{harm}"),
         Aim::Harm { who, harm } => format!("{}{harm}", nodes(who)),
@@ -287,8 +286,8 @@ mod tests {
         Roles::single(cluster(3))
     }
 
-    fn from_one_to_two_seconds(aim: Aim) -> AnyStep {
-        AnyStep::once(Start::At(Time::seconds(1)), End::Until(Time::seconds(2)), aim)
+    fn from_one_to_two_seconds(aim: Aim) -> Step {
+        Step::once(Start::At(Time::seconds(1)), End::Until(Time::seconds(2)), aim)
     }
 
     #[test]
@@ -373,11 +372,11 @@ mod tests {
 
     #[test]
     fn step_at_a_request_hits_only_the_sender() {
-        let role = |name, node| Role::new(name, [NodeId(node)].into(), &nemesis::Kind::ALL, true);
+        let role = |name, node| Role::new(name, [NodeId(node)].into(), &Kind::GENERIC, true);
         let roles = Roles::new(vec![role("api", 1), role("db", 2)], 0);
         let text = "[[step]]\nat = '1s'\nevery = '4s'\nlasting = '100ms'\nfault = 'kill'\nnodes = 'api'\n\
                     on = { response = 'SELECT \\* FROM orders', peer = 'db' }";
-        let step = nemesis::AnySchedule::parse(text, &roles).unwrap().steps.remove(0);
+        let step = nemesis::Schedule::parse(text, &roles).unwrap().steps.remove(0);
         let expected = "At 1 s, wait until api sends `SELECT * FROM orders` to db. Kill the sender just before the \
                         response reaches it, and restart it 100 ms later. Repeat this every 4.0 s.";
         assert_eq!(instruction(&step, &roles, None, 0), expected);

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use clap::{Args, ValueEnum};
 use itertools::Itertools as _;
-use nemesis::{Kind, KindSpec};
+use nemesis::Kind;
 use rayon::prelude::*;
 use report::bugs::{self, KnownBug};
 use report::exit::{Exit, Refusal};
@@ -147,19 +147,18 @@ fn faults() -> Vec<Row> {
         .into_iter()
         .filter_map(|name| runner::systems::find(&name, &runner::Overrides::default()).ok());
     let real: Vec<Kind> = systems.flat_map(|system| system.allowed_faults()).collect();
-    let row = |spec: &KindSpec| {
-        // List the commands that can inject this fault. A name that doesn't parse as a `Kind` is unknown to
-        // the simulator, so only `run` supports it.
-        let commands = match spec.name.parse() {
-            Ok(kind) if real.contains(&kind) => "run, sim",
-            Ok(_) => "sim",
-            Err(_) => "run",
+    let row = |kind: Kind| {
+        // List the commands that can inject this fault.
+        let commands = match (kind.is_simulated(), real.contains(&kind)) {
+            (true, true) => "run, sim",
+            (true, false) => "sim",
+            (false, _) => "run",
         };
-        (spec.name.to_owned(), format!("{commands}: {}", spec.description))
+        (kind.name().to_owned(), format!("{commands}: {}", kind.description()))
     };
     let others = [("kill-at-response", KILL_AT_RESPONSE), ("requests", REQUESTS), ("upgrade", UPGRADE)];
     let others = others.map(|(name, description)| (name.to_owned(), description.to_owned()));
-    KindSpec::all().iter().map(row).chain(others).collect()
+    Kind::BUILT_IN.into_iter().map(row).chain(others).collect()
 }
 
 fn bugs() -> Vec<Row> {

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use nemesis::{AnySchedule, AnyStep, End, Sever, Span, Start, Time, Wait};
+use nemesis::{End, Schedule, Sever, Span, Start, Step, Time, Wait};
 
 const FACTOR: u32 = 20;
 /// The minimum time to hold a connection after a lost request or response, as far as `MAX_TOTAL` allows. The
@@ -20,7 +20,7 @@ const MAX_TOTAL: Duration = Duration::from_mins(10);
 
 /// A schedule whose faults were lengthened.
 pub(crate) struct LongFaults {
-    pub(crate) schedule: AnySchedule,
+    pub(crate) schedule: Schedule,
     /// The length of the longest fault.
     pub(crate) longest: Duration,
     /// The time to add to the run's time limit.
@@ -30,7 +30,7 @@ pub(crate) struct LongFaults {
 impl LongFaults {
     /// Makes each fault about `FACTOR` times as long, or less if it is already long or there are many faults.
     /// Returns `None` if the schedule has no steps.
-    pub(crate) fn new(mut schedule: AnySchedule) -> Option<LongFaults> {
+    pub(crate) fn new(mut schedule: Schedule) -> Option<LongFaults> {
         let limit = MAX_TOTAL.checked_div(schedule.steps.len().try_into().ok()?)?.min(MAX_LENGTH);
         let lengthen = |length: Duration| length.saturating_mul(FACTOR).min(limit).max(length);
 
@@ -89,7 +89,7 @@ impl LongFaults {
 }
 
 /// Returns the time during which a fault is active, if that is known in advance.
-fn period(step: &AnyStep) -> Option<Range<Time>> {
+fn period(step: &Step) -> Option<Range<Time>> {
     let Start::At(at) = step.start else { return None };
     // A request fault starts whenever its request arrives, so with a relative duration its end is unknown
     // too.
@@ -100,7 +100,7 @@ fn period(step: &AnyStep) -> Option<Range<Time>> {
 }
 
 /// Moves every fault that has a fixed time by `delay`.
-pub(crate) fn postpone(schedule: &mut AnySchedule, delay: Duration) {
+pub(crate) fn postpone(schedule: &mut Schedule, delay: Duration) {
     for step in &mut schedule.steps {
         if let Start::At(at) = &mut step.start {
             *at = at.after(delay);
@@ -122,18 +122,18 @@ mod tests {
 
     use super::*;
 
-    fn schedule(timings: &[&str]) -> AnySchedule {
+    fn schedule(timings: &[&str]) -> Schedule {
         let steps =
             timings.iter().map(|timing| format!("{{ {timing}, fault = 'kill', nodes = 'one' }}")).join(",");
-        AnySchedule::parse(&format!("step = [{steps}]"), &Roles::single(cluster(3))).unwrap()
+        Schedule::parse(&format!("step = [{steps}]"), &Roles::single(cluster(3))).unwrap()
     }
 
     #[test]
     fn reset_at_a_request_becomes_a_long_hold() {
-        let role = |name, node| Role::new(name, [NodeId(node)].into(), &Kind::ALL, false);
+        let role = |name, node| Role::new(name, [NodeId(node)].into(), &Kind::GENERIC, false);
         let roles = Roles::new(vec![role("api", 1), role("db", 2)], 0);
         let text = "[[step]]\nfault = 'lose-response'\nnodes = 'api'\non.response = '*'\nsever = 'cut'\nlasting = '10ms'";
-        let long = LongFaults::new(AnySchedule::parse(text, &roles).unwrap()).unwrap();
+        let long = LongFaults::new(Schedule::parse(text, &roles).unwrap()).unwrap();
         assert_eq!((long.schedule.steps[0].sever, long.longest), (Some(Sever::Hold), MIN_HOLD_TIME));
     }
 
@@ -145,7 +145,7 @@ mod tests {
         let long = LongFaults::new(schedule(&short)).unwrap();
         assert_eq!(long.schedule, schedule(&expected));
         assert_eq!((long.longest.as_secs(), long.extra_time.as_secs()), (70, 102));
-        assert!(LongFaults::new(AnySchedule::default()).is_none());
+        assert!(LongFaults::new(Schedule::default()).is_none());
     }
 
     #[test]

@@ -10,9 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use nemesis::{
-    AnySchedule, BadFaults, ChainStyle, FaultEntry, FaultList, Faults, Kind, Kinds, Rhythm, UnknownFault,
-};
+use nemesis::{BadFaults, ChainStyle, FaultEntry, FaultList, Faults, Kind, Rhythm, Schedule, UnknownFault};
 use report::exit::Refusal;
 use report::flags::{LONGEST, did_you_mean, in_seconds, of, seconds};
 use runner::systems::{Layout, System, catalogue};
@@ -36,7 +34,7 @@ pub(crate) struct Settings {
     /// The capabilities of the environment that the nodes run in, such as which faults it supports.
     pub(crate) place: Capabilities,
     /// The faults that `--nemesis all` skips because the cluster has too few nodes for them.
-    pub(crate) left_out: Kinds,
+    pub(crate) left_out: Vec<Kind>,
 }
 
 fn find_system(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Refusal> {
@@ -98,7 +96,7 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     if args.chain.is_some() && generated.chain().is_none() {
         return Err(Refusal::wrong("--chain needs faults, such as --nemesis partition,kill"));
     }
-    let nemesis = generated.kinds();
+    let nemesis = generated.kinds().into_iter().filter(|kind| kind.is_generic()).collect();
     let schedule =
         case.schedule.as_deref().map(|text| parse_schedule(text, common.schedule.as_deref(), layout.roles()));
     let style = chain_style(case, &args)?;
@@ -125,11 +123,11 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     let default = Plan::default();
     let plan = Plan {
         // The next three fields are informational copies for systems and clients. The run itself takes its
-        // workload and faults from `overrides`. These fields can only represent built-in workloads and
-        // faults, so if the workload isn't built in, `workload` holds the default as a placeholder.
+        // workload and faults from `overrides`. These fields can only represent built-in workloads, so
+        // if the workload isn't built in, `workload` holds the default as a placeholder.
         workload: workload.entry().name().parse().unwrap_or(default.workload),
         nemesis,
-        schedule: schedule.map(AnySchedule::built_in),
+        schedule: schedule.cloned(),
         time_limit,
         rhythm,
         concurrency: Some(common.concurrency(MOST_CLIENTS)?),
@@ -190,7 +188,7 @@ fn time_limit(
 ) -> Result<Duration, Refusal> {
     let common = &args.common;
     let schedule = faults.schedule();
-    let mut limit = common.time_limit_for(schedule.and_then(AnySchedule::last), LONGEST)?;
+    let mut limit = common.time_limit_for(schedule.and_then(Schedule::last), LONGEST)?;
     if common.is_limited() {
         return Ok(limit);
     }
@@ -317,7 +315,7 @@ fn faults(
     system: &dyn System,
     layout: &Layout,
     place: Capabilities,
-) -> Result<(Faults, Kinds), Refusal> {
+) -> Result<(Faults, Vec<Kind>), Refusal> {
     // Check for unsupported faults first. The system can explain why it doesn't support a fault, whereas the
     // parser would only give a generic error.
     let mut kinds = list.entries.iter().filter_map(FaultEntry::kind);
@@ -358,10 +356,9 @@ fn faults(
     }
     // Bit flips are exempt from the minimum number of hosts. They only need extra hosts in the simulator,
     // where the corrupted node stays down and the remaining nodes must form a majority.
-    match faults.kinds().as_slice().iter().find(|kind| **kind != Kind::BitFlip && kind.needs_nodes() > hosts)
-    {
+    match faults.kinds().iter().find(|kind| **kind != Kind::BitFlip && kind.needs_nodes() > hosts) {
         Some(&kind) => Err(of("--nemesis")(UnknownFault::TooFewNodes { kind, nodes: hosts })),
-        None => Ok((faults, Kinds::default())),
+        None => Ok((faults, Vec::new())),
     }
 }
 

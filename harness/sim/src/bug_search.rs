@@ -33,7 +33,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use engine::run_seeds;
-use nemesis::{Kind, Kinds};
+use nemesis::Kind;
 use raft::{Bug, Bugs};
 use workload::Name;
 
@@ -117,7 +117,7 @@ pub fn cache_plans() -> Vec<Plan> {
     // Planned handovers are rare in a mix of all faults, and last only milliseconds. These plans cause many
     // of them, and prolong them with slow links and disks.
     let slow_handovers = [Kind::Membership, Kind::Restart, Kind::Packets, Kind::SlowDisk];
-    let has_many_handovers = |plan: &Plan| plan.nodes == 5 && plan.kinds != Kinds::default();
+    let has_many_handovers = |plan: &Plan| plan.nodes == 5 && !plan.kinds.is_empty();
     plans.extend(mixed(&workloads, &slow_handovers).into_iter().filter(has_many_handovers));
     plans.into_iter().map(|plan| Plan { system: Some(System::Cache), ..plan }).collect()
 }
@@ -137,9 +137,9 @@ fn mixed(workloads: &[Name], kinds: &[Kind]) -> Vec<Plan> {
                 schedule: None,
                 bugs: Bugs::none(),
             };
-            plans.extend(workloads.iter().map(|workload| plan(*workload, Kinds::of(kinds.iter().copied()))));
+            plans.extend(workloads.iter().map(|workload| plan(*workload, kinds.to_vec())));
             let calm = workloads[plans.len() / workloads.len() % workloads.len()];
-            plans.push(plan(calm, Kinds::default()));
+            plans.push(plan(calm, Vec::new()));
         }
     }
     plans
@@ -269,7 +269,7 @@ mod tests {
     #[test]
     fn black_box_plans_have_only_faults_of_real_processes() {
         for plan in plans(Visibility::BlackBox) {
-            assert!(plan.kinds.as_slice().iter().all(|kind| PROCESS_FAULTS.contains(kind)), "{plan:?}");
+            assert!(plan.kinds.iter().all(|kind| PROCESS_FAULTS.contains(kind)), "{plan:?}");
         }
     }
 }

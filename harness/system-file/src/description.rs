@@ -16,11 +16,6 @@ use crate::timeouts::Timeouts;
 use crate::url::{Account, GivenLogin, Resolved};
 use crate::variation::Variation;
 
-/// The faults that the harness's file system can inject. They apply to any node that keeps its data across a
-/// kill.
-pub const DISK_FAULTS: &[Kind] =
-    &[Kind::Power, Kind::SlowDisk, Kind::FullDisk, Kind::FailedSync, Kind::BitFlip];
-
 /// A parsed and validated system file.
 #[derive(Clone, Debug)]
 pub struct Description {

@@ -28,8 +28,8 @@ mod variation;
 
 pub use application::{Durability, HTTP, InvariantSpec, Listing, OpField, Rule, Scope, fill_arguments};
 pub use description::{
-    Check, ComposeSource, DISK_FAULTS, Description, FaultCommands, FaultSpec, Need, NetworkKind, OptionSpec,
-    RoleSpec, Runs, Speaks,
+    Check, ComposeSource, Description, FaultCommands, FaultSpec, Need, NetworkKind, OptionSpec, RoleSpec,
+    Runs, Speaks,
 };
 pub use error::ParseError;
 pub use files::{CommandLine, Files};

@@ -1,12 +1,15 @@
 //! The faults that hit a single request between two roles, and their names in `--nemesis`.
 
+use serde::Serialize;
+
 use crate::fault::kind::Kind;
 use crate::request::FaultEntry;
 use crate::roles::{BadTarget, Role, Roles};
 use crate::schedule::moment::Activity;
 
 /// A fault that hits a single request from one node to a peer in another role.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum RequestFault {
     /// The peer executes the request, but the sender never gets the response.
     LoseResponse,
@@ -26,14 +29,18 @@ impl RequestFault {
         RequestFault::Kill,
     ];
 
-    /// Returns the name in schedules, histories and results.
-    pub const fn name(self) -> &'static str {
+    pub(crate) fn kind(self) -> Kind {
         match self {
-            RequestFault::LoseResponse => "lose-response",
-            RequestFault::LoseRequest => "lose-request",
-            RequestFault::DelayRequest => "delay-request",
-            RequestFault::Kill => "kill",
+            RequestFault::LoseResponse => Kind::LoseResponse,
+            RequestFault::LoseRequest => Kind::LoseRequest,
+            RequestFault::DelayRequest => Kind::DelayRequest,
+            RequestFault::Kill => Kind::Kill,
         }
+    }
+
+    /// Returns the name in schedules, histories and results.
+    pub fn name(self) -> &'static str {
+        self.kind().name()
     }
 
     /// Returns the name in `--nemesis` that injects this fault at every request.
@@ -41,8 +48,8 @@ impl RequestFault {
         if self == RequestFault::Kill { "kill-at-response" } else { self.name() }
     }
 
-    pub(crate) fn find(name: &str) -> Option<RequestFault> {
-        RequestFault::ALL.into_iter().find(|fault| fault.name() == name)
+    pub(crate) fn from_kind(kind: Kind) -> Option<RequestFault> {
+        RequestFault::ALL.into_iter().find(|fault| fault.kind() == kind)
     }
 
     pub(crate) fn activity(self) -> Activity {

@@ -21,6 +21,9 @@ pub(crate) enum Claim {
     Link(Link),
     /// The delay, loss and other conditions that a `packets` fault applies to a link.
     Weather(Link),
+    /// The right to run the system file's commands on a node. They could change anything, so a node can have
+    /// only one custom or `maintenance` fault at a time.
+    Commands(NodeId),
 }
 
 impl Fault {
@@ -30,6 +33,7 @@ impl Fault {
             Fault::Partition { grudge, .. } => grudge.links().into_iter().map(Claim::Link).collect(),
             Fault::Packets { links, .. } => links.iter().copied().map(Claim::Weather).collect(),
             Fault::Membership { node } => [Claim::Life(*node)].into(),
+            Fault::Request { .. } => BTreeSet::new(),
             _ => {
                 let harmed = self.harm().into_iter();
                 harmed.flat_map(|(harm, nodes)| nodes.iter().map(move |node| harm.claim(*node))).collect()
@@ -44,11 +48,12 @@ impl Fault {
 }
 
 impl Harm {
-    fn claim(self, node: NodeId) -> Claim {
+    fn claim(&self, node: NodeId) -> Claim {
         match self {
             Harm::Clock(_) => Claim::Clocks(node),
             Harm::Transfer => Claim::Leadership(node),
             Harm::SlowDisk(_) => Claim::Pace(node),
+            Harm::Maintenance(_) | Harm::Custom(_) => Claim::Commands(node),
             _ => Claim::Life(node),
         }
     }
@@ -64,7 +69,7 @@ mod tests {
     fn only_one_fault_stops_a_node_at_a_time() {
         let n1 = || Nodes::from([NodeId(1)]);
         let down = [Harm::Kill, Harm::Pause, Harm::Power, Harm::FullDisk, Harm::BitFlip, Harm::Restart];
-        for (one, other) in itertools::iproduct!(down, down) {
+        for (one, other) in itertools::iproduct!(&down, &down) {
             assert!(one.on(n1()).clashes_with(&other.on(n1())), "{one:?} and {other:?}");
             assert!(!one.on(n1()).clashes_with(&other.on([NodeId(2)].into())));
         }

@@ -8,10 +8,8 @@ use crate::fault::evidence::{
     ClockReading, ConnectionCounts, DiskCounts, Evidence, Joining, Loss, PacketCounts, ProcessExit,
     ProcessState, Removal,
 };
-use crate::fault::spec::Outage;
 use crate::fault::{Fault, Grudge, Skew};
 use crate::ids::NodeId;
-use crate::schedule::turn::AnyFault;
 
 /// The client activity during a fault, from when it took effect until its heal was requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -43,6 +41,12 @@ impl Effect {
     pub fn is_observed(&self) -> bool {
         matches!(self, Effect::Observed(_))
     }
+
+    /// Returns the description of the effect, or the reason why there is none.
+    pub fn reason(&self) -> &str {
+        let (Effect::Observed(reason) | Effect::NotObserved(reason)) = self;
+        reason
+    }
 }
 
 /// Decides whether a fault had an effect, from the evidence of its injection and its heal, and from the
@@ -52,24 +56,15 @@ impl Effect {
 /// count. A fault that replaces a process is different. Every later op goes to the new process, however short
 /// the outage was.
 pub fn effect_of(fault: &Fault, injected: &Evidence, healed: &Evidence, met: Met) -> Effect {
-    AnyFault::from(fault.clone()).effect(injected, healed, met).expect("the table has every built-in fault")
-}
-
-impl AnyFault {
-    /// Like [`effect_of`], but also supports built-in faults that have no [`Fault`] variant. Returns `None`
-    /// for a user-defined fault.
-    pub(crate) fn effect(&self, injected: &Evidence, healed: &Evidence, met: Met) -> Option<Effect> {
-        let spec = self.spec()?;
-        if met.ops == 0 && spec.outage != Outage::Restarted {
-            return Some(Effect::NotObserved("no client was active while it lasted".to_owned()));
-        }
-        Some((spec.evidence)(&Observation { fault: self, injected, healed, met }))
+    if met.ops == 0 && !fault.restarts_nodes() {
+        return Effect::NotObserved("no client was active while it lasted".to_owned());
     }
+    (fault.kind().properties().evidence)(&Observation { fault, injected, healed, met })
 }
 
 /// The facts from which the effect of a fault is judged.
 pub(crate) struct Observation<'a> {
-    fault: &'a AnyFault,
+    fault: &'a Fault,
     injected: &'a Evidence,
     healed: &'a Evidence,
     met: Met,
@@ -89,8 +84,8 @@ pub(super) fn partition(&Observation { fault, healed, .. }: &Observation<'_>) ->
     if links == 0 {
         return Effect::NotObserved("no traffic tried to cross the partition".to_owned());
     }
-    let smallest_side = match fault.built_in() {
-        Some(Fault::Partition { grudge: Grudge::Blocks(blocks), .. }) if blocks.len() == 2 => {
+    let smallest_side = match fault {
+        Fault::Partition { grudge: Grudge::Blocks(blocks), .. } if blocks.len() == 2 => {
             blocks.iter().min_by_key(|block| block.len())
         }
         _ => None,
@@ -299,7 +294,7 @@ pub(super) fn bit_flip(&Observation { injected, healed, .. }: &Observation<'_>) 
 /// offset. The tolerance allows for the time between readings.
 pub(super) fn clock(&Observation { fault, injected, healed, met }: &Observation<'_>) -> Effect {
     let moved = |node: &NodeId, begun: &ClockReading| -> Option<String> {
-        let &Fault::Clock { skew, .. } = fault.built_in()? else { return None };
+        let &Fault::Clock { skew, .. } = fault else { return None };
         let ended = healed.clocks.get(node).copied().unwrap_or_default();
         let ClockReading { stamps, timers, jumps, .. } = ended;
         match skew {

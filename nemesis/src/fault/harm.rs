@@ -3,11 +3,13 @@
 use std::fmt;
 use std::str::FromStr;
 
+use rand::Rng;
 use serde::{Deserialize, Serialize};
 
+use crate::aim::random;
 use crate::fault::Fault;
+use crate::fault::at_request::RequestFault;
 use crate::fault::kind::Kind;
-use crate::fault::spec::Outage;
 use crate::ids::{Malformed, Nodes, as_text};
 use crate::span::{Shift, Span};
 
@@ -89,7 +91,7 @@ impl FromStr for Pace {
 as_text!(Pace);
 
 /// A node fault without its targets.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Harm {
     /// See [`Fault::Kill`].
     Kill,
@@ -113,11 +115,54 @@ pub enum Harm {
     Restart,
     /// See [`Fault::Transfer`].
     Transfer,
+    /// See [`Fault::Maintenance`]. Holds the command's name, if the step has one.
+    Maintenance(Option<String>),
+    /// See [`Fault::Request`].
+    Request(RequestFault),
+    /// See [`Fault::Custom`]. Holds the fault's name.
+    Custom(String),
+}
+
+impl Fault {
+    /// Splits a node fault into its action and its targets. Returns `None` for network and membership faults.
+    pub fn harm(&self) -> Option<(Harm, &Nodes)> {
+        Some(match self {
+            Fault::Partition { .. } | Fault::Packets { .. } | Fault::Membership { .. } => return None,
+            Fault::Kill { nodes } => (Harm::Kill, nodes),
+            Fault::Pause { nodes } => (Harm::Pause, nodes),
+            Fault::Power { nodes } => (Harm::Power, nodes),
+            Fault::Clock { nodes, skew } => (Harm::Clock(*skew), nodes),
+            Fault::SlowDisk { nodes, pace } => (Harm::SlowDisk(*pace), nodes),
+            Fault::FullDisk { nodes } => (Harm::FullDisk, nodes),
+            Fault::FailedSync { nodes } => (Harm::FailedSync, nodes),
+            Fault::BitFlip { nodes } => (Harm::BitFlip, nodes),
+            Fault::Wipe { nodes } => (Harm::Wipe, nodes),
+            Fault::Restart { nodes } => (Harm::Restart, nodes),
+            Fault::Transfer { nodes } => (Harm::Transfer, nodes),
+            Fault::Maintenance { nodes, command } => (Harm::Maintenance(command.clone()), nodes),
+            Fault::Request { kind, nodes, .. } => (Harm::Request(*kind), nodes),
+            Fault::Custom { name, nodes } => (Harm::Custom(name.clone()), nodes),
+        })
+    }
 }
 
 impl Harm {
+    /// Returns the built-in node fault of this kind, with its default parameters.
+    pub(crate) fn default_for(kind: Kind) -> Harm {
+        kind.properties().harm.expect("the kind is a built-in node fault")
+    }
+
+    /// Returns the built-in node fault of this kind, with random parameters.
+    pub(crate) fn random(kind: Kind, rng: &mut impl Rng) -> Harm {
+        match kind {
+            Kind::Clock => Harm::Clock(random::skew(rng)),
+            Kind::SlowDisk => Harm::SlowDisk(random::pace(rng)),
+            _ => Harm::default_for(kind),
+        }
+    }
+
     /// The kind of fault.
-    pub fn kind(self) -> Kind {
+    pub fn kind(&self) -> Kind {
         match self {
             Harm::Kill => Kind::Kill,
             Harm::Pause => Kind::Pause,
@@ -130,24 +175,21 @@ impl Harm {
             Harm::Wipe => Kind::Wipe,
             Harm::Restart => Kind::Restart,
             Harm::Transfer => Kind::Transfer,
+            Harm::Maintenance(_) => Kind::Maintenance,
+            Harm::Request(fault) => fault.kind(),
+            Harm::Custom(_) => Kind::Custom,
         }
     }
 
-    /// True if the fault terminates nodes or may make them exit, so that its heal must restart them.
-    pub fn ends_nodes(self) -> bool {
-        matches!(self.kind().spec().outage, Outage::MayExit | Outage::Restarted)
-    }
-
-    /// True if the nodes are down during the fault, and must work again after the heal.
-    pub(crate) fn only_stops_nodes(self) -> bool {
-        let spec = self.kind().spec();
-        spec.outage != Outage::None && !spec.may_need_repair
+    /// The fault's name in `--nemesis` and schedules.
+    pub(crate) fn name(&self) -> &str {
+        if let Harm::Custom(name) = self { name } else { self.kind().name() }
     }
 
     /// Returns the concrete fault that targets `nodes`.
-    pub fn on(self, nodes: Nodes) -> Fault {
-        match self {
-            Harm::Kill => Fault::Kill { nodes },
+    pub fn on(&self, nodes: Nodes) -> Fault {
+        match self.clone() {
+            Harm::Kill | Harm::Request(RequestFault::Kill) => Fault::Kill { nodes },
             Harm::Pause => Fault::Pause { nodes },
             Harm::Power => Fault::Power { nodes },
             Harm::Clock(skew) => Fault::Clock { nodes, skew },
@@ -158,6 +200,9 @@ impl Harm {
             Harm::Wipe => Fault::Wipe { nodes },
             Harm::Restart => Fault::Restart { nodes },
             Harm::Transfer => Fault::Transfer { nodes },
+            Harm::Maintenance(command) => Fault::Maintenance { nodes, command },
+            Harm::Request(kind) => Fault::Request { kind, nodes, hit: None },
+            Harm::Custom(name) => Fault::Custom { name, nodes },
         }
     }
 }

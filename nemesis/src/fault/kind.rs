@@ -1,15 +1,22 @@
-//! The kinds of faults, and lists of them as typed on the command line.
-
-use std::fmt;
-use std::str::FromStr;
-use std::sync::LazyLock;
+//! The kinds of fault, and the table of their properties.
+//!
+//! A *generic* kind, such as `kill`, means the same on every system. The harness injects it through a
+//! [`Target`](crate::Target), and a system or role says whether it allows the kind. The other kinds run the
+//! system's own commands or intercept its requests.
+//!
+//! The search weights favor faults that change the leader, because those find the most bugs. Member
+//! replacements and flipped bits come next, because they reach code that no other fault does.
 
 use strum::{Display, IntoStaticStr, VariantArray};
 
-use crate::fault::at_request::Sweep;
-use crate::fault::spec::{Capability, KindSpec};
-use crate::ids;
-use crate::request::FaultList;
+use super::at_request::RequestFault;
+use super::effect::{self, Effect};
+use super::properties::Capability::{
+    Admin, Clocks, DiskErrors, Disks, Erasure, Links, Processes, TrafficShaping,
+};
+use super::properties::{Outage, Properties};
+use super::{Harm, Pace, Skew};
+use crate::span::Shift;
 
 /// A kind of fault, as named on the command line and in schedules.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Display, IntoStaticStr, VariantArray)]
@@ -43,224 +50,267 @@ pub enum Kind {
     Membership,
     /// Leaders are asked to transfer their leadership.
     Transfer,
+
+    // The generic kinds end here. The remaining kinds depend on the system under test.
+    /// Nodes run one of the system's maintenance commands.
+    Maintenance,
+    /// The response to one request is lost.
+    LoseResponse,
+    /// One request is lost.
+    LoseRequest,
+    /// One request arrives late.
+    DelayRequest,
+    /// A system file defines the fault. See [`Fault::name`](crate::Fault::name) for its name.
+    Custom,
 }
+
+const DEFAULTS: Properties = Properties {
+    description: "",
+    needs: &[],
+    search_weight: 1,
+    may_need_repair: false,
+    min_nodes: 1,
+    outage: Outage::None,
+    harm: None,
+    millis: (300, 3_000),
+    evidence: |_| Effect::NotObserved("this kind of fault collects no evidence".to_owned()),
+    noun: ["", ""],
+    inject: ["", ""],
+    heal: None,
+    diagnosis: None,
+};
+
+/// The defaults for faults that terminate a process and restart it at the heal.
+const RESTARTS: Properties =
+    Properties { outage: Outage::Restarted, millis: (50, 3_000), heal: Some("Restart {them}"), ..DEFAULTS };
 
 impl Kind {
-    /// All kinds, in display order.
-    pub const ALL: [Kind; 14] = *Kind::VARIANTS.as_array().unwrap();
-
-    /// The basic kinds for real processes. They need only signals, proxies and admin requests.
-    pub const REAL: [Kind; 5] = [Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Membership];
-
-    /// The kinds that `--nemesis all` selects in the simulator.
-    pub const SIMULATED: [Kind; 13] = [
-        Kind::Partition,
-        Kind::Kill,
-        Kind::Pause,
-        Kind::Power,
-        Kind::Packets,
-        Kind::Clock,
-        Kind::SlowDisk,
-        Kind::FullDisk,
-        Kind::FailedSync,
-        Kind::BitFlip,
-        Kind::Restart,
-        Kind::Membership,
-        Kind::Transfer,
-    ];
-
     /// Returns this kind's row in the table of faults.
-    pub fn spec(self) -> &'static KindSpec {
-        &KindSpec::all()[self as usize]
-    }
-
-    /// True if this kind can't be injected without the capability.
-    pub fn needs(self, capability: Capability) -> bool {
-        self.spec().needs.contains(&capability)
-    }
-
-    /// Returns the kinds that need the capability.
-    pub fn needing(capability: Capability) -> impl Iterator<Item = Kind> {
-        Kind::ALL.into_iter().filter(move |kind| kind.needs(capability))
-    }
-
-    /// True if a correct system must keep its guarantees under this kind of fault. `--nemesis all` only
-    /// includes such kinds, so `wipe` must be requested by name.
-    pub fn is_fair(self) -> bool {
-        self != Kind::Wipe
-    }
-
-    /// Returns the minimum cluster size for this kind. A single node has no links, and no peer to transfer
-    /// leadership to. A bit flip or a member replacement can take a node out, so the others must form a
-    /// majority without it.
-    pub fn needs_nodes(self) -> usize {
-        self.spec().min_nodes
-    }
-
-    /// Returns the kind's name, as used on the command line, in schedules, and as the op name (`f`) in
-    /// histories.
-    pub fn name(self) -> &'static str {
-        self.spec().name
-    }
-
-    /// Returns the op name (`f`) that histories use for healing this kind, such as `heal-kill`.
-    pub fn heal_name(self) -> &'static str {
-        static NAMES: LazyLock<[String; 14]> = LazyLock::new(|| Kind::ALL.map(|kind| format!("heal-{kind}")));
-        &NAMES[self as usize]
-    }
-}
-
-/// Why a list of faults is invalid.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum UnknownFault {
-    /// There is no fault with this name.
-    #[error("{}", unknown_fault(name, ["all", "none"]))]
-    NoSuchFault {
-        /// The name.
-        name: String,
-    },
-    /// The fault exists, but is not among the kinds that the caller supports.
-    #[error("fault `{kind}` is not supported here; supported: {supported}, all, none")]
-    Unsupported {
-        /// The fault.
-        kind: Kind,
-        /// All supported faults.
-        supported: Kinds,
-    },
-    /// The cluster is too small for the fault to have an effect.
-    #[error("fault `{kind}` needs at least {needs} nodes, but there {}", there_are(*.nodes), needs = .kind.needs_nodes())]
-    TooFewNodes {
-        /// The fault.
-        kind: Kind,
-        /// The number of nodes.
-        nodes: usize,
-    },
-    /// `all` or `none` is combined with other names.
-    #[error("`{name}` cannot be combined with other faults")]
-    NotAlone {
-        /// `all` or `none`.
-        name: String,
-    },
-}
-
-fn there_are(nodes: usize) -> String {
-    if nodes == 1 { "is 1".to_owned() } else { format!("are {nodes}") }
-}
-
-/// Returns the error message for an unknown fault name. It suggests a similar name if there is one, and
-/// otherwise lists the built-in faults and `others`.
-pub(crate) fn unknown_fault<'a>(name: &str, others: impl IntoIterator<Item = &'a str>) -> String {
-    if Sweep::find(name).is_some() {
-        return format!("fault `{name}` is not supported here; use `harness run --nemesis {name}`");
-    }
-    let known = KindSpec::all().iter().map(|kind| kind.name).chain(others);
-    match nearest_kind(name) {
-        Some(kind) => format!("unknown fault `{name}`; did you mean `{kind}`?"),
-        None => format!(
-            "unknown fault `{name}`; known: {}",
-            itertools::join(itertools::Itertools::unique(known), ", ")
-        ),
-    }
-}
-
-/// Finds the fault name that a typo most likely meant.
-fn nearest_kind(name: &str) -> Option<&'static str> {
-    const MIN_SIMILARITY: f64 = 0.8;
-    let name = name.to_lowercase();
-    let scored = KindSpec::all().iter().map(|kind| (strsim::jaro_winkler(&name, kind.name), kind.name));
-    let (similarity, nearest) = scored.max_by(|one, other| one.0.total_cmp(&other.0))?;
-    (similarity >= MIN_SIMILARITY).then_some(nearest)
-}
-
-impl FromStr for Kind {
-    type Err = UnknownFault;
-
-    fn from_str(text: &str) -> Result<Kind, UnknownFault> {
-        let found = Kind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(text));
-        found.ok_or_else(|| UnknownFault::NoSuchFault { name: text.to_owned() })
-    }
-}
-
-/// The distinct fault kinds of a run, in the requested order. Displayed as on the command line:
-/// `partition,kill` or `none`.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Kinds(Vec<Kind>);
-
-impl Kinds {
-    /// Collects these kinds, and removes duplicates.
-    pub fn of(kinds: impl IntoIterator<Item = Kind>) -> Kinds {
-        Kinds(itertools::Itertools::unique(kinds.into_iter()).collect())
-    }
-
-    /// Parses a list such as `partition,kill`, or `none`, or `all`. `all` selects every supported kind that
-    /// [a correct system must tolerate](Kind::is_fair).
-    pub fn parse(text: &str, supported: &[Kind]) -> Result<Kinds, UnknownFault> {
-        let Ok(list) = text.parse();
-        Kinds::resolve(&list, supported)
-    }
-
-    pub(crate) fn resolve(list: &FaultList, supported: &[Kind]) -> Result<Kinds, UnknownFault> {
-        if list.is_all() {
-            return Ok(Kinds::of(supported.iter().copied().filter(|kind| kind.is_fair())));
+    #[expect(clippy::too_many_lines, reason = "it is a table")]
+    pub(crate) fn properties(self) -> Properties {
+        match self {
+            Kind::Partition => Properties {
+                description: "links between nodes are cut, so traffic is held back or refused",
+                needs: &[Links],
+                search_weight: 6,
+                min_nodes: 2,
+                millis: (200, 5_000),
+                evidence: effect::partition,
+                noun: ["partition", "partitions"],
+                inject: ["cut {target}", "cut {target}"],
+                heal: Some("Heal the partition"),
+                diagnosis: Some("{span}, a partition cut {target}"),
+                ..DEFAULTS
+            },
+            Kind::Kill => Properties {
+                description: "processes are killed (SIGKILL), and restarted with their data",
+                needs: &[Processes],
+                search_weight: 6,
+                harm: Some(Harm::Kill),
+                evidence: effect::kill,
+                noun: ["kill", "kills"],
+                inject: ["kill {target}", "killed {target}"],
+                diagnosis: Some("{target} {were} killed {when}{restart}"),
+                ..RESTARTS
+            },
+            Kind::Pause => Properties {
+                description: "processes are suspended (SIGSTOP), and later resume as if no time had passed",
+                needs: &[Processes],
+                search_weight: 2,
+                outage: Outage::Suspended,
+                harm: Some(Harm::Pause),
+                millis: (120, 3_000),
+                evidence: effect::pause,
+                noun: ["pause", "pauses"],
+                inject: ["pause {target}", "paused {target}"],
+                heal: Some("Resume {them}"),
+                diagnosis: Some("{target} {were} paused {span}"),
+                ..DEFAULTS
+            },
+            Kind::Power => Properties {
+                description: "nodes lose power, and with it all unsynced data",
+                needs: &[Processes, Disks],
+                search_weight: 4,
+                harm: Some(Harm::Power),
+                evidence: effect::power,
+                noun: ["power failure", "power failures"],
+                inject: ["cut the power to {target}", "cut the power to {target}"],
+                diagnosis: Some("{target} lost power at {confirmed}{restart}"),
+                ..RESTARTS
+            },
+            Kind::Packets => Properties {
+                description: "messages are delayed, lost, duplicated and reordered",
+                needs: &[Links, TrafficShaping],
+                min_nodes: 2,
+                millis: (500, 8_000),
+                evidence: effect::packets,
+                noun: ["slow or lossy link", "slow or lossy links"],
+                inject: ["degrade {target}", "degraded {target}"],
+                heal: Some("Restore the network"),
+                diagnosis: Some("{span}, traffic was delayed or disturbed on {target}"),
+                ..DEFAULTS
+            },
+            Kind::Clock => Properties {
+                description: "clocks jump, drift, or jump back and forth",
+                needs: &[Clocks],
+                harm: Some(Harm::Clock(Skew::Jump { by: Shift::millis(10_000) })),
+                millis: (500, 8_000),
+                evidence: effect::clock,
+                noun: ["wrong clock", "wrong clocks"],
+                inject: ["skew the clock of {target}", "skewed the clock of {target}"],
+                heal: Some("Reset the clock"),
+                diagnosis: Some("{target} had a wrong clock {span}"),
+                ..DEFAULTS
+            },
+            Kind::SlowDisk => Properties {
+                description: "disk syncs are slow, or hang",
+                needs: &[Disks, DiskErrors],
+                harm: Some(Harm::SlowDisk(Pace::Stuck)),
+                millis: (200, 5_000),
+                evidence: effect::slow_disk,
+                noun: ["slow disk", "slow disks"],
+                inject: ["slow down the disk of {target}", "slowed down the disk of {target}"],
+                heal: Some("Restore its speed"),
+                diagnosis: Some("{target} had a slow disk {span}"),
+                ..DEFAULTS
+            },
+            Kind::FullDisk => Properties {
+                description: "disks fill up, so nodes must halt",
+                needs: &[Disks, DiskErrors],
+                may_need_repair: true,
+                outage: Outage::MayExit,
+                harm: Some(Harm::FullDisk),
+                evidence: effect::full_disk,
+                noun: ["full disk", "full disks"],
+                inject: ["fill the disk of {target}", "filled the disk of {target}"],
+                heal: Some("Free the space"),
+                diagnosis: Some("{target} had a full disk {span}"),
+                ..DEFAULTS
+            },
+            Kind::FailedSync => Properties {
+                description: "one disk sync fails and its data is lost, so nodes must halt",
+                needs: &[Disks, DiskErrors],
+                may_need_repair: true,
+                outage: Outage::MayExit,
+                harm: Some(Harm::FailedSync),
+                evidence: effect::failed_sync,
+                noun: ["failed sync", "failed syncs"],
+                inject: ["make fsync fail on {target}", "made fsync fail on {target}"],
+                heal: Some("Repair the disk"),
+                diagnosis: Some("{span}, syncs were made to fail on {target}"),
+                ..DEFAULTS
+            },
+            Kind::BitFlip => Properties {
+                description: "nodes are killed and one bit on their disks is flipped; a node may then fail \
+                              to start, but must not serve wrong data",
+                needs: &[Processes, Disks, DiskErrors],
+                search_weight: 3,
+                may_need_repair: true,
+                min_nodes: 3,
+                harm: Some(Harm::BitFlip),
+                evidence: effect::bit_flip,
+                noun: ["flipped bit", "flipped bits"],
+                inject: ["flip a bit on the disk of {target}", "flipped a bit on the disk of {target}"],
+                heal: Some("Restart the {nodes}"),
+                diagnosis: Some("{target} {were} killed {when}{restart} with a flipped bit on disk"),
+                ..RESTARTS
+            },
+            Kind::Wipe => Properties {
+                description: "nodes are killed and restarted with empty disks; Raft does not tolerate that, \
+                              so `all` omits it",
+                needs: &[Processes, Erasure],
+                may_need_repair: true,
+                harm: Some(Harm::Wipe),
+                evidence: effect::wipe,
+                noun: ["wiped disk", "wiped disks"],
+                inject: ["wipe the disk of {target}", "wiped the disk of {target}"],
+                heal: Some("Restart the {nodes}"),
+                diagnosis: Some("{target} {were} killed and wiped {when}{restart}"),
+                ..RESTARTS
+            },
+            Kind::Restart => Properties {
+                description: "processes are shut down gracefully (SIGTERM), and restarted",
+                needs: &[Processes],
+                harm: Some(Harm::Restart),
+                evidence: effect::restart,
+                noun: ["orderly restart", "orderly restarts"],
+                inject: ["stop {target} cleanly", "stopped {target} cleanly"],
+                diagnosis: Some("{target} {were} shut down {when}{restart}"),
+                ..RESTARTS
+            },
+            Kind::Membership => Properties {
+                description: "a member is removed from the cluster, and replaced by a new one with an empty \
+                              disk",
+                needs: &[Processes, Erasure, Admin],
+                search_weight: 3,
+                min_nodes: 3,
+                outage: Outage::Replaced,
+                evidence: effect::membership,
+                noun: ["change of members", "changes of members"],
+                inject: ["remove {target} from the cluster", "removed {target} from the cluster"],
+                heal: Some("Add a replacement"),
+                ..DEFAULTS
+            },
+            Kind::Transfer => Properties {
+                description: "the leader is asked to transfer leadership to another member",
+                needs: &[Admin],
+                min_nodes: 2,
+                harm: Some(Harm::Transfer),
+                evidence: effect::transfer,
+                noun: ["leadership transfer", "leadership transfers"],
+                inject: [
+                    "ask {target} to hand over the leadership",
+                    "asked {target} to hand over the leadership",
+                ],
+                diagnosis: Some("{target} {were} asked to transfer the leadership at {began}"),
+                ..DEFAULTS
+            },
+            Kind::Maintenance => Properties {
+                description: "nodes run one of the system's maintenance commands, such as a compaction; \
+                              `all` omits it",
+                needs: &[Admin],
+                search_weight: 4,
+                harm: Some(Harm::Maintenance(None)),
+                noun: ["maintenance command", "maintenance commands"],
+                inject: ["run maintenance on {target}", "ran maintenance on {target}"],
+                diagnosis: Some("maintenance began on {target} at {began}"),
+                ..DEFAULTS
+            },
+            Kind::LoseResponse => Properties {
+                description: "a request to another role is executed, but its response is lost; \
+                              `all` omits it",
+                needs: &[Links],
+                harm: Some(Harm::Request(RequestFault::LoseResponse)),
+                noun: ["lost response", "lost responses"],
+                inject: ["lose the response to {target}", "lost a response to {target}"],
+                ..DEFAULTS
+            },
+            Kind::LoseRequest => Properties {
+                description: "a request to another role is lost; `all` omits it",
+                needs: &[Links],
+                harm: Some(Harm::Request(RequestFault::LoseRequest)),
+                noun: ["lost request", "lost requests"],
+                inject: ["lose the request from {target}", "lost a request from {target}"],
+                ..DEFAULTS
+            },
+            Kind::DelayRequest => Properties {
+                description: "a request to another role arrives late; `all` omits it",
+                needs: &[Links],
+                harm: Some(Harm::Request(RequestFault::DelayRequest)),
+                noun: ["delayed request", "delayed requests"],
+                inject: ["delay the request from {target}", "delayed a request from {target}"],
+                heal: Some("Deliver it"),
+                ..DEFAULTS
+            },
+            Kind::Custom => Properties {
+                description: "the system file's commands inject and heal the fault",
+                search_weight: 2,
+                noun: ["custom fault", "custom faults"],
+                inject: ["inject a custom fault into {target}", "injected a custom fault into {target}"],
+                heal: Some("Heal it"),
+                ..DEFAULTS
+            },
         }
-        if let Some(entry) = list.entries.iter().find(|entry| entry.is("all") || entry.is("none")) {
-            return Err(UnknownFault::NotAlone { name: entry.name.clone() });
-        }
-        // `Kinds` can't hold a target, so `kill:db` is an unknown fault here.
-        let kinds = list.entries.iter().map(|entry| entry.to_string().parse());
-        let kinds = kinds.collect::<Result<Vec<Kind>, _>>()?;
-        match kinds.iter().find(|kind| !supported.contains(kind)) {
-            Some(&kind) => {
-                let supported = Kinds::of(supported.iter().copied());
-                Err(UnknownFault::Unsupported { kind, supported })
-            }
-            None => Ok(Kinds::of(kinds)),
-        }
-    }
-
-    /// Like [`parse`](Kinds::parse), for a cluster of this size. Naming a kind that needs more nodes is an
-    /// error. `all` omits such kinds, and returns them as the second value.
-    pub fn parse_for(text: &str, supported: &[Kind], nodes: usize) -> Result<(Kinds, Kinds), UnknownFault> {
-        let Ok(list) = text.parse();
-        Kinds::select(&list, supported, nodes)
-    }
-
-    /// Like [`parse_for`](Kinds::parse_for), for a list that is already parsed.
-    pub fn select(
-        list: &FaultList,
-        supported: &[Kind],
-        nodes: usize,
-    ) -> Result<(Kinds, Kinds), UnknownFault> {
-        let (kinds, left_out) = Kinds::resolve(list, supported)?.on(nodes);
-        match left_out.as_slice().first() {
-            Some(&kind) if !list.is_all() => Err(UnknownFault::TooFewNodes { kind, nodes }),
-            _ => Ok((kinds, left_out)),
-        }
-    }
-
-    /// Splits the kinds into those that work on this many nodes, and those that need more.
-    pub fn on(self, nodes: usize) -> (Kinds, Kinds) {
-        let (can, cannot) = self.0.into_iter().partition(|kind| kind.needs_nodes() <= nodes);
-        (Kinds(can), Kinds(cannot))
-    }
-
-    /// True if the list has no kinds.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// The kinds, in order.
-    pub fn as_slice(&self) -> &[Kind] {
-        &self.0
-    }
-}
-
-impl fmt::Display for Kinds {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.is_empty() {
-            return f.write_str("none");
-        }
-        f.write_str(&ids::list(&self.0).replace(' ', ","))
     }
 }
 
@@ -269,70 +319,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_means_the_supported_kinds() {
-        let real = Kinds::parse("all", &Kind::REAL).unwrap();
-        assert_eq!(real.to_string(), "partition,kill,pause,restart,membership");
-        assert_eq!(Kinds::parse("all", &[Kind::Kill]).unwrap().to_string(), "kill");
-        assert_eq!(Kinds::parse("none", &Kind::ALL).unwrap().to_string(), "none");
-        assert_eq!(Kinds::parse("kill, partition,kill", &Kind::ALL).unwrap().to_string(), "kill,partition");
-    }
-
-    #[test]
-    fn unfair_kinds_must_be_chosen_by_name() {
-        let all = Kinds::parse("all", &Kind::ALL).unwrap();
-        assert_eq!(all, Kinds::of(Kind::ALL.into_iter().filter(|kind| *kind != Kind::Wipe)));
-        assert!(Kind::SIMULATED.into_iter().all(|kind| all.as_slice().contains(&kind)));
-        assert!(!all.as_slice().contains(&Kind::Wipe));
-        assert_eq!(Kinds::parse("wipe,kill", &Kind::ALL).unwrap().to_string(), "wipe,kill");
-        assert!(Kind::REAL.into_iter().all(|kind| all.as_slice().contains(&kind)));
-    }
-
-    #[test]
-    fn kind_without_effect_is_rejected_or_omitted_from_all() {
-        let of = |text: &str, nodes| Kinds::parse_for(text, &Kind::ALL, nodes);
-        let (kinds, left_out) = of("all", 1).unwrap();
-        assert_eq!(left_out.to_string(), "partition,packets,bit-flip,membership,transfer");
-        assert_eq!(kinds.to_string(), "kill,pause,power,clock,slow-disk,full-disk,failed-sync,restart");
-        assert_eq!(of("all", 2).unwrap().1.to_string(), "bit-flip,membership");
-        assert_eq!(of("all", 3).unwrap().1, Kinds::default());
-        assert_eq!(of("kill,wipe", 1).unwrap().1, Kinds::default());
-        let message = |text: &str, nodes| of(text, nodes).unwrap_err().to_string();
-        assert_eq!(message("kill,partition", 1), "fault `partition` needs at least 2 nodes, but there is 1");
-        assert_eq!(message("bit-flip", 2), "fault `bit-flip` needs at least 3 nodes, but there are 2");
-    }
-
-    #[test]
-    fn kind_has_a_name_and_a_heal_name() {
-        for kind in Kind::ALL {
-            assert_eq!(kind.name().parse(), Ok(kind));
-            assert_eq!(kind.heal_name(), format!("heal-{kind}"));
+    fn every_row_is_complete() {
+        for &kind in Kind::VARIANTS {
+            let row = kind.properties();
+            assert!(![row.description, row.noun[0], row.noun[1]].contains(&""), "{kind}");
+            assert!(row.inject.iter().all(|words| words.contains("{target}")), "{kind}");
+            assert!(!row.needs.is_empty() || kind == Kind::Custom, "{kind}");
+            assert!(row.harm.is_none_or(|harm| harm.kind() == kind), "{kind}");
         }
-    }
-
-    #[test]
-    fn unknown_fault_error_lists_the_known_ones() {
-        let message = |text: &str, supported: &[Kind]| Kinds::parse(text, supported).unwrap_err().to_string();
-        let known = itertools::join(Kind::ALL, ", ");
-        assert_eq!(
-            message("partitoin,kill", &Kind::ALL),
-            "unknown fault `partitoin`; did you mean `partition`?"
-        );
-        assert_eq!(
-            message("", &Kind::ALL),
-            format!(
-                "unknown fault ``; known: {known}, maintenance, lose-response, lose-request, delay-request, read-only, all, none"
-            )
-        );
-        for (typed, meant) in
-            [("packet", "packets"), ("pakets", "packets"), ("pase", "pause"), ("Kil", "kill")]
-        {
-            let message = message(typed, &Kind::ALL);
-            assert!(message.contains(&format!("did you mean `{meant}`?")), "{message}");
-        }
-        assert_eq!(
-            message("power", &Kind::REAL),
-            "fault `power` is not supported here; supported: partition,kill,pause,restart,membership, all, none"
-        );
-        assert_eq!(message("all,kill", &Kind::ALL), "`all` cannot be combined with other faults");
     }
 }

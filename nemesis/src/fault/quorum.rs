@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Fault;
-use super::spec::Outage;
+use super::properties::Outage;
 use crate::ids::{Link, NodeId, Nodes};
 
 impl Fault {
@@ -17,7 +17,7 @@ impl Fault {
 
     /// The nodes that are out of service while the fault is active.
     fn stopped_nodes(&self) -> Nodes {
-        if self.kind().spec().outage == Outage::None { Nodes::new() } else { self.nodes() }
+        if self.kind().properties().outage == Outage::None { Nodes::new() } else { self.nodes() }
     }
 }
 

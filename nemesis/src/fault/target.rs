@@ -25,7 +25,7 @@ pub enum Trouble {
 ///
 /// Each call except `transfer` has taken effect by the time it returns. An error means that the requested
 /// state couldn't be reached, which is a harness failure and ends the run. A target without simulated disks,
-/// clocks or links keeps the default methods, which return an error. [`Kinds::parse`](crate::Kinds::parse)
+/// clocks or links keeps the default methods, which return an error. [`Faults::parse`](crate::Faults::parse)
 /// rejects such faults before the run.
 pub trait Target {
     /// Cuts these links. The caller guarantees that none of them is already cut.
@@ -125,6 +125,6 @@ pub trait Target {
     }
 }
 
-fn unsupported<T>(what: &str) -> io::Result<T> {
+pub(super) fn unsupported<T>(what: &str) -> io::Result<T> {
     Err(io::Error::new(io::ErrorKind::Unsupported, format!("this target does not support `{what}`")))
 }

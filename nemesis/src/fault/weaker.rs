@@ -33,12 +33,12 @@ impl Fault {
             // Weaken a member replacement to a kill, which also stops the process but keeps the membership
             // unchanged.
             Fault::Membership { node } => vec![Fault::Kill { nodes: [*node].into() }],
-            _ => self.harm().map_or_default(|(harm, nodes)| weaker_harm(harm, nodes)),
+            _ => self.harm().map_or_default(|(harm, nodes)| weaker_harm(&harm, nodes)),
         }
     }
 }
 
-fn weaker_harm(harm: Harm, nodes: &Nodes) -> Vec<Fault> {
+fn weaker_harm(harm: &Harm, nodes: &Nodes) -> Vec<Fault> {
     let fewer = fewer(nodes).into_iter().map(|nodes| harm.on(nodes));
     fewer.chain(harm.milder().into_iter().map(|milder| milder.on(nodes.clone()))).collect()
 }
@@ -128,8 +128,8 @@ impl LinkConditions {
 
 impl Harm {
     /// Returns variants with a smaller effect. For example, a power failure becomes a kill.
-    fn milder(self) -> Vec<Harm> {
-        match self {
+    fn milder(&self) -> Vec<Harm> {
+        match *self {
             Harm::Power | Harm::BitFlip => vec![Harm::Kill],
             Harm::Wipe => vec![Harm::Kill, Harm::Power],
             Harm::SlowDisk(Pace::Stuck) => vec![Harm::SlowDisk(Pace::Sync(Span::seconds(1)))],
@@ -137,9 +137,7 @@ impl Harm {
                 halved(span).map(|span| Harm::SlowDisk(Pace::Sync(span))).into_iter().collect()
             }
             Harm::Clock(skew) => skew.milder().into_iter().map(Harm::Clock).collect(),
-            Harm::Kill | Harm::Pause | Harm::FullDisk | Harm::FailedSync | Harm::Restart | Harm::Transfer => {
-                Vec::new()
-            }
+            _ => Vec::new(),
         }
     }
 }
@@ -220,7 +218,7 @@ mod tests {
     #[test]
     fn repeated_weakening_ends() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        for kind in Kind::ALL {
+        for kind in Kind::GENERIC {
             for turn in 0..60 {
                 let aim = Aim::random(kind, 5, &mut rng);
                 let mut fault = aim.resolve(&cluster(5), Some(NodeId(2)), &mut rng).unwrap();

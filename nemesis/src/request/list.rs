@@ -50,7 +50,7 @@ impl FaultEntry {
         self.name == name && self.target.is_none()
     }
 
-    /// Returns the [`Kind`] variant that the entry names, if any.
+    /// Returns the generic kind that the entry names, if any.
     pub fn kind(&self) -> Option<Kind> {
         self.name.parse().ok()
     }

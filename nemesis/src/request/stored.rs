@@ -6,11 +6,9 @@
 use itertools::Itertools as _;
 
 use super::Faults;
-use crate::aim::{Aim, Who};
+use crate::aim::Aim;
 use crate::fault::Harm;
 use crate::roles::Scope;
-use crate::schedule::any::AnyStep;
-use crate::schedule::turn::Aimed;
 use crate::schedule::{Schedule, Step};
 
 impl Faults {
@@ -34,29 +32,29 @@ impl Faults {
     }
 }
 
-/// Keeps only a step's timing and fault. A fault without a `Kind` variant is written as `transfer`.
-fn plain_step(step: &AnyStep) -> Step {
-    let aim = match step.aim.0.clone() {
-        Aimed::BuiltIn(aim) => aim,
-        Aimed::Named { who: Who::These(nodes), .. } => Aim::Exactly(Harm::Transfer.on(nodes)),
-        Aimed::Named { who, .. } => Aim::Harm { who, harm: Harm::Transfer },
+/// Keeps only a step's timing and fault. A fault that is not generic is written as `transfer`.
+fn plain_step(step: &Step) -> Step {
+    let aim = match step.aim.clone() {
+        aim if aim.kind().is_generic() => aim,
+        Aim::Harm { who, .. } => Aim::Harm { who, harm: Harm::Transfer },
+        aim => aim.exact_fault().map_or(aim, |fault| Aim::Exactly(Harm::Transfer.on(fault.nodes()))),
     };
-    Step { start: step.start, every: step.every, end: step.end, aim }
+    Step { every: step.every, ..Step::once(step.start, step.end, aim) }
 }
 
 /// Describes the role that a step targets, as in `db`, `db.leader` or `drain:app`.
-fn target(step: &AnyStep) -> Option<String> {
+fn target(step: &Step) -> Option<String> {
     let Scope { role, isolated } = step.scope.as_ref()?;
-    Some(match (step.aim.kind(), isolated) {
-        (None, _) => format!("{}:{role}", step.aim.name()),
-        (Some(_), Some(who)) => format!("{role}.{who}"),
-        (Some(_), None) => role.clone(),
+    Some(match isolated {
+        _ if !step.aim.kind().is_generic() => format!("{}:{role}", step.aim.name()),
+        Some(who) => format!("{role}.{who}"),
+        None => role.clone(),
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::{AnySchedule, Faults, Kind, Role, Roles, Schedule, cluster};
+    use crate::{Faults, Kind, Role, Roles, Schedule, cluster};
 
     #[test]
     fn fingerprint_keeps_its_format() {
@@ -65,11 +63,11 @@ mod tests {
         let mut roles = Roles::new(vec![Role::new("db", cluster(3), &[Kind::Kill], true)], 0);
         roles.add_own_fault("drain", None).unwrap();
 
-        let listed = Faults::parse("kill:db.all", &roles, &Kind::ALL).unwrap();
+        let listed = Faults::parse("kill:db.all", &roles, &Kind::GENERIC).unwrap();
         assert_eq!(listed.fingerprint(), "kill:db.all");
 
-        let scheduled = Faults::from(AnySchedule::parse(&step("drain"), &roles).unwrap());
-        let plain = Schedule::parse(&step("transfer"), &cluster(3)).unwrap().to_toml();
+        let scheduled = Faults::from(Schedule::parse(&step("drain"), &roles).unwrap());
+        let plain = Schedule::parse(&step("transfer"), &roles).unwrap().to_toml();
         assert_eq!(scheduled.fingerprint(), format!("{plain}step 1: drain:db"));
     }
 }

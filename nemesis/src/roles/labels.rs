@@ -7,7 +7,7 @@ use itertools::Itertools as _;
 use super::Roles;
 use crate::fault::{Fault, Grudge};
 use crate::ids::{Link, NodeId, Nodes, list};
-use crate::{Aim, AnyStep, Who};
+use crate::{Aim, Step, Who};
 
 impl Roles {
     /// Returns a label such as `api (n1 n2), db (n3)`, or `n1 n2 n3` if the cluster has only one role.
@@ -21,17 +21,13 @@ impl Roles {
     }
 
     /// Describes a step whose nodes may not be chosen yet, such as `kill one in the role worker`.
-    pub(crate) fn describe_step(&self, step: &AnyStep) -> String {
+    pub(crate) fn describe_step(&self, step: &Step) -> String {
         let aim = &step.aim;
         let (role, _) = step.target_in(self);
-        match (aim.built_in(), aim.who()) {
+        match aim {
             _ if self.all.len() == 1 => aim.to_string(),
-            (Some(Aim::Exactly(fault)), _) => self.describe(fault),
-            (
-                Some(Aim::Harm { who: Who::These(nodes), .. } | Aim::Membership { who: Who::These(nodes) }),
-                _,
-            )
-            | (_, Some(Who::These(nodes))) => {
+            Aim::Exactly(fault) => self.describe(fault),
+            Aim::Harm { who: Who::These(nodes), .. } | Aim::Membership { who: Who::These(nodes) } => {
                 format!("{} {}", aim.name(), self.label(nodes))
             }
             _ if self.get(&role).is_some() => format!("{aim} in the role {role}"),
@@ -41,6 +37,9 @@ impl Roles {
 
     /// Describes a fault with the [labels](Roles::label) of its nodes, such as `kill worker (n4)`.
     pub fn describe(&self, fault: &Fault) -> String {
+        if let Some(command) = fault.command() {
+            return format!("{} {} ({command})", fault.name(), self.label(&fault.nodes()));
+        }
         if self.all.len() == 1 {
             return fault.to_string();
         }
@@ -61,7 +60,7 @@ impl Roles {
                 self.label(&fault.nodes()) + &details
             }
         };
-        format!("{} {target}", fault.kind())
+        format!("{} {target}", fault.name())
     }
 }
 

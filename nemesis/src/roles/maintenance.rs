@@ -8,20 +8,13 @@ use rand::Rng;
 use rand::seq::IteratorRandom as _;
 
 use super::{BadTarget, Role, Roles};
-use crate::fault::spec::MAINTENANCE;
+use crate::fault::Fault;
 use crate::ids::Nodes;
-use crate::schedule::turn::{AnyFault, Name, Resolved};
 
 impl Roles {
     /// Adds a command that the fault `maintenance` can run on the nodes of a role.
     pub fn add_maintenance(&mut self, role: &str, command: &str) {
         self.maintenance.push((role.to_owned(), command.to_owned()));
-    }
-
-    /// True if `name` refers to the built-in `maintenance` fault. A user-defined fault with that name takes
-    /// precedence.
-    pub(crate) fn is_maintenance(&self, name: &str) -> bool {
-        name == MAINTENANCE && !self.is_user_defined(name)
     }
 
     /// Returns the roles that have maintenance commands.
@@ -59,15 +52,12 @@ impl Roles {
     /// `earlier` faults used least often.
     pub(crate) fn choose_command<'a>(
         &self,
-        fault: &mut AnyFault,
-        earlier: impl Iterator<Item = &'a AnyFault>,
+        fault: &mut Fault,
+        earlier: impl Iterator<Item = &'a Fault>,
         rng: &mut impl Rng,
     ) {
-        let Resolved::Named { name, nodes } = &mut fault.0 else { return };
-        if name.is_maintenance()
-            && let Name::Table(_, command @ None) = name
-        {
-            let uses = earlier.filter_map(AnyFault::command).collect_vec();
+        if let Fault::Maintenance { nodes, command: command @ None } = fault {
+            let uses = earlier.filter_map(Fault::command).collect_vec();
             let count = |known: &&str| uses.iter().filter(|used| *used == known).count();
             let least_used = self.commands_of(nodes).into_iter().min_set_by_key(count);
             *command = least_used.into_iter().choose(rng).map(str::to_owned);

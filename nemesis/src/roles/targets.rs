@@ -11,11 +11,10 @@ use crate::aim::route::Route;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
-use crate::fault::spec::Capability;
+use crate::fault::properties::Capability;
 use crate::fault::{Fault, Grudge};
 use crate::ids::{Link, NodeId, Nodes};
-use crate::schedule::any::AnyStep;
-use crate::schedule::turn::Aimed;
+use crate::schedule::Step;
 
 /// The error for a target that is invalid for the cluster's roles.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -47,7 +46,7 @@ impl Target {
             return roles.links_named(text).map(Target::Links);
         }
 
-        let (role, who) = nodes_of_role(text, Some(kind), roles)?;
+        let (role, who) = nodes_of_role(text, kind, roles)?;
         let name = &role.name;
         if !role.allows(kind) {
             return Err(BadTarget(format!("the role `{name}` does not allow the fault `{kind}`")));
@@ -63,37 +62,32 @@ impl Target {
     }
 
     /// Aims a step at this target.
-    pub(crate) fn apply(&self, step: &mut AnyStep) {
+    pub(crate) fn apply(&self, step: &mut Step) {
         let (role, who) = match self {
             Target::Role(role, who) => (role.clone(), who.clone()),
             Target::Links(links) => {
-                if let Aimed::BuiltIn(aim) = &mut step.aim.0 {
-                    aim_at_links(aim, links.clone());
-                }
+                aim_at_links(&mut step.aim, links.clone());
                 step.scope = None;
                 return;
             }
         };
         let mut isolated = None;
-        match (&mut step.aim.0, who) {
-            (Aimed::BuiltIn(Aim::Partition { shape, .. }), Some(Who::Leader)) => {
+        match (&mut step.aim, who) {
+            (Aim::Partition { shape, .. }, Some(Who::Leader)) => {
                 *shape = Shape::IsolateLeader;
             }
-            (Aimed::BuiltIn(Aim::Partition { shape, .. }), Some(who)) => {
+            (Aim::Partition { shape, .. }, Some(who)) => {
                 *shape = Shape::One;
                 isolated = Some(who);
             }
-            (Aimed::BuiltIn(Aim::Packets { route, .. }), Some(who)) => {
+            (Aim::Packets { route, .. }, Some(who)) => {
                 *route = match who {
                     Who::Leader => Route::Leader,
                     Who::One => Route::OneNode,
                     _ => Route::All,
                 };
             }
-            (
-                Aimed::BuiltIn(Aim::Harm { who, .. } | Aim::Membership { who }) | Aimed::Named { who, .. },
-                Some(chosen),
-            ) => *who = chosen,
+            (Aim::Harm { who, .. } | Aim::Membership { who }, Some(chosen)) => *who = chosen,
             _ => {}
         }
         step.scope = Some(Scope { role, isolated });
@@ -115,10 +109,10 @@ fn aim_at_links(aim: &mut Aim, links: BTreeSet<Link>) {
     }
 }
 
-/// Parses a target such as `db` or `db.leader`. `kind` is `None` for a fault without a `Kind` variant.
+/// Parses a target such as `db` or `db.leader`.
 pub(super) fn nodes_of_role<'a>(
     text: &str,
-    kind: Option<Kind>,
+    kind: Kind,
     roles: &'a Roles,
 ) -> Result<(Cow<'a, Role>, Option<Who>), BadTarget> {
     let (name, who) = text.split_once('.').map_or((text, None), |(name, who)| (name, Some(who)));

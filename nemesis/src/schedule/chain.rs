@@ -18,11 +18,9 @@ use rand::seq::IndexedRandom as _;
 use rand::{Rng, RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
-use super::any::{AnySchedule, AnyStep};
 use super::chain_style::ChainStyle;
 use super::cue::{HealCue, Reaction, StartCue, Trigger};
 use super::moment::Moment;
-use super::turn::AnyAim;
 use super::{End, Start};
 use crate::aim::random::magnitude;
 use crate::aim::shape::Shape;
@@ -31,6 +29,7 @@ use crate::fault::kind::Kind;
 use crate::fault::{Harm, Pace, Sever};
 use crate::request::Faults;
 use crate::roles::Roles;
+use crate::schedule::{Schedule, Step};
 use crate::span::{Span, Wait};
 
 /// The probabilities, in percent, that guide the random choices of one chain of faults.
@@ -52,13 +51,7 @@ impl Faults {
     ///
     /// `failover` is the maximum time that a fault waits for a new leader, or `None` if the run can't observe
     /// the leader.
-    pub fn draw_chain(
-        &self,
-        length: u32,
-        seed: u64,
-        roles: &Roles,
-        failover: Option<Duration>,
-    ) -> AnySchedule {
+    pub fn draw_chain(&self, length: u32, seed: u64, roles: &Roles, failover: Option<Duration>) -> Schedule {
         let rng = &mut ChaCha8Rng::seed_from_u64(seed);
         let probabilities = Probabilities {
             leader: pick(rng, &[50, 70, 90]),
@@ -70,10 +63,9 @@ impl Faults {
         // Choose the faults and their targets. Use at most one bit flip, because its damage is permanent and
         // several could corrupt a majority.
         let nodes = roles.default_role().nodes().len();
-        let own = self.own().into_iter().map(|name| roles.named_aim(name, Who::Leader));
-        let mut pool: Vec<AnyAim> =
-            self.kinds.as_slice().iter().map(|kind| Aim::telling(*kind).into()).collect();
-        pool.extend(own);
+        let mut pool = self.aims.clone();
+        // Saved cases depend on this order, in which the generic faults come first.
+        pool.sort_by_key(|aim| !aim.kind().is_generic());
         let mut steps = Vec::new();
         let mut untried = pool.clone();
         for _ in 0..length {
@@ -82,27 +74,27 @@ impl Faults {
             let choices = if untried.is_empty() { &pool } else { &untried };
             let Some(aim) = choices.choose(rng).cloned() else { break };
             untried.retain(|other| *other != aim);
-            pool.retain(|other| *other != aim || aim.kind() != Some(Kind::BitFlip));
-            let aim = aim.kind().map_or(aim, |kind| probabilities.aim(kind, nodes, rng).into());
-            steps.push(AnyStep::once(Start::After(0), lasting(1), aim));
+            pool.retain(|other| *other != aim || aim.kind() != Kind::BitFlip);
+            let aim = if aim.kind().is_generic() { probabilities.aim(aim.kind(), nodes, rng) } else { aim };
+            steps.push(Step::once(Start::After(0), lasting(1), aim));
         }
         // Try to end with a power failure on all nodes if there was an earlier one, because only a second
         // restart reads back what the first recovery wrote to disk. Don't replace the last step if it is the
         // only one of its kind.
         if let [earlier @ .., last] = &mut steps[..]
-            && earlier.iter().any(|step| step.aim.kind() == Some(Kind::Power))
+            && earlier.iter().any(|step| step.aim.kind() == Kind::Power)
             && earlier.iter().any(|step| step.aim.name() == last.aim.name())
         {
-            last.aim = Aim::Harm { who: Who::All, harm: Harm::Power }.into();
+            last.aim = Aim::Harm { who: Who::All, harm: Harm::Power };
         }
         let long_step = self.style.long_fault.and_then(|_| steps.iter().position(can_last_long));
         if let Some(step) = long_step.map(|index| &mut steps[index]) {
-            step.aim = step.aim.kind().map_or(step.aim.clone(), |kind| Aim::telling(kind).into());
+            step.aim = Aim::telling(step.aim.kind());
         }
         self.aim(&mut steps);
 
         // Decide when each step begins and ends.
-        let mut previous: Option<&AnyStep> = None;
+        let mut previous: Option<&Step> = None;
         for step in &mut steps {
             let start = match previous {
                 None => {
@@ -110,7 +102,7 @@ impl Faults {
                 }
                 // Run maintenance only after a write has succeeded, because it needs a running node and new
                 // data.
-                Some(_) if step.aim.is_maintenance() => {
+                Some(_) if step.aim.kind() == Kind::Maintenance => {
                     StartCue { trigger: Trigger::Serving, delay: Span::millis(magnitude(100, 800, rng)) }
                 }
                 Some(previous) => probabilities.start(previous, rng),
@@ -122,7 +114,7 @@ impl Faults {
             let is_watched = *roles.role_for(step.aim.kind(), step.scope.as_ref()) == *roles.default_role();
             let failover_wait = if is_watched && !may_lack_majority { failover } else { None };
             set_end(step, failover_wait, self.style, rng);
-            if step.aim.kind() == Some(Kind::Kill) && rng.random_ratio(1, 6) {
+            if step.aim.kind() == Kind::Kill && rng.random_ratio(1, 6) {
                 step.moment = Some(Moment::random_line(rng));
             }
             step.start_cue = Some(start);
@@ -159,18 +151,18 @@ impl Faults {
     }
 }
 
-fn disables_one_node(step: &AnyStep) -> bool {
+fn disables_one_node(step: &Step) -> bool {
     let is_in_default_role = step.scope.is_none();
     is_in_default_role
-        && match step.aim.built_in() {
-            Some(Aim::Partition { shape, .. }) => matches!(shape, Shape::IsolateLeader | Shape::One),
-            Some(Aim::Harm { who: Who::Leader | Who::One, harm }) => harm.only_stops_nodes(),
+        && match &step.aim {
+            Aim::Partition { shape, .. } => matches!(shape, Shape::IsolateLeader | Shape::One),
+            Aim::Harm { who: Who::Leader | Who::One, harm } => harm.kind().only_stops_nodes(),
             _ => false,
         }
 }
 
-fn can_last_long(step: &AnyStep) -> bool {
-    matches!(step.aim.kind(), Some(Kind::Partition | Kind::Kill | Kind::Pause))
+fn can_last_long(step: &Step) -> bool {
+    matches!(step.aim.kind(), Kind::Partition | Kind::Kill | Kind::Pause)
 }
 
 impl Probabilities {
@@ -191,7 +183,7 @@ impl Probabilities {
         }
     }
 
-    fn start(&self, previous: &AnyStep, rng: &mut impl Rng) -> StartCue {
+    fn start(&self, previous: &Step, rng: &mut impl Rng) -> StartCue {
         let overlaps = is_background(&previous.aim) || rng.random_ratio(self.overlap, 100);
         let (trigger, longest_delay) = if overlaps && previous.heal_cue.is_some() && rng.random_ratio(3, 4) {
             (Trigger::PreviousReacted, 40)
@@ -208,14 +200,15 @@ impl Probabilities {
 
 /// Sets when a step's fault is healed. A fault that disables the leader usually lasts until there is a new
 /// leader, with `failover` as the timeout. Other faults get a random duration.
-fn set_end(step: &mut AnyStep, failover: Option<Duration>, style: ChainStyle, rng: &mut impl Rng) {
-    if step.aim.is_maintenance() {
+fn set_end(step: &mut Step, failover: Option<Duration>, style: ChainStyle, rng: &mut impl Rng) {
+    if step.aim.kind() == Kind::Maintenance {
         step.end = lasting(magnitude(300, 1_500, rng));
         return;
     }
     let is_background = is_background(&step.aim);
-    let is_replacement = step.aim.kind() == Some(Kind::Membership);
-    let is_blackout = matches!(step.aim.built_in(), Some(Aim::Harm { who: Who::All | Who::Majority, .. }));
+    let is_replacement = step.aim.kind() == Kind::Membership;
+    let is_blackout =
+        step.aim.kind().is_generic() && matches!(step.aim, Aim::Harm { who: Who::All | Who::Majority, .. });
     let takes_leader_away = step.aim.follows_leader() && !is_background && !is_replacement;
 
     // One time in six, don't wait for the failover, so that the old leader can also return in the middle of
@@ -242,10 +235,10 @@ fn set_end(step: &mut AnyStep, failover: Option<Duration>, style: ChainStyle, rn
 
 /// True for mild faults (bad links, clock skew, slow syncs). They rarely expose a bug on their own, so the
 /// next fault should overlap them.
-fn is_background(aim: &AnyAim) -> bool {
+fn is_background(aim: &Aim) -> bool {
     matches!(
-        aim.built_in(),
-        Some(Aim::Packets { .. } | Aim::Harm { harm: Harm::Clock(_) | Harm::SlowDisk(Pace::Sync(_)), .. })
+        aim,
+        Aim::Packets { .. } | Aim::Harm { harm: Harm::Clock(_) | Harm::SlowDisk(Pace::Sync(_)), .. }
     )
 }
 

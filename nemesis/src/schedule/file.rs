@@ -78,6 +78,7 @@
 
 mod by_role;
 mod cue;
+mod entry;
 mod harm;
 mod moment;
 mod reader;
@@ -87,20 +88,22 @@ mod write;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use reader::{Field, Reader, RoleOrList};
+use entry::{Entry, Field};
+use reader::Reader;
 use serde::Deserialize;
 use strum::VariantNames as _;
 use toml::Spanned;
 
 use crate::aim::Aim;
-use crate::fault::kind::{Kind, Kinds, unknown_fault};
+use crate::fault::Fault;
+use crate::fault::kind::Kind;
+use crate::fault::names::unknown_fault;
 use crate::ids::{Nodes, Time};
+use crate::request::FaultList;
 use crate::roles::Roles;
-use crate::schedule::any::{AnySchedule, AnyStep};
 use crate::schedule::cue::Trigger;
 use crate::schedule::random::{RandomFaults, Weights};
-use crate::schedule::turn::AnyFault;
-use crate::schedule::{End, Happening, Schedule, Start};
+use crate::schedule::{End, Happening, Schedule, Start, Step};
 use crate::span::{Span, Wait};
 
 /// An error in a schedule.
@@ -134,33 +137,6 @@ struct Random {
     calm: Option<Spanned<String>>,
     #[serde(alias = "night")]
     faulty: Option<Spanned<String>>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "kebab-case")]
-struct Entry {
-    at: Option<Spanned<String>>,
-    after: Option<Spanned<u64>>,
-    when: Option<Spanned<String>>,
-    delay: Option<Spanned<String>>,
-    on: Option<Spanned<moment::MomentEntry>>,
-    every: Option<Spanned<String>>,
-    until: Option<Spanned<String>>,
-    lasting: Option<Spanned<String>>,
-    heal_when: Option<Spanned<String>>,
-    linger: Option<Spanned<String>>,
-    fault: Spanned<String>,
-    shape: Option<Spanned<String>>,
-    blocks: Option<Spanned<Vec<Vec<String>>>>,
-    links: Option<Spanned<RoleOrList>>,
-    sever: Option<Spanned<String>>,
-    elect: Option<Spanned<String>>,
-    #[serde(alias = "weather")]
-    conditions: Option<Spanned<harm::ConditionsEntry>>,
-    nodes: Option<Spanned<RoleOrList>>,
-    skew: Option<Spanned<harm::SkewEntry>>,
-    pace: Option<Spanned<String>>,
-    command: Option<Spanned<String>>,
 }
 
 /// The keyword in `nodes = "previous"`, which targets the node that the previous fault hit.
@@ -199,19 +175,18 @@ fn problem(message: &str, text: &str, at: usize) -> String {
 }
 
 impl Schedule {
-    /// Parses a schedule for a cluster of these nodes.
-    pub fn parse(text: &str, nodes: &Nodes) -> Result<Schedule, BadSchedule> {
-        Ok(AnySchedule::read(text, &Roles::single(nodes.clone()), false)?.built_in())
-    }
-}
-
-impl AnySchedule {
-    /// Parses a TOML schedule whose steps may use roles, trigger events and user-defined faults.
-    pub fn parse(text: &str, roles: &Roles) -> Result<AnySchedule, BadSchedule> {
-        AnySchedule::read(text, roles, true)
+    /// Parses a TOML schedule for a cluster with these roles.
+    pub fn parse(text: &str, roles: &Roles) -> Result<Schedule, BadSchedule> {
+        Schedule::read(text, roles, false)
     }
 
-    fn read(text: &str, roles: &Roles, has_moments: bool) -> Result<AnySchedule, BadSchedule> {
+    /// Parses a TOML schedule for a simulated cluster of these nodes. Rejects the steps that need real
+    /// processes.
+    pub fn parse_simulated(text: &str, nodes: &Nodes) -> Result<Schedule, BadSchedule> {
+        Ok(Schedule::read(text, &Roles::single(nodes.clone()), true)?.without_roles())
+    }
+
+    fn read(text: &str, roles: &Roles, is_simulated: bool) -> Result<Schedule, BadSchedule> {
         let reader = Reader { text, roles, nodes: &roles.nodes() };
         let document: Document = toml::from_str(text).map_err(|error| {
             let span = error.span().unwrap_or_default();
@@ -220,13 +195,13 @@ impl AnySchedule {
         let mut steps = Vec::new();
         for entry in &document.step {
             let on = entry.get_ref().on.as_ref();
-            if !has_moments && let Some(on) = on {
+            if is_simulated && let Some(on) = on {
                 return Err(reader.error(&on.span(), "`on` needs real processes: use `harness run`"));
             }
             let mut step = reader.step(entry)?;
             step.moment = on.map(|on| reader.moment(on)).transpose()?;
             reader.complete_request_step(entry, &mut step)?;
-            if step.needs_processes() && !has_moments {
+            if is_simulated && (step.needs_processes() || !step.aim.kind().is_simulated()) {
                 return Err(reader.error(&entry.span(), "this step needs real processes: use `harness run`"));
             }
             steps.push(step);
@@ -239,11 +214,19 @@ impl AnySchedule {
             (None, None) => None,
             (Some(random), weights) => Some(reader.random(random, weights.as_ref())?),
         };
+        if is_simulated
+            && let Some((section, random)) = document.random.as_ref().zip(random.as_ref())
+            && let Some(kind) = random.kinds.iter().find(|kind| !kind.is_simulated())
+        {
+            return Err(
+                reader.error(&section.span(), format!("`{kind}` needs real processes: use `harness run`"))
+            );
+        }
         let until = document.until.as_ref().map(|until| reader.read::<Time>(until)).transpose()?;
 
         // Subtract `begins` last, so that error messages quote times as they appear in the file.
         let begins = reader.begins(&document)?;
-        let mut schedule = AnySchedule { steps, random, until };
+        let mut schedule = Schedule { steps, random, until };
         schedule.convert_times(|time| Time(time.0 - begins.0));
         Ok(schedule)
     }
@@ -272,12 +255,14 @@ impl Reader<'_> {
         weights: Option<&Spanned<WeightEntries>>,
     ) -> Result<RandomFaults, BadSchedule> {
         let Random { kinds: names, calm, faulty } = random.get_ref();
-        let kinds = Kinds::parse(names.get_ref(), &Kind::ALL);
+        let Ok(list) = names.get_ref().parse::<FaultList>();
+        // `all` selects the same kinds for every engine, so that a schedule has one meaning.
+        let kinds = list.kinds(if list.is_all() { &Kind::SIMULATED } else { &Kind::GENERIC });
         let kinds = kinds.map_err(|error| self.error(&names.span(), error.to_string()))?;
         let mut known = Weights::new();
         for (name, weight) in weights.iter().flat_map(|weights| weights.get_ref()) {
             let kind = self.kind(name)?;
-            if !kinds.as_slice().contains(&kind) {
+            if !kinds.contains(&kind) {
                 let problem = format!("`{kind}` has a weight, but is not listed in `kinds` under [random]");
                 return Err(self.error(&name.span(), problem));
             }
@@ -297,26 +282,26 @@ impl Reader<'_> {
         Ok(wait)
     }
 
-    fn step(&self, entry: &Spanned<Entry>) -> Result<AnyStep, BadSchedule> {
+    fn step(&self, entry: &Spanned<Entry>) -> Result<Step, BadSchedule> {
         let start = self.start(entry)?;
         let every = entry.get_ref().every.as_ref().map(|every| self.wait(every)).transpose()?;
         let end = self.end(entry, start, every)?;
         let name = &entry.get_ref().fault;
-        let (target, aim) = if let Some(fault) = self.roles.named_fault(name.get_ref()) {
-            (Some(self.own_target(entry, &fault)?), self.roles.named_aim(&fault.name, fault.who.clone()))
+        let (target, aim) = if let Some(fault) = self.roles.definition(name.get_ref()) {
+            (Some(self.defined_target(entry, &fault)?), fault.default_aim())
         } else {
             let kind = self.kind(name)?;
-            (self.target(entry, kind)?, self.aim(entry, kind)?.into())
+            (self.target(entry, kind)?, self.aim(entry, kind)?)
         };
         let start_cue = self.start_cue(entry.get_ref())?;
         let heal_cue = self.heal_cue(entry.get_ref())?;
         let favorite = self.favorite(entry.get_ref(), &aim)?;
-        let mut step = AnyStep { every, start_cue, heal_cue, favorite, ..AnyStep::once(start, end, aim) };
+        let mut step = Step { every, start_cue, heal_cue, favorite, ..Step::once(start, end, aim) };
         step.hits_previous = self.hits_previous(entry.get_ref(), &step.aim)?;
         if let Some(target) = target {
             target.apply(&mut step);
         }
-        if step.aim.is_maintenance() {
+        if step.aim.kind() == Kind::Maintenance {
             let field = entry.get_ref().command.as_ref();
             let command = field.map(|name| name.get_ref().as_str());
             let nodes = step.example_fault(self.roles).map_or_default(|fault| fault.nodes());
@@ -373,7 +358,7 @@ impl Reader<'_> {
     }
 
     /// Rejects faults that are certain to overlap on a node or link.
-    fn check_overlaps(&self, entries: &[Spanned<Entry>], steps: &[AnyStep]) -> Result<(), BadSchedule> {
+    fn check_overlaps(&self, entries: &[Spanned<Entry>], steps: &[Step]) -> Result<(), BadSchedule> {
         let mut certain = Vec::new();
         for (entry, step) in entries.iter().zip(steps).filter(|(_, step)| !step.needs_processes()) {
             if let (Start::At(at), Some(until), Some(fault)) =
@@ -384,11 +369,11 @@ impl Reader<'_> {
         }
         certain.sort_by_key(|(_, times, _)| times.start);
 
-        let mut lasting: Vec<(&Range<Time>, &AnyFault)> = Vec::new();
+        let mut lasting: Vec<(&Range<Time>, &Fault)> = Vec::new();
         for (entry, times, fault) in &certain {
             lasting.retain(|(other_times, _)| other_times.end > times.start);
-            let clashes = |other_times: &Range<Time>, other: &AnyFault| {
-                other_times.start < times.end && !other.claims().is_disjoint(&fault.claims())
+            let clashes = |other_times: &Range<Time>, other: &Fault| {
+                other_times.start < times.end && other.clashes_with(fault)
             };
             if let Some((other_times, other)) = lasting.iter().find(|(times, other)| clashes(times, other)) {
                 let (name, other, at) = (fault.name(), other.name(), other_times.start);
@@ -408,14 +393,7 @@ impl Reader<'_> {
     }
 
     fn aim(&self, entry: &Spanned<Entry>, kind: Kind) -> Result<Aim, BadSchedule> {
-        let fields = match kind {
-            Kind::Partition => &[Field::Shape, Field::Blocks, Field::Links, Field::Nodes, Field::Sever][..],
-            Kind::Packets => &[Field::Links, Field::Conditions],
-            Kind::Clock => &[Field::Nodes, Field::Skew],
-            Kind::SlowDisk => &[Field::Nodes, Field::Pace],
-            _ => &[Field::Nodes],
-        };
-        self.check_fields(entry, kind, fields)?;
+        self.check_fields(entry, kind, Field::for_kind(kind))?;
         match kind {
             Kind::Partition => self.partition(entry),
             Kind::Packets => self.packets(entry),

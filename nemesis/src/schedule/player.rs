@@ -22,22 +22,36 @@ use std::time::Duration;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
+use crate::aim::Aim;
 use crate::aim::shape::Impossible;
-use crate::fault::Fault;
+use crate::fault::{Claim, Fault};
 use crate::ids::{NodeId, Nodes, Time};
 use crate::roles::Roles;
-use crate::schedule::any::{AnySchedule, AnyStep};
 use crate::schedule::chain_style::ChainStyle;
 use crate::schedule::cue::{AwaitedReaction, Trigger};
 use crate::schedule::moment::Moment;
-use crate::schedule::turn::{AnyAim, AnyClaim, AnyFault, Turn};
-use crate::schedule::{AppliedFault, End, Start};
+use crate::schedule::{AppliedFault, End, Schedule, Start, Step};
 
 /// The polling interval while a step waits for an event whose time is unknown.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The RNG stream of step 0. Step `i` samples its durations from this stream plus `i`. The lower streams are
 /// used to choose nodes.
 const FIRST_STEP_STREAM: u64 = 1 << 40;
+
+/// The next action for the caller to take.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Turn {
+    /// Inject this fault.
+    Inject(Fault),
+    /// Heal this fault, which was injected before.
+    Heal(Fault),
+    /// Report that this fault was skipped. The string explains why.
+    Skip(Aim, String),
+    /// Wait until this time.
+    Wait(Time),
+    /// The schedule has finished.
+    Done,
+}
 
 /// The observed state of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -56,7 +70,7 @@ enum Obstacle {
     /// The target can't be resolved, for example because no leader is known or there are too few nodes.
     Impossible(Impossible),
     /// This other fault is active on the same node or link.
-    Clash(AnyFault),
+    Clash(Fault),
     /// The step's end time passed before it could start.
     Late,
     /// The caller is holding the fault back until the system recovers.
@@ -67,7 +81,7 @@ impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Obstacle::Impossible(why) => why.fmt(f),
-            Obstacle::Clash(other) if other.built_in().is_none() => {
+            Obstacle::Clash(other) if !other.kind().is_generic() => {
                 write!(f, "`{other}` was active on the same node")
             }
             Obstacle::Clash(other) => write!(f, "`{other}` was active on the same node or link"),
@@ -101,7 +115,7 @@ pub struct Nemesis {
     /// Indexes into `applied` of the unhealed faults, oldest first. Their `until` is the planned heal time.
     active: Vec<usize>,
     /// Maps each resource that an active fault has claimed to the fault's index in `applied`.
-    claimed: BTreeMap<AnyClaim, usize>,
+    claimed: BTreeMap<Claim, usize>,
     /// The step that most recently began or was skipped.
     latest: Option<Due>,
     /// The number of successful writes so far.
@@ -119,7 +133,7 @@ pub struct Nemesis {
 /// A step and its state.
 #[derive(Clone, Debug)]
 struct Planned {
-    step: AnyStep,
+    step: Step,
     rng: ChaCha8Rng,
     /// True if the step's start condition has been met at least once.
     started: bool,
@@ -129,7 +143,7 @@ struct Planned {
 }
 
 impl Planned {
-    fn new(step: AnyStep, index: usize, seed: u64) -> Planned {
+    fn new(step: Step, index: usize, seed: u64) -> Planned {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         rng.set_stream(FIRST_STEP_STREAM + index as u64);
         Planned { step, rng, started: false, settled: None }
@@ -141,13 +155,13 @@ impl Planned {
 struct Applied {
     at: Time,
     until: Time,
-    fault: AnyFault,
+    fault: Fault,
     /// The index of the fault's step.
     step: usize,
     /// The leader change or failover that the heal is waiting for. Cleared once it has occurred.
     reaction: Option<AwaitedReaction>,
     /// The fault and target to record for a replay. See `aim_to_repeat`.
-    aim: AnyAim,
+    aim: Aim,
     /// If an event inside a node triggered the fault: the time at which the step started waiting, and the
     /// event.
     waited: Option<(Time, Moment)>,
@@ -204,11 +218,11 @@ enum DueEnd {
 impl Nemesis {
     /// Prepares to play this schedule in a run that ends at `limit`. The seed determines all random choices.
     /// [`Seen::leader`] is the leader of the default role.
-    pub fn playing(schedule: AnySchedule, roles: Roles, seed: u64, limit: Time) -> Nemesis {
+    pub fn playing(schedule: Schedule, roles: Roles, seed: u64, limit: Time) -> Nemesis {
         let nodes = roles.default_role().nodes().len();
         let horizon = schedule.until.map_or(limit, |until| until.min(limit));
         let drawn = schedule.random.into_iter().flat_map(|random| random.draw(seed, nodes, horizon));
-        let steps = schedule.steps.into_iter().chain(drawn.map(AnyStep::from));
+        let steps = schedule.steps.into_iter().chain(drawn);
         let planned = steps.enumerate().map(|(index, step)| Planned::new(step, index, seed));
         let mut nemesis = Nemesis {
             roles,
@@ -290,7 +304,7 @@ impl Nemesis {
 
     /// Returns the fault and target of the step with this index, such as an index from
     /// [`Nemesis::awaited_moments`].
-    pub fn aim_of_step(&self, step: usize) -> AnyAim {
+    pub fn aim_of_step(&self, step: usize) -> Aim {
         self.steps[step].step.aim.clone()
     }
 
@@ -346,8 +360,8 @@ impl Nemesis {
 
     /// Returns the next action. The caller executes it and then calls this method again.
     ///
-    /// A fault that has a `Fault` variant is delayed while `may_begin` returns false for it, because some
-    /// systems must recover from one fault before they can survive another.
+    /// A fault is delayed while `may_begin` returns false for it, because some systems must recover from one
+    /// fault before they can survive another.
     pub fn next_turn(&mut self, now: Time, seen: &Seen, may_begin: &mut dyn FnMut(&Fault) -> bool) -> Turn {
         self.baseline.get_or_insert(seen.leader_changes);
         self.follow_cues(now, seen);
@@ -369,7 +383,7 @@ impl Nemesis {
     }
 
     /// Ends the schedule, and returns the faults that must still be healed.
-    pub fn finish(&mut self, now: Time) -> Vec<AnyFault> {
+    pub fn finish(&mut self, now: Time) -> Vec<Fault> {
         self.abandon_waiting_steps();
         let mut broken = Vec::new();
         while !self.active.is_empty() {
@@ -378,16 +392,18 @@ impl Nemesis {
         broken
     }
 
-    /// Returns the faults injected so far, in order. Omits the kinds that have no [`Fault`] variant.
+    /// Returns the faults injected so far, in order.
     pub fn applied(&self) -> Vec<AppliedFault> {
-        let applied = self.applied.iter().filter_map(|done| {
-            Some(AppliedFault { at: done.at, until: done.until, fault: done.fault.built_in()?.clone() })
+        let applied = self.applied.iter().map(|done| AppliedFault {
+            at: done.at,
+            until: done.until,
+            fault: done.fault.clone(),
         });
         applied.collect()
     }
 
     /// Returns the start condition and the fault of each step that has neither begun nor been skipped.
-    pub fn waiting_aims(&self) -> impl Iterator<Item = (Start, AnyAim)> {
+    pub fn waiting_aims(&self) -> impl Iterator<Item = (Start, Aim)> {
         self.waiting_steps().map(|step| (self.steps[step].step.start, self.aim_of_step(step)))
     }
 
@@ -421,7 +437,7 @@ impl Nemesis {
         self.latest = self.due.remove(turn);
     }
 
-    fn heal(&mut self, turn: usize, now: Time) -> AnyFault {
+    fn heal(&mut self, turn: usize, now: Time) -> Fault {
         self.latest_heal = (now, self.writes);
         self.has_recovered = false;
         let index = self.active.remove(turn);

@@ -33,7 +33,7 @@ use crate::aim::random::magnitude;
 use crate::aim::route::Route;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
-use crate::fault::kind::{Kind, Kinds};
+use crate::fault::kind::Kind;
 use crate::fault::{Harm, LinkConditions, Pace};
 use crate::ids::Time;
 use crate::schedule::{Start, Step};
@@ -45,8 +45,8 @@ pub type Weights = BTreeMap<Kind, u32>;
 /// The parameters of random schedules.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RandomFaults {
-    /// The kinds that may occur.
-    pub kinds: Kinds,
+    /// The distinct generic kinds that may occur.
+    pub kinds: Vec<Kind>,
     /// Fixed weights; a kind with weight 0 does not occur.
     pub weights: Weights,
     /// The duration of the fault-free phases. If `None`, each schedule picks a random mean.
@@ -67,7 +67,7 @@ const RECOVERY: Span = Span::millis(300);
 
 impl RandomFaults {
     /// Uses these fault kinds, with random weights and phase lengths.
-    pub fn of(kinds: Kinds) -> RandomFaults {
+    pub fn of(kinds: Vec<Kind>) -> RandomFaults {
         RandomFaults { kinds, ..RandomFaults::default() }
     }
 
@@ -163,7 +163,7 @@ impl Generator {
     fn weights(&mut self, random: &RandomFaults) -> Vec<(Kind, u32)> {
         let mut left_out = Vec::new();
         let mut weights = Vec::new();
-        for kind in random.kinds.as_slice() {
+        for kind in &random.kinds {
             let chance_in_ten = if *kind == Kind::Power { 9 } else { 7 };
             let present = self.rng.random_ratio(chance_in_ten, 10);
             let weight = self.rng.random_range(1..=6);
@@ -191,7 +191,7 @@ impl Generator {
     fn add_fault(&mut self, kind: Kind, at: Time, phase_end: Time) {
         let aim = self.aim(kind);
         let count = unavailable_by(&aim, self.nodes);
-        let (least, most) = kind.spec().millis;
+        let (least, most) = kind.properties().millis;
         let mut length = magnitude(least, most, &mut self.rng);
         let is_permanent = kind == Kind::BitFlip;
         let blackout = self.rng.random_ratio(1, 8);
@@ -208,7 +208,7 @@ impl Generator {
         }
         let free = if is_permanent { Time(u64::MAX) } else { until.after(RECOVERY.duration()) };
         self.outages.push(Outage { from: at, until: free, count });
-        if let Aim::Harm { who: Who::Leader, harm: harm @ (Harm::Kill | Harm::Power) } = aim
+        if let Aim::Harm { who: Who::Leader, harm: harm @ (Harm::Kill | Harm::Power) } = &aim
             && self.rng.random_ratio(1, 4)
         {
             self.kill_successors(harm, at, phase_end);
@@ -218,7 +218,7 @@ impl Generator {
 
     /// Adds steps that kill the next few leaders. They can share a start time, because each waits until a
     /// leader is known.
-    fn kill_successors(&mut self, harm: Harm, at: Time, phase_end: Time) {
+    fn kill_successors(&mut self, harm: &Harm, at: Time, phase_end: Time) {
         let at = at.after(Span::millis(1).duration());
         for _ in 0..self.rng.random_range(1..=3) {
             let length = self.rng.random_range(SUCCESSOR_KILL.0..=SUCCESSOR_KILL.1);
@@ -227,7 +227,7 @@ impl Generator {
                 return;
             }
             self.outages.push(Outage { from: at, until: until.after(RECOVERY.duration()), count: 1 });
-            self.steps.push(Step::at(at, until, Aim::Harm { who: Who::Leader, harm }));
+            self.steps.push(Step::at(at, until, Aim::Harm { who: Who::Leader, harm: harm.clone() }));
         }
     }
 

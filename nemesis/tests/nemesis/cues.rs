@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use nemesis::{
-    AnySchedule, AnyStep, ChainStyle, End, Fault, Faults, Kind, Kinds, Link, Nemesis, NodeId, Roles,
-    Schedule, Seen, Time, Trigger, Turn, cluster,
+    ChainStyle, End, Fault, Faults, Kind, Link, Nemesis, NodeId, Roles, Schedule, Seen, Step, Time, Trigger,
+    Turn, cluster,
 };
 
 const TWO_LEADERS: &str = r#"
@@ -34,7 +34,7 @@ fn roles() -> Roles {
 /// in `writes`. Returns the injections and heals, and the TOML for a replay.
 fn play(text: &str, leader_change: u64, writes: &[u64]) -> (Vec<String>, String) {
     let mut nemesis = Nemesis::playing(
-        AnySchedule::parse(text, &roles()).expect("it is a schedule"),
+        Schedule::parse(text, &roles()).expect("it is a schedule"),
         roles(),
         1,
         Time::seconds(99),
@@ -64,7 +64,7 @@ fn fault_lasts_until_a_write_under_the_new_leader() {
     // The write at 4 s precedes the leader change at 5 s, so only the write at 7 s completes the failover.
     let (turns, replay) = play(TWO_LEADERS, 5, &[2, 4, 7]);
     assert_eq!(turns, ["3: pause n1", "9: heal", "9: kill n2", "10: heal"]);
-    assert_eq!(AnySchedule::parse(&replay, &roles()), AnySchedule::parse(TWO_LEADERS, &roles()));
+    assert_eq!(Schedule::parse(&replay, &roles()), Schedule::parse(TWO_LEADERS, &roles()));
 }
 
 #[test]
@@ -94,15 +94,17 @@ fn misplaced_cue_is_rejected() {
         ("failover", "election", "line 6: unknown event `election`; known: leader-changed, failover"),
         ("delay", "every", "cannot repeat"),
     ] {
-        let error = AnySchedule::parse(&TWO_LEADERS.replace(old, new), &roles()).unwrap_err().to_string();
+        let error = Schedule::parse(&TWO_LEADERS.replace(old, new), &roles()).unwrap_err().to_string();
         assert!(error.contains(problem), "{error}");
     }
-    assert!(Schedule::parse(TWO_LEADERS, &cluster(3)).unwrap_err().problem.contains("real processes"));
+    assert!(
+        Schedule::parse_simulated(TWO_LEADERS, &cluster(3)).unwrap_err().problem.contains("real processes")
+    );
 }
 
 #[test]
 fn chain_waits_only_for_a_leader_that_a_run_can_see() {
-    let faults = Faults::from(Kinds::of([Kind::Partition, Kind::Kill, Kind::BitFlip]));
+    let faults = Faults::from(vec![Kind::Partition, Kind::Kill, Kind::BitFlip]);
     let waits = |failover| {
         let chains = (0..20).map(|seed| faults.draw_chain(8, seed, &roles(), failover));
         let mut waits = 0;
@@ -117,12 +119,12 @@ fn chain_waits_only_for_a_leader_that_a_run_can_see() {
     assert_eq!(waits(None), 0);
 }
 
-fn chains(kinds: &[Kind], style: ChainStyle, length: u32, failover: Option<Duration>) -> Vec<AnySchedule> {
-    let faults = Faults::from(Kinds::of(kinds.iter().copied())).with_style(style);
+fn chains(kinds: &[Kind], style: ChainStyle, length: u32, failover: Option<Duration>) -> Vec<Schedule> {
+    let faults = Faults::from(kinds.to_vec()).with_style(style);
     (0..50).map(|seed| faults.draw_chain(length, seed, &Roles::single(cluster(5)), failover)).collect()
 }
 
-fn durations(chain: &AnySchedule) -> Vec<Duration> {
+fn durations(chain: &Schedule) -> Vec<Duration> {
     let duration = |end| match end {
         End::Lasting(wait) => wait.mean().duration(),
         End::Until(_) => panic!("a chain has no fixed times"),
@@ -179,7 +181,7 @@ elect = "previous"
 fn only_the_favorite_can_reach_a_majority() {
     let nodes = cluster(5);
     let roles = Roles::single(nodes.clone());
-    let schedule = AnySchedule::parse(EARLIER_LEADER_RETURNS, &roles).unwrap();
+    let schedule = Schedule::parse(EARLIER_LEADER_RETURNS, &roles).unwrap();
     let mut nemesis = Nemesis::playing(schedule.clone(), roles.clone(), 1, Time::seconds(99));
     nemesis.observe_writes(1);
 
@@ -191,11 +193,11 @@ fn only_the_favorite_can_reach_a_majority() {
             faults.push(fault);
         }
     }
-    let Some(Fault::Partition { grudge, .. }) = faults[1].built_in() else { panic!("{faults:?}") };
+    let Fault::Partition { grudge, .. } = &faults[1] else { panic!("{faults:?}") };
     let cut = grudge.links();
     let reach = |from: &NodeId| nodes.iter().filter(|to| !cut.contains(&Link::new(*from, **to))).count();
     assert_eq!(nodes.iter().map(reach).collect::<Vec<_>>(), [2, 4, 2, 1, 2]);
-    assert_eq!(AnySchedule::parse(&nemesis.replay(Time::default()), &roles), Ok(schedule));
+    assert_eq!(Schedule::parse(&nemesis.replay(Time::default()), &roles), Ok(schedule));
 }
 
 #[test]
@@ -204,7 +206,7 @@ fn elect_needs_a_partition_of_the_leader() {
         ("isolate-leader\"\nelect", "halves\"\nelect", "line 13: `elect` needs a partition"),
         ("\"previous\"", "\"best\"", "unknown value `best` for `elect`; known: previous, one"),
     ] {
-        let error = AnySchedule::parse(&EARLIER_LEADER_RETURNS.replace(old, new), &roles()).unwrap_err();
+        let error = Schedule::parse(&EARLIER_LEADER_RETURNS.replace(old, new), &roles()).unwrap_err();
         assert!(error.to_string().contains(problem), "{error}");
     }
 }
@@ -233,7 +235,7 @@ fn paused_leader_resumes_before_its_isolation_ends() {
     let roles = Roles::single(cluster(5));
     let mut isolated_returns = 0;
     for mut chain in chains(&[Kind::Pause, Kind::Partition], steering, 2, Some(Duration::from_secs(4))) {
-        if chain.steps.len() == 2 || chain.steps[0].aim.kind() != Some(Kind::Pause) {
+        if chain.steps.len() == 2 || chain.steps[0].aim.kind() != Kind::Pause {
             continue;
         }
         chain.steps.truncate(2);
@@ -263,7 +265,7 @@ fn paused_leader_resumes_before_its_isolation_ends() {
 fn steering_respects_the_target_of_partitions() {
     let steering = ChainStyle { steers_elections: true, ..ChainStyle::default() };
     let isolates_leader = |list: &str| {
-        let faults = Faults::parse(list, &roles(), &Kind::ALL).unwrap().with_style(steering);
+        let faults = Faults::parse(list, &roles(), &Kind::GENERIC).unwrap().with_style(steering);
         let chains = (0..20).map(|seed| faults.draw_chain(8, seed, &roles(), Some(Duration::from_secs(4))));
         chains.flat_map(|chain| chain.steps).any(|step| step.aim.to_string().contains("isolate-leader"))
     };
@@ -301,7 +303,7 @@ nodes = "leader"
 /// faults. The readiness check only passes at the seconds in `recoveries`.
 fn play_with_recoveries(seed: u64, recoveries: &[u64]) -> Vec<String> {
     let roles = Roles::single(cluster(5));
-    let schedule = AnySchedule::parse(RETURNING_LEADER_CRASHES, &roles).expect("it is a schedule");
+    let schedule = Schedule::parse(RETURNING_LEADER_CRASHES, &roles).expect("it is a schedule");
     let mut nemesis = Nemesis::playing(schedule.clone(), roles.clone(), seed, Time::seconds(99));
     let mut faults = Vec::new();
     for second in 0..90 {
@@ -313,8 +315,7 @@ fn play_with_recoveries(seed: u64, recoveries: &[u64]) -> Vec<String> {
             faults.push(format!("{second}: {fault}"));
         }
     }
-    let saved =
-        AnySchedule::parse(&nemesis.replay(Time::default()), &roles).expect("a saved schedule is valid");
+    let saved = Schedule::parse(&nemesis.replay(Time::default()), &roles).expect("a saved schedule is valid");
     assert_eq!(saved.steps, schedule.steps[..faults.len()]);
     faults
 }
@@ -334,14 +335,14 @@ fn each_step_waits_for_its_own_recovery() {
 #[test]
 fn previous_is_rejected_where_it_would_be_ignored() {
     let text = RETURNING_LEADER_CRASHES.replace("kill", "membership");
-    let error = AnySchedule::parse(&text, &roles()).unwrap_err();
+    let error = Schedule::parse(&text, &roles()).unwrap_err();
     assert_eq!(error.to_string(), "line 12: `membership` doesn't support `nodes = \"previous\"`");
 }
 
 /// Generates 20 chains with `steers_elections` from a `--nemesis` list, and returns the steps of each chain.
-fn steered_steps(list: &str, mut style: ChainStyle) -> Vec<Vec<AnyStep>> {
+fn steered_steps(list: &str, mut style: ChainStyle) -> Vec<Vec<Step>> {
     style.steers_elections = true;
-    let faults = Faults::parse(list, &roles(), &Kind::ALL).expect("the list is valid").with_style(style);
+    let faults = Faults::parse(list, &roles(), &Kind::GENERIC).expect("the list is valid").with_style(style);
     (0..20).map(|seed| faults.draw_chain(8, seed, &roles(), Some(Duration::from_secs(4))).steps).collect()
 }
 
@@ -349,12 +350,7 @@ fn steered_steps(list: &str, mut style: ChainStyle) -> Vec<Vec<AnyStep>> {
 fn returning_node_gets_only_a_requested_crash() {
     let crashes = |list| {
         let steps = steered_steps(list, ChainStyle::default()).concat();
-        steps
-            .iter()
-            .filter(|step| step.hits_previous)
-            .filter_map(|step| step.aim.kind())
-            .unique()
-            .collect_vec()
+        steps.iter().filter(|step| step.hits_previous).map(|step| step.aim.kind()).unique().collect_vec()
     };
     assert_eq!(crashes("partition,power"), [Kind::Power]);
     assert_eq!(crashes("partition,kill"), [Kind::Kill]);
@@ -364,11 +360,11 @@ fn returning_node_gets_only_a_requested_crash() {
 
 #[test]
 fn chain_waits_for_all_nodes_only_if_they_should_return_soon() {
-    let waits = |step: &AnyStep| step.start_cue.is_some_and(|cue| cue.trigger == Trigger::Recovered);
+    let waits = |step: &Step| step.start_cue.is_some_and(|cue| cue.trigger == Trigger::Recovered);
     let chains = steered_steps("partition,bit-flip", ChainStyle::default());
     assert!(chains.concat().iter().any(waits));
     for steps in chains {
-        let from_flip = steps.iter().skip_while(|step| step.aim.kind() != Some(Kind::BitFlip));
+        let from_flip = steps.iter().skip_while(|step| step.aim.kind() != Kind::BitFlip);
         assert!(!from_flip.skip(1).any(waits));
     }
 

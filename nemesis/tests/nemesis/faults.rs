@@ -5,8 +5,8 @@ use std::io;
 
 use nemesis::{
     ClockReading, DiskCounts, Fault, Grudge, Joining, Kind, Link, LinkConditions, LinkCounts, Loss, NodeId,
-    Nodes, Pace, PacketCounts, ProcessExit, ProcessStart, ProcessState, Refusal, Removal, Rot, Sever, Shift,
-    Skew, Span, Target, Trouble, cluster,
+    Nodes, Pace, PacketCounts, ProcessExit, ProcessStart, ProcessState, Refusal, Removal, RequestFault, Rot,
+    Sever, Shift, Skew, Span, Target, Trouble, cluster,
 };
 
 /// The part of the model cluster's state that healing a fault must restore. Disk damage is permanent, so it
@@ -212,10 +212,27 @@ fn faults() -> Vec<(Fault, &'static str)> {
 #[test]
 fn faults_have_the_names_of_their_kinds() {
     let kinds: BTreeSet<Kind> = faults().iter().map(|(fault, _)| fault.kind()).collect();
-    assert_eq!(kinds, Kind::ALL.into());
+    assert_eq!(kinds, Kind::GENERIC.into());
     for (fault, json) in faults() {
         assert!(json.contains(&format!("\"fault\":\"{}\"", fault.kind())), "{json}");
         assert!(fault.to_string().starts_with(fault.kind().name()), "{fault}");
+    }
+}
+
+#[test]
+fn system_specific_faults_are_stored_by_name_and_rejected_by_a_target() {
+    for (fault, name) in [
+        (Fault::Maintenance { nodes: n(1), command: Some("compact".to_owned()) }, "maintenance"),
+        (Fault::Request { kind: RequestFault::LoseResponse, nodes: n(1), hit: Some(7) }, "lose-response"),
+        (Fault::Custom { name: "drain".to_owned(), nodes: n(1) }, "drain"),
+    ] {
+        let json = serde_json::to_string(&fault).unwrap();
+        assert_eq!(json, format!(r#"{{"fault":"{name}","nodes":["n1"]}}"#));
+        assert!(serde_json::from_str::<Fault>(&json).is_err(), "{json}");
+        assert_eq!(fault.to_string(), format!("{name} n1"));
+
+        let error = fault.inject(&mut Model::default()).unwrap_err();
+        assert_eq!(error.to_string(), format!("this target does not support `{name}`"));
     }
 }
 

@@ -1,15 +1,14 @@
 //! Tests that schedule files round-trip through TOML, and that parse errors give the line and the problem.
 
 use nemesis::{
-    AppliedFault, Harm, Kind, Kinds, Nemesis, NodeId, RandomFaults, Rhythm, Roles, Schedule, Seen, Start,
-    Step, Time, Turn, Wait, Weights, cluster,
+    AppliedFault, Harm, Kind, Nemesis, NodeId, RandomFaults, Rhythm, Roles, Schedule, Seen, Start, Step,
+    Time, Turn, Wait, Weights, cluster,
 };
 use proptest::prelude::*;
 
 /// Plays the schedule to its end in virtual time, and returns the injected faults as a new schedule.
 fn play(schedule: Schedule, nodes: u16, seed: u64) -> Schedule {
-    let mut nemesis =
-        Nemesis::playing(schedule.into(), Roles::single(cluster(nodes)), seed, Time::seconds(200));
+    let mut nemesis = Nemesis::playing(schedule, Roles::single(cluster(nodes)), seed, Time::seconds(200));
     let seen = Seen { leader: Some(NodeId(1)), ..Seen::default() };
     let mut now = Time::default();
     loop {
@@ -23,7 +22,7 @@ fn play(schedule: Schedule, nodes: u16, seed: u64) -> Schedule {
 
 fn reads_as_written(schedule: &Schedule, nodes: u16) -> Result<(), TestCaseError> {
     let text = schedule.to_toml();
-    let read = Schedule::parse(&text, &cluster(nodes));
+    let read = Schedule::parse_simulated(&text, &cluster(nodes));
     prop_assert_eq!(read.as_ref(), Ok(schedule), "{}", text);
     Ok(())
 }
@@ -34,8 +33,9 @@ proptest! {
     #[test]
     fn planned_and_recorded_schedules_round_trip(seed: u64, nodes in 2_u16..7) {
         let limit = Time(200_123_456_789);
-        let (kinds, _) = Kinds::of(Kind::ALL).on(nodes.into());
-        let drawn = Schedule::draw(seed, &kinds, nodes.into(), Rhythm::default(), limit);
+        let mut kinds = Kind::GENERIC.to_vec();
+        kinds.retain(|kind| kind.needs_nodes() <= nodes.into());
+        let drawn = Schedule::draw(seed, &kinds.clone().into(), nodes.into(), Rhythm::default(), limit);
         let random = Schedule::overlapping(seed, &kinds, nodes.into(), limit);
         for asked in [drawn, random] {
             reads_as_written(&asked, nodes)?;
@@ -55,13 +55,15 @@ proptest! {
     ) {
         let wait = |span| if known { Wait::Exactly(span) } else { Wait::About(span) };
         let every = wait(nemesis::Span::millis(every));
-        let mut steps = Schedule::overlapping(seed, &Kinds::of(Kind::ALL), 3, Time::seconds(20)).steps;
+        let mut steps = Schedule::overlapping(seed, &Kind::GENERIC, 3, Time::seconds(20)).steps;
         let starts = [Start::After(ops.into()), Start::When(nemesis::Happening::LeaderChanged)];
         for (step, start) in steps.iter_mut().zip(starts) {
-            *step = Step { start, every: known.then_some(every), end: nemesis::End::Lasting(every), ..step.clone() };
+            step.start = start;
+            step.every = known.then_some(every);
+            step.end = nemesis::End::Lasting(every);
         }
         let weights: Weights = [(Kind::Clock, weight)].into();
-        let random = RandomFaults { weights, day: known.then_some(every), ..RandomFaults::of(Kinds::of([Kind::Clock, Kind::Wipe])) };
+        let random = RandomFaults { weights, day: known.then_some(every), ..RandomFaults::of(vec![Kind::Clock, Kind::Wipe]) };
         let until = known.then_some(Time(seed));
         reads_as_written(&Schedule { steps, random: Some(random), until }, 3)?;
     }
@@ -79,7 +81,7 @@ fn examples() -> Vec<String> {
 #[test]
 fn examples_in_the_module_documentation_are_valid() {
     let examples = examples();
-    let steps = Schedule::parse(&examples[0], &cluster(3)).unwrap().steps;
+    let steps = Schedule::parse_simulated(&examples[0], &cluster(3)).unwrap().steps;
     let shown: Vec<String> = steps.iter().map(|step| format!("{}: {}", step.start, step.aim)).collect();
     let expected = [
         "at 2s: partition n1 | n2 n3 (hold)",
@@ -90,8 +92,8 @@ fn examples_in_the_module_documentation_are_valid() {
         "at 25s: membership leader",
     ];
     assert_eq!(shown, expected);
-    let schedule = Schedule::parse(&examples[1], &cluster(3)).unwrap();
-    assert_eq!(schedule.kinds().to_string(), "kill,partition");
+    let schedule = Schedule::parse_simulated(&examples[1], &cluster(3)).unwrap();
+    assert_eq!(schedule.kinds(), [Kind::Kill, Kind::Partition]);
     let random = schedule.random.unwrap();
     assert_eq!((random.weights[&Kind::Kill], random.night.unwrap().to_string()), (3, "~5s".to_owned()));
 }
@@ -100,7 +102,7 @@ fn examples_in_the_module_documentation_are_valid() {
 fn example_in_the_manual_is_valid() {
     let page = include_str!("../../../docs/testing/faults.md");
     let example = page.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());
-    let schedule = Schedule::parse(example.unwrap_or_default(), &cluster(3)).unwrap();
+    let schedule = Schedule::parse_simulated(example.unwrap_or_default(), &cluster(3)).unwrap();
     let shown: Vec<String> =
         schedule.steps.iter().map(|step| format!("{}: {}", step.start, step.aim)).collect();
     let expected = [
@@ -121,14 +123,14 @@ fn former_keys_are_still_read() {
         )
     };
     let (former, current) = (file(["day", "night", "weather"]), file(["calm", "faulty", "conditions"]));
-    let schedule = Schedule::parse(&former, &cluster(3)).unwrap();
-    assert_eq!(Schedule::parse(&current, &cluster(3)), Ok(schedule.clone()));
+    let schedule = Schedule::parse_simulated(&former, &cluster(3)).unwrap();
+    assert_eq!(Schedule::parse_simulated(&current, &cluster(3)), Ok(schedule.clone()));
     assert!(schedule.to_toml().ends_with(&current), "{}", schedule.to_toml());
 }
 
 #[test]
 fn every_kind_round_trips_with_its_fields() {
-    for kind in Kind::ALL {
+    for kind in Kind::GENERIC {
         let fields = match kind {
             Kind::Partition => "shape = \"ring\"\nsever = \"cut\"",
             Kind::Packets => "links = \"one-link\"\nconditions = { reorder = 7 }",
@@ -138,8 +140,8 @@ fn every_kind_round_trips_with_its_fields() {
             _ => "nodes = \"all\"",
         };
         let text = format!("[[step]]\nat = \"2s\"\nuntil = \"7s\"\nfault = \"{kind}\"\n{fields}\n");
-        let schedule = Schedule::parse(&text, &cluster(3)).unwrap();
-        assert_eq!(schedule.kinds(), Kinds::of([kind]));
+        let schedule = Schedule::parse_simulated(&text, &cluster(3)).unwrap();
+        assert_eq!(schedule.kinds(), [kind]);
         assert!(schedule.to_toml().ends_with(&text), "{}", schedule.to_toml());
     }
 }
@@ -147,7 +149,7 @@ fn every_kind_round_trips_with_its_fields() {
 /// Returns the parse error for a step of this kind that ends with `lines`. They start at line 5 of the file.
 fn error_for(kind: Kind, lines: &str) -> String {
     let text = format!("[[step]]\nat = \"2s\"\nuntil = \"7s\"\nfault = \"{kind}\"\n{lines}\n");
-    match Schedule::parse(&text, &cluster(3)) {
+    match Schedule::parse_simulated(&text, &cluster(3)) {
         Ok(schedule) => panic!("{lines} was read as {schedule:?}"),
         Err(error) => error.to_string(),
     }
@@ -174,7 +176,7 @@ fn invalid_nodes_are_rejected_with_line_and_reason() {
         ),
     ];
     let links = [Kind::Partition, Kind::Packets];
-    let plain = Kind::ALL.into_iter().filter(|kind| !links.contains(kind));
+    let plain = Kind::GENERIC.into_iter().filter(|kind| !links.contains(kind));
     for (kind, (lines, expected)) in itertools::iproduct!(plain, cases) {
         let rest = match kind {
             Kind::Clock => "\nskew = { jump = \"1s\" }",
@@ -191,7 +193,7 @@ fn membership_needs_one_node_of_at_least_three() {
     let membership = |nodes: &str, there| {
         let text =
             format!("[[step]]\nat = \"2s\"\nuntil = \"7s\"\nfault = \"membership\"\nnodes = {nodes}\n");
-        let schedule = Schedule::parse(&text, &cluster(there));
+        let schedule = Schedule::parse_simulated(&text, &cluster(there));
         schedule.map(|schedule| schedule.steps[0].aim.to_string()).map_err(|error| error.to_string())
     };
     let one = "line 5: only one member can be replaced at a time: ";
@@ -327,10 +329,11 @@ fn invalid_timing_is_rejected_with_line_and_reason() {
     ];
     for (lines, expected) in cases {
         let text = format!("[[step]]\n{lines}\nfault = \"kill\"\nnodes = \"one\"\n");
-        let error = Schedule::parse(&text, &cluster(3)).unwrap_err().to_string();
+        let error = Schedule::parse_simulated(&text, &cluster(3)).unwrap_err().to_string();
         assert!(error.starts_with(expected), "{lines}: {error}");
     }
-    let error = Schedule::parse("[[step]]\nat = \"1s\"\nuntil = \"2s\"\nfault = \"kil\"", &cluster(3));
+    let error =
+        Schedule::parse_simulated("[[step]]\nat = \"1s\"\nuntil = \"2s\"\nfault = \"kil\"", &cluster(3));
     let error = error.unwrap_err().to_string();
     assert!(error.starts_with("line 4: unknown fault `kil`; did you mean `kill`?"), "{error}");
 }
@@ -365,7 +368,7 @@ fn invalid_random_faults_are_rejected_with_line_and_reason() {
         ),
     ];
     for (text, expected) in cases {
-        let error = Schedule::parse(text, &cluster(3)).unwrap_err().to_string();
+        let error = Schedule::parse_simulated(text, &cluster(3)).unwrap_err().to_string();
         assert!(error.starts_with(expected), "{text}: {error}");
     }
 }
@@ -375,7 +378,7 @@ fn only_guaranteed_overlaps_are_rejected() {
     let step =
         |at, until, fault: &str| format!("[[step]]\nat = \"{at}s\"\nuntil = \"{until}s\"\nfault = {fault}\n");
     let read = |steps: &[String]| {
-        let schedule = Schedule::parse(&steps.concat(), &cluster(3));
+        let schedule = Schedule::parse_simulated(&steps.concat(), &cluster(3));
         schedule.map(|schedule| schedule.steps.len()).map_err(|error| error.to_string())
     };
     let kill = |nodes: &str| format!("\"kill\"\nnodes = {nodes}");
@@ -399,7 +402,7 @@ fn only_guaranteed_overlaps_are_rejected() {
 
 #[test]
 fn last_heal_is_known_for_fixed_times_only() {
-    let last = |text: &str| Schedule::parse(text, &cluster(3)).unwrap().last();
+    let last = |text: &str| Schedule::parse_simulated(text, &cluster(3)).unwrap().last();
     let step = |timing: &str| format!("[[step]]\n{timing}\nfault = \"kill\"\nnodes = \"one\"\n");
     assert_eq!(last(&step("at = \"1s\"\nuntil = \"7s\"")), Some(Time::seconds(7)));
     assert_eq!(last(&step("at = \"1s\"\nlasting = \"7s\"")), Some(Time::seconds(8)));
@@ -415,7 +418,7 @@ fn last_heal_is_known_for_fixed_times_only() {
 
 #[test]
 fn recorded_schedule_can_be_shrunk() {
-    let done = play(Schedule::overlapping(3, &Kinds::of(Kind::SIMULATED), 3, Time::seconds(20)), 3, 3);
+    let done = play(Schedule::overlapping(3, &Kind::SIMULATED, 3, Time::seconds(20)), 3, 3);
     let mut applied = done.exact_faults().unwrap();
     let all = applied.len();
     applied.remove(0);
@@ -426,7 +429,10 @@ fn recorded_schedule_can_be_shrunk() {
     let shrunk: Schedule = applied.clone().into_iter().collect();
     assert_eq!(shrunk.exact_faults().as_ref(), Some(&applied));
     assert_eq!(shrunk.steps.len(), all - 1);
-    assert_eq!(Schedule::parse("[random]\nkinds = \"kill\"", &cluster(3)).unwrap().exact_faults(), None);
+    assert_eq!(
+        Schedule::parse_simulated("[random]\nkinds = \"kill\"", &cluster(3)).unwrap().exact_faults(),
+        None
+    );
     let role = Step::at(Time(1), Time(2), nemesis::Aim::Harm { who: nemesis::Who::One, harm: Harm::Kill });
     assert_eq!(Schedule::from(vec![role]).exact_faults(), None, "a role is not resolved");
 }

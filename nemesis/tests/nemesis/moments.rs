@@ -1,17 +1,17 @@
 //! Tests of steps that wait for an event inside a node, such as a sync.
 
-use nemesis::{AnySchedule, Fault, Moment, Nemesis, NodeId, Roles, Schedule, Seen, Time, Turn, cluster};
+use nemesis::{Fault, Moment, Nemesis, NodeId, Roles, Schedule, Seen, Time, Turn, cluster};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
 const KILL_LEADER: &str = "[[step]]\nat = \"1s\"\nlasting = \"2s\"\nfault = \"kill\"\nnodes = \"leader\"\n";
 
-fn parse(on: &str) -> Result<AnySchedule, String> {
-    let parsed = AnySchedule::parse(&format!("{KILL_LEADER}{on}"), &Roles::single(cluster(3)));
+fn parse(on: &str) -> Result<Schedule, String> {
+    let parsed = Schedule::parse(&format!("{KILL_LEADER}{on}"), &Roles::single(cluster(3)));
     parsed.map_err(|error| error.to_string())
 }
 
-fn play(schedule: AnySchedule) -> Nemesis {
+fn play(schedule: Schedule) -> Nemesis {
     Nemesis::playing(schedule, Roles::single(cluster(3)), 1, Time::seconds(60))
 }
 
@@ -37,7 +37,7 @@ fn step_waits_for_its_moment_at_the_current_leader() {
     nemesis.moment_has_come(0, moment);
     assert_eq!(
         nemesis.next_turn(Time::seconds(21), &led_by(2), &mut |_| true),
-        Turn::Inject(Fault::Kill { nodes: [NodeId(2)].into() }.into())
+        Turn::Inject(Fault::Kill { nodes: [NodeId(2)].into() })
     );
     assert!(watched(&nemesis).is_empty());
     let replay = nemesis.replay(Time::default());
@@ -68,6 +68,6 @@ fn invalid_moment_is_rejected_with_its_line() {
         let error = parse(&format!("on = {on}")).unwrap_err();
         assert!(error.starts_with("line 6: ") && error.contains(problem), "{error}");
     }
-    let simulated = Schedule::parse(&format!("{KILL_LEADER}on = {{ sync = 'a' }}"), &cluster(3));
+    let simulated = Schedule::parse_simulated(&format!("{KILL_LEADER}on = {{ sync = 'a' }}"), &cluster(3));
     assert!(simulated.unwrap_err().problem.contains("needs real processes"));
 }

@@ -1,19 +1,18 @@
 //! Tests when `Nemesis` injects, heals and skips faults, by playing schedules in virtual time.
 
 use nemesis::{
-    Aim, AppliedFault, End, Fault, Happening, Harm, Kind, Kinds, Nemesis, NodeId, Nodes, Pace, RandomFaults,
-    Rhythm, Roles, Schedule, Seen, Skew, Span, Start, Step, Time, Turn, Wait, Who, cluster,
+    Aim, AppliedFault, End, Fault, Happening, Harm, Kind, Nemesis, NodeId, Nodes, Pace, RandomFaults, Rhythm,
+    Roles, Schedule, Seen, Skew, Span, Start, Step, Time, Turn, Wait, Who, cluster,
 };
 use proptest::prelude::*;
 
 const LIMIT: Time = Time(60_000_000_000);
 
 fn drawn() -> Schedule {
-    Schedule::draw(7, &Kinds::of(Kind::REAL), 3, Rhythm::default(), Time::seconds(40))
+    Schedule::draw(7, &Kind::REAL.to_vec().into(), 3, Rhythm::default(), Time::seconds(40))
 }
 
 fn nemesis(schedule: impl Into<Schedule>) -> Nemesis {
-    let schedule: Schedule = schedule.into();
     Nemesis::playing(schedule.into(), Roles::single(cluster(3)), 7, LIMIT)
 }
 
@@ -57,8 +56,13 @@ fn kill(node: u16) -> Aim {
     Aim::Exactly(Fault::Kill { nodes: [NodeId(node)].into() })
 }
 
+fn repeating(mut step: Step, every: Option<Wait>) -> Step {
+    step.every = every;
+    step
+}
+
 fn lasting(start: Start, millis: u64, aim: Aim) -> Step {
-    Step { start, every: None, end: End::Lasting(Wait::Exactly(Span::millis(millis))), aim }
+    Step::once(start, End::Lasting(Wait::Exactly(Span::millis(millis))), aim)
 }
 
 #[test]
@@ -67,7 +71,7 @@ fn record_repeats_the_run() {
     let first = play(&mut nemesis, led_by(2));
     assert_eq!((injected(&first).len(), first.len()), (4, 8));
     assert_eq!(injected(&first)[0], (2_000, "partition n2 | n1 n3 (hold)".to_owned()));
-    let mut again = Nemesis::playing(record(&nemesis).into(), Roles::single(cluster(3)), 99, LIMIT);
+    let mut again = Nemesis::playing(record(&nemesis), Roles::single(cluster(3)), 99, LIMIT);
     let again = play(&mut again, |_| Seen::default());
     assert_eq!(first, again, "a record does not depend on the seed or the leader");
 }
@@ -82,9 +86,9 @@ fn replay_aims_at_the_current_leader() {
     let paused = injected(&play(&mut first, led_by(2)))[1].clone();
     let text = first.replay(Time::default());
     assert!(text.contains("[[step]] # kill n2\n") && text.contains("nodes = \"leader\"\n"), "{text}");
-    let again = Schedule::parse(&text, &cluster(3)).unwrap();
+    let again = Schedule::parse_simulated(&text, &cluster(3)).unwrap();
     let again =
-        injected(&play(&mut Nemesis::playing(again.into(), Roles::single(cluster(3)), 99, LIMIT), led_by(3)));
+        injected(&play(&mut Nemesis::playing(again, Roles::single(cluster(3)), 99, LIMIT), led_by(3)));
     assert_eq!(again, [(2_000, "kill n3".to_owned()), paused], "random choices are replayed exactly");
 }
 
@@ -97,20 +101,16 @@ fn replay_reselects_nodes_for_faults_that_overlap_a_leader_fault() {
     let mut first = nemesis(vec![drift(Who::Leader, -50), drift(Who::Majority, 50)]);
     let done = injected(&play(&mut first, led_by(2)));
     assert_eq!(done[1].1, "clock n1 n3 (drift +50%)");
-    let again = Schedule::parse(&first.replay(Time::default()), &cluster(3)).unwrap();
+    let again = Schedule::parse_simulated(&first.replay(Time::default()), &cluster(3)).unwrap();
     let again =
-        injected(&play(&mut Nemesis::playing(again.into(), Roles::single(cluster(3)), 99, LIMIT), led_by(3)));
+        injected(&play(&mut Nemesis::playing(again, Roles::single(cluster(3)), 99, LIMIT), led_by(3)));
     assert_eq!((&*again[0].1, &*again[1].1), ("clock n3 (drift -50%)", "clock n1 n2 (drift +50%)"));
 
     // A drift that starts before the leader's drift also keeps its `minority` selector in the replay, but
     // only if the two overlap.
     let others_for = |seconds| {
-        let others = Step { end: End::Until(Time::seconds(seconds)), ..drift(Who::Minority, 50) };
-        let leader = Step {
-            start: Start::At(Time::seconds(4)),
-            end: End::Until(Time::seconds(5)),
-            ..drift(Who::Leader, -50)
-        };
+        let others = Step::at(Time::seconds(2), Time::seconds(seconds), drift(Who::Minority, 50).aim);
+        let leader = Step::at(Time::seconds(4), Time::seconds(5), drift(Who::Leader, -50).aim);
         let mut first = nemesis(vec![others, leader]);
         play(&mut first, led_by(2));
         first.replay(Time::default())
@@ -128,7 +128,7 @@ fn fault_waits_for_a_leader_and_keeps_its_end() {
 #[test]
 fn fault_without_a_leader_is_skipped_with_the_reason() {
     let done = play(&mut nemesis(drawn()), |_| Seen::default());
-    let skip = Turn::Skip(Aim::telling(Kind::Partition).into(), "no leader is known".to_owned());
+    let skip = Turn::Skip(Aim::telling(Kind::Partition), "no leader is known".to_owned());
     assert_eq!(done[0], (Time::seconds(7), skip));
 }
 
@@ -178,14 +178,14 @@ fn step_starts_when_the_leader_changes() {
 #[test]
 fn step_repeats_until_the_end() {
     let every = Some(Wait::Exactly(Span::seconds(2)));
-    let step = Step { every, ..lasting(Start::At(Time::seconds(1)), 500, kill(1)) };
+    let step = repeating(lasting(Start::At(Time::seconds(1)), 500, kill(1)), every);
     let schedule = Schedule { until: Some(Time::seconds(8)), ..Schedule::from(vec![step.clone()]) };
     let times = |done: &[(Time, Turn)]| injected(done).iter().map(|(at, _)| *at).collect::<Vec<_>>();
     assert_eq!(times(&play(&mut nemesis(schedule), led_by(1))), [1_000, 3_000, 5_000, 7_000]);
     let done = play(&mut nemesis(vec![step.clone()]), led_by(1));
     assert_eq!(times(&done).len(), 30, "without `until`, it repeats until the end of the run");
 
-    let about = Step { every: Some(Wait::About(Span::seconds(2))), ..step };
+    let about = repeating(step, Some(Wait::About(Span::seconds(2))));
     let done = play(&mut nemesis(vec![about.clone()]), led_by(1));
     let first = times(&done);
     assert!((15..50).contains(&first.len()), "about every two seconds of sixty: {first:?}");
@@ -209,11 +209,7 @@ fn fault_waits_for_another_one_on_the_same_node() {
     let hasty = Step::at(Time::seconds(2), Time::seconds(3), pause.clone());
     let done = play(&mut nemesis(vec![long, hasty]), led_by(2));
     let Turn::Skip(aim, why) = &done[1].1 else { panic!("{done:?}") };
-    assert_eq!(
-        (done[1].0, aim.built_in()),
-        (Time::seconds(3), Some(&pause)),
-        "a step is skipped when its time is over"
-    );
+    assert_eq!((done[1].0, aim), (Time::seconds(3), &pause), "a step is skipped when its time is over");
     assert_eq!(why, "`kill n1` was active on the same node or link");
 }
 
@@ -245,11 +241,8 @@ fn faults_with_different_claims_share_a_node() {
 #[test]
 fn repetition_skips_the_previous_one_if_still_waiting() {
     let long = lasting(Start::At(Time::seconds(1)), 10_000, kill(1));
-    let again = Step {
-        every: Some(Wait::Exactly(Span::seconds(4))),
-        end: End::Lasting(Wait::Exactly(Span::seconds(6))),
-        ..lasting(Start::At(Time::seconds(2)), 0, kill(1))
-    };
+    let every = Some(Wait::Exactly(Span::seconds(4)));
+    let again = repeating(lasting(Start::At(Time::seconds(2)), 6_000, kill(1)), every);
     let schedule = Schedule { until: Some(Time::seconds(20)), ..Schedule::from(vec![long, again]) };
     let done = play(&mut nemesis(schedule), led_by(1));
     let skipped = done.iter().filter(|(_, action)| matches!(action, Turn::Skip(..))).count();
@@ -283,7 +276,7 @@ fn fault_waits_until_the_system_has_recovered() {
     assert!(at < Time::seconds(10) && matches!(action, Turn::Inject(_)), "{at}: {action:?}");
     let (at, action) = begins(Time::seconds(15));
     let why = "the system had not recovered from earlier faults".to_owned();
-    assert_eq!((at, action), (Time::seconds(11), Turn::Skip(kill(1).into(), why)));
+    assert_eq!((at, action), (Time::seconds(11), Turn::Skip(kill(1), why)));
     let (_, action) = begins_if_lasting(20_000, Time::seconds(15));
     assert!(matches!(action, Turn::Inject(_)), "a longer fault waits for longer: {action:?}");
 }
@@ -299,17 +292,13 @@ fn any_step() -> impl Strategy<Value = Step> {
         let span = (least..4_000).prop_map(Span::millis);
         prop_oneof![span.clone().prop_map(Wait::Exactly), span.prop_map(Wait::About)]
     };
-    let kind = proptest::sample::select(Kind::ALL.to_vec());
+    let kind = proptest::sample::select(Kind::GENERIC.to_vec());
     let aim = (kind, any::<u64>()).prop_map(|(kind, seed)| {
         use rand::SeedableRng as _;
         Aim::random(kind, 3, &mut rand_chacha::ChaCha8Rng::seed_from_u64(seed))
     });
-    (start, proptest::option::of(wait(500)), wait(1), aim).prop_map(|(start, every, wait, aim)| Step {
-        start,
-        every,
-        end: End::Lasting(wait),
-        aim,
-    })
+    (start, proptest::option::of(wait(500)), wait(1), aim)
+        .prop_map(|(start, every, wait, aim)| repeating(Step::once(start, End::Lasting(wait), aim), every))
 }
 
 proptest! {
@@ -325,9 +314,9 @@ proptest! {
             ops: now.0 / 1_000_000,
             leader_changes: now.0 / 3_000_000_000,
         };
-        let random = Some(RandomFaults::of(Kinds::of([Kind::Kill, Kind::Clock])));
+        let random = Some(RandomFaults::of(vec![Kind::Kill, Kind::Clock]));
         let schedule = Schedule { steps, random, until: Some(Time::seconds(30)) };
-        let mut nemesis = Nemesis::playing(schedule.into(), Roles::single(cluster(3)), seed, LIMIT);
+        let mut nemesis = Nemesis::playing(schedule, Roles::single(cluster(3)), seed, LIMIT);
         let first = play(&mut nemesis, seen);
         let applied = nemesis.applied();
         for (turn, done) in applied.iter().enumerate() {
@@ -340,7 +329,7 @@ proptest! {
         let record = record(&nemesis);
         let expected: Option<Vec<AppliedFault>> = Some(applied);
         prop_assert_eq!(record.exact_faults(), expected);
-        let mut again = Nemesis::playing(record.into(), Roles::single(cluster(3)), !seed, LIMIT);
+        let mut again = Nemesis::playing(record, Roles::single(cluster(3)), !seed, LIMIT);
         let again = play(&mut again, |_| Seen::default());
         prop_assert_eq!(first, again);
     }

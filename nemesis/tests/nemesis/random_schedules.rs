@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use nemesis::{
-    Aim, AppliedFault, End, Fault, Kind, Kinds, Link, Nemesis, NodeId, Nodes, Pace, RandomFaults, Roles,
-    Schedule, Seen, Span, Start, Time, Turn, Wait, Who, cluster,
+    Aim, AppliedFault, End, Fault, Kind, Link, Nemesis, NodeId, Nodes, Pace, RandomFaults, Roles, Schedule,
+    Seen, Span, Start, Time, Turn, Wait, Who, cluster,
 };
 use proptest::prelude::*;
 
 const MINUTE: Time = Time(60_000_000_000);
 
 /// Plays a schedule of one minute. The leader changes every four seconds.
-fn play(seed: u64, kinds: &Kinds, nodes: u16) -> Vec<AppliedFault> {
+fn play(seed: u64, kinds: &[Kind], nodes: u16) -> Vec<AppliedFault> {
     let schedule = Schedule::overlapping(seed, kinds, nodes.into(), MINUTE);
-    let mut nemesis = Nemesis::playing(schedule.into(), Roles::single(cluster(nodes)), seed, MINUTE);
+    let mut nemesis = Nemesis::playing(schedule, Roles::single(cluster(nodes)), seed, MINUTE);
     let mut now = Time::default();
     loop {
         let turn = now.0 / 4_000_000_000 % u64::from(nodes);
@@ -27,8 +27,8 @@ fn play(seed: u64, kinds: &Kinds, nodes: u16) -> Vec<AppliedFault> {
     }
 }
 
-fn all() -> Kinds {
-    Kinds::of(Kind::SIMULATED)
+fn all() -> Vec<Kind> {
+    Kind::SIMULATED.to_vec()
 }
 
 proptest! {
@@ -39,7 +39,7 @@ proptest! {
         limit in 0_u64..90_000,
     ) {
         let limit = Time(limit * 1_000_000);
-        for step in Schedule::overlapping(seed, &Kinds::of(Kind::ALL), nodes, limit).steps {
+        for step in Schedule::overlapping(seed, &Kind::GENERIC, nodes, limit).steps {
             let (Start::At(at), End::Until(until)) = (step.start, step.end) else { panic!("{step:?}") };
             prop_assert!(until <= limit && until.since(at) >= Span::millis(50).duration(), "{step:?}");
             prop_assert!(until.since(at) <= Span::seconds(10).duration(), "{step:?}");
@@ -52,7 +52,7 @@ fn random_schedule_depends_on_the_seed() {
     let draw = |seed| Schedule::overlapping(seed, &all(), 3, MINUTE);
     assert_eq!(draw(7), draw(7));
     assert_ne!(draw(7), draw(8));
-    assert_eq!(Schedule::overlapping(7, &Kinds::default(), 3, MINUTE), Schedule::default());
+    assert_eq!(Schedule::overlapping(7, &[], 3, MINUTE), Schedule::default());
 }
 
 /// Each fault kind must occur in at least half of the schedules. A kind needs many attempts, because some
@@ -84,9 +84,9 @@ fn every_kind_is_in_at_least_half_of_the_schedules() {
 #[test]
 fn schedule_of_single_kind_injects_a_fault() {
     let seeds = if std::env::var_os("HARNESS_NIGHT").is_some() { 40 } else { 15 };
-    for kind in Kind::ALL {
+    for kind in Kind::GENERIC {
         for seed in 0..seeds {
-            let applied = play(seed, &Kinds::of([kind]), 3);
+            let applied = play(seed, &[kind], 3);
             assert!(!applied.is_empty(), "{kind}, seed {seed}");
         }
     }
@@ -186,7 +186,7 @@ fn leaders_are_hit_more_often_than_others() {
 
 #[test]
 fn weights_decide_how_often_a_kind_occurs() {
-    let kinds = Kinds::of([Kind::Clock, Kind::Packets, Kind::Kill]);
+    let kinds = vec![Kind::Clock, Kind::Packets, Kind::Kill];
     let weights = [(Kind::Clock, 20), (Kind::Packets, 1), (Kind::Kill, 0)].into();
     let random = RandomFaults { weights, ..RandomFaults::of(kinds) };
     let steps: Vec<_> = (0..30).flat_map(|seed| random.draw(seed, 3, MINUTE)).collect();
@@ -214,7 +214,7 @@ fn phases_have_the_given_length() {
 fn power_failures_usually_hit_slow_disks() {
     let (mut cuts, mut upon_slow) = (0, 0);
     for seed in 0..60 {
-        let applied = play(seed, &Kinds::of([Kind::Power, Kind::SlowDisk]), 3);
+        let applied = play(seed, &[Kind::Power, Kind::SlowDisk], 3);
         let slow = |done: &AppliedFault| matches!(done.fault, Fault::SlowDisk { .. });
         if !applied.iter().any(slow) {
             continue;
@@ -234,7 +234,7 @@ fn power_failures_usually_hit_slow_disks() {
 #[test]
 fn flipped_bits_come_late_and_on_few_nodes() {
     for (seed, nodes) in (0..200).flat_map(|seed| [(seed, 3_u16), (seed, 5)]) {
-        let flips = play(seed, &Kinds::of([Kind::BitFlip, Kind::Kill]), nodes);
+        let flips = play(seed, &[Kind::BitFlip, Kind::Kill], nodes);
         let flips = flips.iter().filter(|done| done.fault.kind() == Kind::BitFlip);
         let mut rotten = Nodes::new();
         for done in flips {

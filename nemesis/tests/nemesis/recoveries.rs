@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use nemesis::{
-    Activity, Aim, AnySchedule, AnyStep, Faults, Kind, Nemesis, NodeId, Role, Roles, Seen, Time, Trigger,
-    Turn, cluster,
+    Activity, Aim, Faults, Kind, Nemesis, NodeId, Role, Roles, Schedule, Seen, Step, Time, Trigger, Turn,
+    cluster,
 };
 
 /// Returns a nemesis that has just asked to restart the only node at 2 s. Its next step is a kill, with the
@@ -14,7 +14,7 @@ fn at_restart(keys: &str) -> Nemesis {
     let kill = "[[step]]\nfault = 'kill'\nlasting = '1s'";
     let text = format!("{kill}\nat = '1s'\nnodes = 'all'\n{kill}\n{keys}");
     let roles = Roles::single(cluster(1));
-    let schedule = AnySchedule::parse(&text, &roles).expect("it is a schedule");
+    let schedule = Schedule::parse(&text, &roles).expect("it is a schedule");
     let mut nemesis = Nemesis::playing(schedule, roles, 1, Time::seconds(99));
     assert!(matches!(turn(&mut nemesis, 1), Turn::Inject(_)));
     assert!(matches!(turn(&mut nemesis, 2), Turn::Heal(_)));
@@ -25,8 +25,8 @@ fn turn(nemesis: &mut Nemesis, second: u64) -> Turn {
     nemesis.next_turn(Time::seconds(second), &Seen::default(), &mut |_| true)
 }
 
-fn chains(list: &str, roles: &Roles) -> Vec<Vec<AnyStep>> {
-    let faults = Faults::parse(list, roles, &Kind::ALL).expect("the list is valid");
+fn chains(list: &str, roles: &Roles) -> Vec<Vec<Step>> {
+    let faults = Faults::parse(list, roles, &Kind::GENERIC).expect("the list is valid");
     let chain = |seed| {
         let mut steps = faults.draw_chain(4, seed, roles, None).steps;
         faults.aim(&mut steps);
@@ -36,7 +36,7 @@ fn chains(list: &str, roles: &Roles) -> Vec<Vec<AnyStep>> {
 }
 
 fn api_and_db() -> Roles {
-    let role = |name, node| Role::new(name, [NodeId(node)].into(), &Kind::ALL, false);
+    let role = |name, node| Role::new(name, [NodeId(node)].into(), &Kind::GENERIC, false);
     Roles::new(vec![role("api", 1), role("db", 2)], 0)
 }
 
@@ -79,7 +79,7 @@ fn wait_for_a_moment_that_never_came_is_saved_as_a_delay() {
     let roles = Roles::single(cluster(1));
     let text =
         "[[step]]\nwhen = 'previous-began'\non.rare = '*'\nlasting = '1s'\nfault = 'kill'\nnodes = 'all'";
-    let mut schedule = AnySchedule::parse(text, &roles).unwrap();
+    let mut schedule = Schedule::parse(text, &roles).unwrap();
     schedule.steps[0].moment.as_mut().unwrap().max_wait = Some(Duration::from_secs(2));
     let mut nemesis = Nemesis::playing(schedule, roles, 1, Time::seconds(99));
     turn(&mut nemesis, 0);
@@ -127,7 +127,7 @@ fn with_maintenance() -> Roles {
 
 /// Returns the maintenance commands that a schedule runs, and the schedule that repeats them.
 fn commands(text: &str, roles: &Roles, seed: u64) -> (Vec<String>, String) {
-    let schedule = AnySchedule::parse(text, roles).expect("it is a schedule");
+    let schedule = Schedule::parse(text, roles).expect("it is a schedule");
     let mut nemesis = Nemesis::playing(schedule, roles.clone(), seed, Time::seconds(12));
     let mut commands = Vec::new();
     for second in 0..12 {
@@ -145,14 +145,14 @@ fn commands_take_turns_and_are_replayed() {
     let roles = with_maintenance();
     let (first, saved) = commands(MAINTENANCE, &roles, 1);
     assert!(first.len() == 6 && first.chunks(2).all(|pair| pair[0] != pair[1]), "{first:?}");
-    let by_role = AnySchedule::parse(&saved, &roles).unwrap().to_toml_by_role(&roles);
+    let by_role = Schedule::parse(&saved, &roles).unwrap().to_toml_by_role(&roles);
     assert!((2..9).all(|seed| commands(&by_role, &roles, seed).0 == first), "{by_role}");
 }
 
 #[test]
 fn maintenance_without_a_matching_command_is_rejected() {
     let problem =
-        |keys| AnySchedule::parse(&format!("{MAINTENANCE}{keys}"), &with_maintenance()).unwrap_err().problem;
+        |keys| Schedule::parse(&format!("{MAINTENANCE}{keys}"), &with_maintenance()).unwrap_err().problem;
     assert_eq!(problem("command = 'defrag'"), "unknown maintenance command `defrag`; known: compact, vacuum");
     for keys in ["nodes = 'api'", "nodes = ['n1', 'n2']", "nodes = 'all-roles.one'"] {
         assert!(problem(keys).ends_with("has maintenance commands: db"), "{keys}");
@@ -182,8 +182,8 @@ fn chain_cuts_the_power_at_a_rare_operation_of_maintenance() {
 fn lagging_node_is_crashed_until_it_has_no_further_rare_operation() {
     let roles = Roles::single(cluster(3));
     let mut steps = chains("power", &roles).concat();
-    steps.retain(|step| step.moment.is_some() && matches!(step.aim.built_in(), Some(Aim::Exactly(_))));
-    let crashes = |step: &AnyStep, mut operations: u32| {
+    steps.retain(|step| step.moment.is_some() && matches!(step.aim, Aim::Exactly(_)));
+    let crashes = |step: &Step, mut operations: u32| {
         let mut nemesis = Nemesis::playing(vec![step.clone()].into(), roles.clone(), 1, Time::seconds(99));
         let mut crashes = 0;
         for second in 0..90 {

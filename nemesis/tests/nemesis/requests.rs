@@ -5,24 +5,24 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use nemesis::{
-    AnyFault, AnySchedule, Faults, Kind, Link, Nemesis, NodeId, Nodes, RequestCounts, RequestFault,
-    RequestHit, RequestTraps, Role, Roles, Seen, Sever, Time, Turn, cluster,
+    Fault, Faults, Kind, Link, Nemesis, NodeId, Nodes, RequestCounts, RequestFault, RequestHit, RequestTraps,
+    Role, Roles, Schedule, Seen, Sever, Time, Turn, cluster,
 };
 
 const LINK: Link = Link { from: NodeId(2), to: NodeId(3) };
 const COMMON: [&str; 4] = ["GET /a", "GET /b", "POST /c", "SELECT * FROM d"];
 
 fn roles() -> Roles {
-    let app = Role::new("app", cluster(2), &Kind::ALL, true);
+    let app = Role::new("app", cluster(2), &Kind::GENERIC, true);
     Roles::new(vec![app, Role::new("db", [LINK.to].into(), &[], false)], 0)
 }
 
 fn sweep(list: &str) -> Faults {
-    Faults::parse(list, &roles(), &Kind::ALL).expect("the list is valid")
+    Faults::parse(list, &roles(), &Kind::GENERIC).expect("the list is valid")
 }
 
-fn step(fields: &str) -> AnySchedule {
-    AnySchedule::parse(&format!("[[step]]\nnodes = 'app'\n{fields}"), &roles()).expect("the step is valid")
+fn step(fields: &str) -> Schedule {
+    Schedule::parse(&format!("[[step]]\nnodes = 'app'\n{fields}"), &roles()).expect("the step is valid")
 }
 
 /// A simulated run, which replaces the real runner and the proxy between the nodes.
@@ -30,7 +30,7 @@ struct Run {
     nemesis: Nemesis,
     traps: RequestTraps,
     now: Time,
-    active: Vec<(AnyFault, u64)>,
+    active: Vec<(Fault, u64)>,
     hits: Vec<RequestHit>,
 }
 
@@ -109,7 +109,7 @@ fn planner_reaches_rare_requests_and_error_handlers() {
     }
     assert!(run.hits[..12].iter().all(|hit| hit.fault != RequestFault::Kill));
 
-    let saved = AnySchedule::parse(&run.nemesis.replay(Time::default()), &roles()).unwrap();
+    let saved = Schedule::parse(&run.nemesis.replay(Time::default()), &roles()).unwrap();
     for (step, hit) in saved.steps.iter().zip_eq(&run.hits) {
         let moment = step.moment.as_ref().unwrap();
         assert!(moment.matches(&hit.name) && !moment.matches("SELECT id FROM d"), "{moment}");
@@ -199,7 +199,7 @@ fn request_steps_are_written_as_they_were_read() {
         "fault = 'kill'\nat = '1s'\non = { response = 'COMMIT *' }",
     ] {
         let schedule = step(fields);
-        assert_eq!(AnySchedule::parse(&schedule.to_toml_by_role(&roles()), &roles()), Ok(schedule));
+        assert_eq!(Schedule::parse(&schedule.to_toml_by_role(&roles()), &roles()), Ok(schedule));
     }
 }
 
@@ -213,7 +213,7 @@ fn steps_that_cannot_fire_are_rejected() {
         ("kill", "app", "response = '*', peer = 'bd'", "unknown role `bd`"),
     ] {
         let text = format!("[[step]]\nfault = '{fault}'\nnodes = '{nodes}'\non = {{ {on} }}");
-        let error = AnySchedule::parse(&text, &roles()).unwrap_err();
+        let error = Schedule::parse(&text, &roles()).unwrap_err();
         assert!(error.problem.contains(expected), "{error}");
     }
 }

@@ -3,23 +3,21 @@
 
 use std::time::Duration;
 
-use nemesis::{
-    AnySchedule, Faults, Kind, Kinds, Nemesis, NodeId, Rhythm, Role, Roles, Schedule, Seen, Time, Turn,
-};
+use nemesis::{Faults, Kind, Nemesis, NodeId, Rhythm, Role, Roles, Schedule, Seen, Time, Turn};
 
 /// Returns three roles: `db` (n1 to n3), `store` (n4 to n6, with no known leader), and `proxy` (n7, which
 /// allows no faults).
 fn roles() -> Roles {
     let nodes = |numbers: std::ops::RangeInclusive<u16>| numbers.map(NodeId).collect();
-    let db = Role::new("db", nodes(1..=3), &Kind::ALL, true);
-    let store = Role::new("store", nodes(4..=6), &Kind::ALL, false);
+    let db = Role::new("db", nodes(1..=3), &Kind::GENERIC, true);
+    let store = Role::new("store", nodes(4..=6), &Kind::GENERIC, false);
     Roles::new(vec![db, store, Role::new("proxy", nodes(7..=7), &[], false)], 0)
 }
 
 const SEEN: Seen = Seen { leader: Some(NodeId(2)), ops: 0, leader_changes: 0 };
 
 /// Plays a schedule with n2 as the leader, and returns the injected faults.
-fn injected(schedule: AnySchedule) -> Vec<String> {
+fn injected(schedule: Schedule) -> Vec<String> {
     let mut nemesis = Nemesis::playing(schedule, roles(), 1, Time::seconds(20));
     let mut now = Time::default();
     let mut faults = Vec::new();
@@ -35,15 +33,15 @@ fn injected(schedule: AnySchedule) -> Vec<String> {
 }
 
 fn of_flag(text: &str) -> Vec<String> {
-    let faults = Faults::parse(text, &roles(), &Kind::ALL).unwrap();
-    let mut schedule = AnySchedule::draw(1, &[], &faults.kinds(), 3, Rhythm::default(), Time::seconds(20));
+    let faults = Faults::parse(text, &roles(), &Kind::GENERIC).unwrap();
+    let mut schedule = Schedule::draw(1, &faults, 3, Rhythm::default(), Time::seconds(20));
     faults.aim(&mut schedule.steps);
     injected(schedule)
 }
 
 fn of_step(fields: &str) -> Result<String, String> {
     let text = format!("[[step]]\nat = '1s'\nlasting = '1s'\n{fields}");
-    let schedule = AnySchedule::parse(&text, &roles()).map_err(|error| error.to_string())?;
+    let schedule = Schedule::parse(&text, &roles()).map_err(|error| error.to_string())?;
     Ok(injected(schedule).remove(0))
 }
 
@@ -66,7 +64,7 @@ fn all_roles_are_hit_in_turn_or_together() {
 
 #[test]
 fn fault_without_a_target_notes_the_other_roles() {
-    let note = |text| Faults::parse(text, &roles(), &Kind::ALL).unwrap().note_on_roles(&roles());
+    let note = |text| Faults::parse(text, &roles(), &Kind::GENERIC).unwrap().note_on_roles(&roles());
     assert_eq!(
         note("pause:db,kill").unwrap(),
         "--nemesis kill skips the role store; use `kill:all-roles` to target each role in turn"
@@ -76,18 +74,15 @@ fn fault_without_a_target_notes_the_other_roles() {
 
 #[test]
 fn replay_has_the_times_of_the_run_and_the_same_meaning() {
-    let kills = Schedule::draw(1, &Kinds::of([Kind::Kill]), 3, Rhythm::default(), Time::seconds(20));
-    let mut nemesis = Nemesis::playing(kills.into(), roles(), 1, Time::seconds(20));
+    let kills = Schedule::draw(1, &vec![Kind::Kill].into(), 3, Rhythm::default(), Time::seconds(20));
+    let mut nemesis = Nemesis::playing(kills, roles(), 1, Time::seconds(20));
     assert!(matches!(nemesis.next_turn(Time::seconds(2), &SEEN, &mut |_| true), Turn::Inject(_)));
 
     let text = nemesis.replay(Time(1_800_000_001));
 
     assert!(text.contains("at = \"3.800000001s\"\nuntil = \"8.800000001s\""), "{text}");
-    assert_eq!(
-        AnySchedule::parse(&text, &roles()),
-        AnySchedule::parse(&nemesis.replay(Time::default()), &roles())
-    );
-    let error = AnySchedule::parse(&text.replace("3.800000001s", "1s"), &roles()).unwrap_err();
+    assert_eq!(Schedule::parse(&text, &roles()), Schedule::parse(&nemesis.replay(Time::default()), &roles()));
+    let error = Schedule::parse(&text.replace("3.800000001s", "1s"), &roles()).unwrap_err();
     assert_eq!(error.to_string(), "line 5: 1s is earlier than `begins`, which is 1.800000001s");
 }
 
@@ -131,9 +126,8 @@ fn invalid_target_is_rejected_with_its_line() {
 
 #[test]
 fn postponing_moves_the_heal_and_later_faults() {
-    let kills = Schedule::draw(1, &Kinds::of([Kind::Kill]), 3, Rhythm::default(), Time::seconds(20));
-    let mut nemesis =
-        Nemesis::playing(kills.into(), Roles::single(nemesis::cluster(3)), 1, Time::seconds(20));
+    let kills = Schedule::draw(1, &vec![Kind::Kill].into(), 3, Rhythm::default(), Time::seconds(20));
+    let mut nemesis = Nemesis::playing(kills, Roles::single(nemesis::cluster(3)), 1, Time::seconds(20));
     assert!(matches!(nemesis.next_turn(Time::seconds(2), &SEEN, &mut |_| true), Turn::Inject(_)));
 
     nemesis.postpone(Duration::from_secs(30));

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use history::{History, Operation};
-use nemesis::{Capability, KindSpec};
+use nemesis::{Capability, Kind};
 use serde_json::Value;
 
 use super::Leadership;
@@ -112,10 +112,10 @@ impl Circumstances {
         let nodes = self.list(ids);
         let is_one = ids.as_array().is_some_and(|ids| ids.len() == 1);
         let were = if is_one { "was" } else { "were" };
-        let spec = KindSpec::find(&fault.kind);
-        let is_on_links = spec.is_some_and(|spec| spec.needs.contains(&Capability::Links));
+        let kind = Kind::find(&fault.kind);
+        let is_on_links = kind.is_some_and(|kind| kind.needs(Capability::Links));
         let target = if is_on_links { links(&fault.on["links"], &self.names) } else { nodes.clone() };
-        match (fault.kind.as_str(), spec.and_then(|spec| spec.diagnosis)) {
+        match (fault.kind.as_str(), kind.and_then(Kind::diagnosis)) {
             ("partition", _) if !self.list(&fault.on["blocks"][1]).is_empty() => {
                 format!("{span}, {}", self.split(&fault.on["blocks"]))
             }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use history::text::count;
-use nemesis::{AnySchedule, AnyStep, FaultList, Kinds, Roles, Schedule, Time};
+use nemesis::{FaultList, Kind, Roles, Schedule, Step, Time};
 use report::exit::Refusal;
 use report::flags::{in_seconds, seconds, unknown};
 use report::{Output, bugs};
@@ -187,12 +187,17 @@ impl Common {
         if schedule.steps.iter().any(|step| step.moment.is_some()) {
             return Err(Refusal::wrong("--schedule: the field `on` needs real processes; use `harness run`"));
         }
-        if schedule.steps.iter().any(AnyStep::needs_processes) {
+        if schedule.steps.iter().any(Step::needs_processes) {
             return Err(Refusal::wrong(
                 "--schedule: steps that react to the system need real processes; use `harness run`",
             ));
         }
-        Ok(Some(schedule.built_in()))
+        if let Some(kind) = schedule.kinds().into_iter().find(|kind| !kind.is_simulated()) {
+            return Err(Refusal::wrong(format_args!(
+                "--schedule: the fault `{kind}` needs real processes; use `harness run`"
+            )));
+        }
+        Ok(Some(schedule.without_roles()))
     }
 
     /// Returns `--time-limit`, which must not exceed `max`. The default is one second after the schedule's
@@ -224,11 +229,11 @@ impl Common {
 
 /// Returns a line that lists the faults that `--nemesis all` omits because the cluster is too small, or an
 /// empty string if there are none.
-pub(crate) fn left_out_of_all(kinds: &Kinds, nodes: u16) -> String {
+pub(crate) fn left_out_of_all(kinds: &[Kind], nodes: u16) -> String {
     if kinds.is_empty() {
         return String::new();
     }
-    format!("not injected, because they need more than {}: {kinds}\n", count(nodes, "node"))
+    format!("not injected, because they need more than {}: {}\n", count(nodes, "node"), Kind::join(kinds))
 }
 
 fn wrong_schedule(path: Option<&Path>, why: &dyn Display) -> Refusal {
@@ -240,11 +245,11 @@ fn wrong_schedule(path: Option<&Path>, why: &dyn Display) -> Refusal {
 
 /// Parses a schedule. `path` is only used in error messages, and is `None` if the schedule comes from a case
 /// file.
-pub(crate) fn parse_schedule(text: &str, path: Option<&Path>, roles: &Roles) -> Result<AnySchedule, Refusal> {
+pub(crate) fn parse_schedule(text: &str, path: Option<&Path>, roles: &Roles) -> Result<Schedule, Refusal> {
     let wrong = |why: &dyn Display| wrong_schedule(path, why);
     let nodes = roles.nodes().len();
-    AnySchedule::parse(text, roles).map_err(|error| {
-        let fits_larger_cluster = Schedule::parse(text, &nemesis::cluster(MAX_NODES)).is_ok();
+    Schedule::parse(text, roles).map_err(|error| {
+        let fits_larger_cluster = Schedule::parse_simulated(text, &nemesis::cluster(MAX_NODES)).is_ok();
         if fits_larger_cluster && roles.as_slice().len() == 1 {
             wrong(&format_args!("{error}; the cluster is too small with --nodes {nodes}"))
         } else {

@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
-use nemesis::{AnySchedule, NodeId, Nodes, Roles};
+use nemesis::{NodeId, Nodes, Roles, Schedule};
 use report::exit::Refusal;
 use runner::systems::Layout;
 use runner::{Observed, Overrides, RealRun};
@@ -31,7 +31,7 @@ impl Case {
         match saved.original_roles(&new) {
             // Keep the schedule if the roles are unchanged. Also keep it if it is invalid for the old roles,
             // because the user has then edited it for the new ones.
-            Ok(old) if old == new || AnySchedule::parse(text, &old).is_err() => {}
+            Ok(old) if old == new || Schedule::parse(text, &old).is_err() => {}
             Ok(old) => self.schedule = Some(retargeted(text, &old, &new)?.to_toml_by_role(&new)),
             Err(_) if new.as_slice().len() == 1 || !has_node_numbers(text) => {}
             Err(error) => {
@@ -85,7 +85,7 @@ impl Case {
 
 /// Parses the fault schedule that `run` recorded, and renumbers its nodes so that each fault hits the same
 /// role in the `current` system.
-pub(crate) fn schedule_of_run(text: &str, run: &RealRun, current: &Roles) -> Result<AnySchedule, Refusal> {
+pub(crate) fn schedule_of_run(text: &str, run: &RealRun, current: &Roles) -> Result<Schedule, Refusal> {
     retargeted(text, &roles_of_run(run, current), current)
 }
 
@@ -112,7 +112,7 @@ fn roles_of_run(run: &RealRun, current: &Roles) -> Roles {
     current.with_nodes(nodes)
 }
 
-fn retargeted(text: &str, old: &Roles, new: &Roles) -> Result<AnySchedule, Refusal> {
+fn retargeted(text: &str, old: &Roles, new: &Roles) -> Result<Schedule, Refusal> {
     parse_schedule(text, None, old)?.retargeted(old, new).map_err(|error| {
         Refusal::wrong(format_args!(
             "a target of the saved faults no longer exists ({}); restore it, or search for the bug again",

@@ -2,7 +2,7 @@
 //! to a `COMMIT`. Such a fault can be represented as a schedule step, a recorded fault, or a row of a
 //! `RequestTable`.
 
-use nemesis::{AnyStep, Kind, RequestCounts, RequestFault, Roles};
+use nemesis::{Kind, RequestCounts, RequestFault, Roles, Step};
 use report::recheck::SavedFinding;
 use report::{RecordedFault, RequestTable};
 use runner::RealRun;
@@ -41,12 +41,12 @@ pub(crate) fn key(row: &RequestCounts) -> [String; 3] {
 }
 
 /// True if the step targets the role that sends this request.
-pub(crate) fn targets_sender(step: &AnyStep, row: &RequestCounts, roles: &Roles) -> bool {
+pub(crate) fn targets_sender(step: &Step, row: &RequestCounts, roles: &Roles) -> bool {
     let Some(sender) = roles.get(&row.from) else { return false };
     step.example_fault(roles).is_some_and(|fault| !fault.nodes().is_disjoint(sender.nodes()))
 }
 
-pub(crate) fn waits_for(step: &AnyStep, row: &RequestCounts, roles: &Roles) -> bool {
+pub(crate) fn waits_for(step: &Step, row: &RequestCounts, roles: &Roles) -> bool {
     let Some(moment) = &step.moment else { return false };
     moment.is_at_request()
         && moment.peer.as_ref().is_none_or(|peer| *peer == row.to)
@@ -55,7 +55,7 @@ pub(crate) fn waits_for(step: &AnyStep, row: &RequestCounts, roles: &Roles) -> b
 }
 
 /// True if `step` matches the recorded request fault, both in its kind and in the request that it waits for.
-pub(crate) fn injects(step: &AnyStep, fault: &RecordedFault, roles: &Roles) -> bool {
+pub(crate) fn injects(step: &Step, fault: &RecordedFault, roles: &Roles) -> bool {
     fault.kind == step.aim.name() && request_of(fault).is_some_and(|row| waits_for(step, &row, roles))
 }
 
@@ -118,7 +118,7 @@ pub(crate) fn without_substituted_faults(saved: &SavedFinding, run: &RealRun) ->
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use nemesis::{AnySchedule, NodeId, Role};
+    use nemesis::{NodeId, Role, Schedule};
     use serde_json::json;
 
     use super::*;
@@ -126,15 +126,15 @@ pub(crate) mod tests {
     use crate::conditions::tests::run;
 
     pub(crate) fn roles() -> Roles {
-        let role = |name, node| Role::new(name, [NodeId(node)].into(), &Kind::ALL, true);
+        let role = |name, node| Role::new(name, [NodeId(node)].into(), &Kind::GENERIC, true);
         Roles::new(vec![role("api", 1), role("db", 2)], 0)
     }
 
-    pub(crate) fn kill_at(name: &str) -> AnyStep {
+    pub(crate) fn kill_at(name: &str) -> Step {
         let text = format!(
             "[[step]]\nat = '1s'\nlasting = '100ms'\nfault = 'kill'\nnodes = 'api'\non = {{ response = '{name}', peer = 'db' }}"
         );
-        AnySchedule::parse(&text, &roles()).unwrap().steps.remove(0)
+        Schedule::parse(&text, &roles()).unwrap().steps.remove(0)
     }
 
     /// Returns a run in which each of these requests from `api` to `db` got the fault this many times.

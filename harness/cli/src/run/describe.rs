@@ -37,7 +37,7 @@ pub(super) fn warnings(plan: &Plan, settings: &Settings) -> Vec<String> {
         return Vec::new();
     }
     let rhythm = &plan.rhythm;
-    let kinds = requested.kinds().as_slice().len() + requested.own().len();
+    let kinds = requested.names().len();
     let earlier_faults = u32::try_from(kinds.saturating_sub(1)).unwrap_or(u32::MAX);
     let first_ends = rhythm.calm + rhythm.on;
     let last_ends = first_ends.saturating_add((rhythm.on + rhythm.off).saturating_mul(earlier_faults));

@@ -161,10 +161,7 @@ fn has_takeover(record: &RealRun) -> bool {
 
 /// The kinds of fault that a run asks for, built in or the user's own.
 pub(crate) fn requested_faults(settings: &Settings, plan: &Plan) -> BTreeSet<String> {
-    let requested = settings.overrides.requested_faults(plan);
-    let kinds = requested.kinds();
-    let built_in = kinds.as_slice().iter().map(ToString::to_string);
-    built_in.chain(requested.own().into_iter().map(str::to_owned)).collect()
+    settings.overrides.requested_faults(plan).names().into_iter().map(str::to_owned).collect()
 }
 
 /// Returns the definition of a series: its command, files and seeds. These must match across all `--part`

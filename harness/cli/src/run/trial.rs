@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use history::printable;
 use history::text::count;
-use nemesis::{Faults, Kinds};
+use nemesis::Faults;
 use report::Verdict;
 use report::exit::Exit;
 use runner::{Keep, Overrides, Plan, RealRun};
@@ -29,7 +29,7 @@ const EMPTY_READS: u64 = 3;
 pub(super) fn plan(plan: Plan, overrides: &mut Overrides) -> Plan {
     overrides.faults = Some(Faults::default());
     let time_limit = Duration::from_secs(4);
-    Plan { nemesis: Kinds::default(), schedule: None, time_limit, keep: Keep::Never, ..plan }
+    Plan { nemesis: Vec::new(), schedule: None, time_limit, keep: Keep::Never, ..plan }
 }
 
 /// Returns the text of the `--check` report, and the exit code. The check passes if every kind of op works

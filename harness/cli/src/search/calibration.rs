@@ -174,7 +174,7 @@ impl fmt::Display for Calibration {
 
 #[cfg(test)]
 mod tests {
-    use nemesis::{AnySchedule, Roles, cluster};
+    use nemesis::{Roles, Schedule, cluster};
 
     use super::*;
 
@@ -182,11 +182,7 @@ mod tests {
     fn schedule_is_valid_for_every_fault() {
         for kind in LEADER_FAULTS {
             let text = schedule(Some(kind), MAX_WAIT, Some(Kind::Kill)).unwrap();
-            assert_eq!(
-                AnySchedule::parse(&text, &Roles::single(cluster(3))).unwrap().steps.len(),
-                2,
-                "{text}"
-            );
+            assert_eq!(Schedule::parse(&text, &Roles::single(cluster(3))).unwrap().steps.len(), 2, "{text}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use nemesis::{AnySchedule, AnyStep, End, RequestFault, Roles, Start, Time, Trigger, Wait};
+use nemesis::{End, RequestFault, Roles, Schedule, Start, Step, Time, Trigger, Wait};
 use runner::ScriptedOp;
 
 use crate::case::Case;
@@ -26,12 +26,12 @@ const RESTART_GAP: Duration = Duration::from_millis(2500);
 /// timer.
 const ROUND_GAP: Duration = Duration::from_secs(1);
 
-pub(super) fn repeats_at_request(step: &AnyStep) -> bool {
+pub(super) fn repeats_at_request(step: &Step) -> bool {
     step.every.is_some() && step.request_fault().is_some()
 }
 
 /// Returns the duration of a step's fault, or zero if the step has an end time instead.
-pub(super) fn lasting(step: &AnyStep) -> Duration {
+pub(super) fn lasting(step: &Step) -> Duration {
     match step.end {
         End::Lasting(wait) => wait.mean().duration(),
         End::Until(_) => Duration::ZERO,
@@ -44,7 +44,7 @@ pub(super) struct Candidate {
     /// The case without its faults and time limit. The reducer may change the harness-generated flags and the
     /// operations in it, but not the user's flags.
     pub(super) base: Case,
-    pub(super) steps: Vec<AnyStep>,
+    pub(super) steps: Vec<Step>,
     /// The roles of the original cluster. The node IDs in `steps` refer to these, even after the reducer has
     /// removed nodes.
     pub(super) roles: Roles,
@@ -57,7 +57,7 @@ impl Candidate {
         let mut case = self.base.clone();
         case.generated.common.time_limit = Some(self.time_limit.as_secs_f64());
         if !self.steps.is_empty() {
-            let mut schedule = AnySchedule::from(self.steps.clone());
+            let mut schedule = Schedule::from(self.steps.clone());
             if self.steps.iter().all(repeats_at_request) {
                 schedule.until = Some(Time::default().after(self.time_limit.saturating_sub(COOL_DOWN)));
             }
@@ -68,9 +68,9 @@ impl Candidate {
 
     /// Returns a case that injects these request faults in rotation, and lasts at least `min_time`. The
     /// faults repeat, because a single injection may hit a harmless request, such as a duplicate.
-    pub(super) fn repeating(&self, mut steps: Vec<AnyStep>, min_time: Duration) -> Candidate {
+    pub(super) fn repeating(&self, mut steps: Vec<Step>, min_time: Duration) -> Candidate {
         // A kill can hide the reaction to another fault, so kills come last.
-        let is_kill = |step: &AnyStep| step.request_fault() == Some(RequestFault::Kill);
+        let is_kill = |step: &Step| step.request_fault() == Some(RequestFault::Kill);
         steps.sort_by_key(is_kill);
         let mut offset = Duration::ZERO;
         for step in &mut steps {
@@ -105,7 +105,7 @@ impl Candidate {
     }
 
     /// Replaces the steps without changing their times.
-    pub(super) fn replace_steps(&mut self, steps: &[AnyStep]) {
+    pub(super) fn replace_steps(&mut self, steps: &[Step]) {
         self.steps = steps.to_vec();
         // Remove any reference to the previous fault from the new first step.
         if let Some(first) = self.steps.first_mut() {
@@ -120,9 +120,9 @@ impl Candidate {
 
     /// Replaces the steps. If they all have fixed times, also shortens the gaps between them to `MAX_GAP`,
     /// and ends the run shortly after the last step.
-    pub(super) fn set_steps(&mut self, steps: &[AnyStep]) {
+    pub(super) fn set_steps(&mut self, steps: &[Step]) {
         self.replace_steps(steps);
-        let time_of = |step: &AnyStep| if let Start::At(at) = step.start { Some(at) } else { None };
+        let time_of = |step: &Step| if let Start::At(at) = step.start { Some(at) } else { None };
         if steps.iter().any(|step| time_of(step).is_none()) {
             return;
         }
@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn gaps_are_closed_and_overlaps_stay() {
         let step = |at, until| {
-            AnyStep::once(
+            Step::once(
                 Start::At(Time::seconds(at)),
                 End::Until(Time::seconds(until)),
                 Aim::telling(Kind::Kill),
@@ -178,7 +178,7 @@ mod tests {
             time_limit: Duration::ZERO,
         };
         let case = empty.repeating(vec![kill_at("COMMIT")], Duration::from_secs(20)).to_case();
-        let schedule = AnySchedule::parse(&case.schedule.unwrap(), &roles()).unwrap();
+        let schedule = Schedule::parse(&case.schedule.unwrap(), &roles()).unwrap();
         assert_eq!(schedule.steps[0].every, Some("3600ms".parse().unwrap()));
         assert_eq!(schedule.until, Some(Time::seconds(17)));
     }

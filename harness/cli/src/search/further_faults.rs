@@ -5,7 +5,7 @@
 //! orders are still lost when only the worker is killed, there is a second bug.
 
 use itertools::Itertools as _;
-use nemesis::{Aim, AnyStep, Fault, Grudge, Kind, RequestCounts, Roles};
+use nemesis::{Aim, Fault, Grudge, Kind, RequestCounts, Roles, Step};
 use report::Targets;
 use report::exit::Refusal;
 use report::recheck::SavedFinding;
@@ -47,7 +47,7 @@ pub(super) fn without_known_faults(
 pub(super) fn without_damage(case: &Case, run: &RealRun) -> Result<Case, Refusal> {
     let (mut candidate, ..) = first_candidate(case, run)?;
     let mut steps = candidate.steps.clone();
-    steps.retain(|step| step.aim.built_in().is_none_or(|aim| aim.kind() != Kind::BitFlip));
+    steps.retain(|step| step.aim.kind() != Kind::BitFlip);
     candidate.replace_steps(&steps);
     let generated = &mut candidate.base.generated;
     if generated.has("crash-model") {
@@ -65,7 +65,7 @@ fn is_known_request(known: &[&SavedFinding], kind: &str, request: &RequestCounts
 }
 
 /// Returns the step without the targets that trigger known findings, or `None` if no target remains.
-fn remainder(step: &AnyStep, roles: &Roles, run: &RealRun, known: &[&SavedFinding]) -> Option<AnyStep> {
+fn remainder(step: &Step, roles: &Roles, run: &RealRun, known: &[&SavedFinding]) -> Option<Step> {
     let mut step = step.clone();
     if let Some(fault) = step.request_fault() {
         let is_needed =
@@ -75,28 +75,22 @@ fn remainder(step: &AnyStep, roles: &Roles, run: &RealRun, known: &[&SavedFindin
         return (!is_needed).then_some(step);
     }
     let Some(fault) = step.example_fault(roles) else { return Some(step) };
-    let mut all = Targets::default();
-    match fault.built_in() {
-        Some(fault) => all = fault.into(),
-        None => all.nodes = fault.nodes(),
-    }
+    let all = Targets::from(&fault);
     let mut rest = all.clone();
     rest.nodes.retain(|node| !is_known(known, fault.name(), &node_target(*node, run)));
     rest.links.retain(|link| !is_known(known, fault.name(), &link_target(*link, run)));
     if rest == Targets::default() {
         return None;
     }
-    // Remove individual targets only from built-in faults. A custom fault keeps all its targets, so at worst
+    // Remove individual targets only from generic faults. A custom fault keeps all its targets, so at worst
     // a known finding is reported as new.
-    if rest != all
-        && let Some(fault) = fault.built_in()
-    {
-        let narrowed = match *fault {
+    if rest != all && fault.kind().is_generic() {
+        let narrowed = match fault {
             Fault::Partition { sever, .. } => Fault::Partition { grudge: Grudge::Links(rest.links), sever },
             Fault::Packets { weather, .. } => Fault::Packets { links: rest.links, weather },
             _ => fault.harm()?.0.on(rest.nodes),
         };
-        step.aim = Aim::Exactly(narrowed).into();
+        step.aim = Aim::Exactly(narrowed);
         step.favorite = None;
     }
     Some(step)
@@ -104,7 +98,7 @@ fn remainder(step: &AnyStep, roles: &Roles, run: &RealRun, known: &[&SavedFindin
 
 #[cfg(test)]
 mod tests {
-    use nemesis::{AnySchedule, NodeId, Role};
+    use nemesis::{NodeId, Role, Schedule};
 
     use super::*;
     use crate::conditions::finding_of;
@@ -116,11 +110,11 @@ mod tests {
         let run = run(&["api", "worker"], &[("kill", 1)]);
         let mut known = finding_of("lost order", &run);
         known.targets.insert("partition".to_owned(), ["api->worker".to_owned()].into());
-        let role = |name, node| Role::new(name, [NodeId(node)].into(), &Kind::ALL, true);
+        let role = |name, node| Role::new(name, [NodeId(node)].into(), &Kind::GENERIC, true);
         let roles = Roles::new(vec![role("api", 1), role("worker", 2)], 0);
         let step = |fault: &str| {
             let text = format!("step = [{{ at = '1s', until = '2s', fault = {fault} }}]");
-            AnySchedule::parse(&text, &roles).unwrap().steps.remove(0)
+            Schedule::parse(&text, &roles).unwrap().steps.remove(0)
         };
         for (fault, expected) in [
             ("'kill', nodes = 'leader'", None),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use engine::Reducer;
 use itertools::Itertools as _;
-use nemesis::{Aim, AnyStep, Who};
+use nemesis::{Aim, Step, Who};
 use report::Outcome;
 use runner::systems::Layout;
 
@@ -76,7 +76,7 @@ fn drop_steps(reducer: &mut Reducer<'_, Tries<'_>>) {
     reducer.drop_items(&steps, |_| 1, |case, kept| keep_steps(case, kept, longest_failed_run));
 }
 
-fn keep_steps(case: &mut Candidate, kept: &[AnyStep], longest_failed_run: Duration) {
+fn keep_steps(case: &mut Candidate, kept: &[Step], longest_failed_run: Duration) {
     case.set_steps(kept);
     // Cap the time limit of an attempt without faults. The original limit may be far longer than the bug
     // needs, and a passing run would use all of that time.
@@ -130,7 +130,7 @@ fn aim_at_leader(reducer: &mut Reducer<'_, Tries<'_>>, layout: &Layout) {
     let mut has_new_aims = false;
     for index in 0..reducer.case().steps.len() {
         let Some(general) = aimed_at_leader(&reducer.case().steps[index], layout) else { continue };
-        has_new_aims |= reducer.attempt(1, |case| case.steps[index].aim = general.into());
+        has_new_aims |= reducer.attempt(1, |case| case.steps[index].aim = general);
     }
     if has_new_aims && reducer.case().steps.len() > 1 {
         drop_steps(reducer);
@@ -139,8 +139,8 @@ fn aim_at_leader(reducer: &mut Reducer<'_, Tries<'_>>, layout: &Layout) {
 
 /// Returns a version of the step's fault that targets the current leader, if the step targets fixed nodes of
 /// the leader's role.
-pub(super) fn aimed_at_leader(step: &AnyStep, layout: &Layout) -> Option<Aim> {
-    let Aim::Exactly(fault) = step.aim.built_in()? else { return None };
+pub(super) fn aimed_at_leader(step: &Step, layout: &Layout) -> Option<Aim> {
+    let Aim::Exactly(fault) = &step.aim else { return None };
     let candidates = layout.roles().default_role().nodes();
     // Don't retarget faults in an application with several roles. Moving a fault to another role may violate
     // the same invariant through a different bug.

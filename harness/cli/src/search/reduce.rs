@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use engine::Reducer;
 use itertools::Itertools as _;
-use nemesis::{AnySchedule, Time};
+use nemesis::{Schedule, Time};
 use report::exit::{Exit, Refusal};
 use report::flags::{LONGEST, seconds};
 use report::formats::TestCase;
@@ -206,7 +206,7 @@ pub(super) fn reduce_run(
     }
     let (plan, settings) = resolve(&case)?;
     // Update the node IDs in the steps, because they change when the cluster is made smaller.
-    let schedule = AnySchedule::from(candidate.steps.clone());
+    let schedule = Schedule::from(candidate.steps.clone());
     if let Ok(schedule) = schedule.retargeted(&candidate.roles, settings.layout.roles()) {
         candidate.steps = schedule.steps;
     }
@@ -322,8 +322,7 @@ fn steps_in_words(candidate: &Candidate, roles: &nemesis::Roles, plan: &Plan, ru
         periods.clear();
     }
 
-    let mut aims = candidate.steps.iter().map(|step| step.aim.built_in());
-    let first_power_failure = aims.position(|aim| aim.is_some_and(|aim| aim.kind() == nemesis::Kind::Power));
+    let first_power_failure = candidate.steps.iter().position(|step| step.aim.kind() == nemesis::Kind::Power);
     let mut steps = Vec::new();
     let mut time = Time::default();
     for (index, step) in candidate.steps.iter().enumerate() {

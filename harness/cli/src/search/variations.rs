@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use nemesis::{AnySchedule, AnyStep};
+use nemesis::{Schedule, Step};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use report::exit::Refusal;
@@ -56,7 +56,7 @@ pub(crate) struct RunVariations {
     /// The case that the other variations are derived from.
     case: Case,
     finding: SavedFinding,
-    schedule: Option<AnySchedule>,
+    schedule: Option<Schedule>,
     time_limit: Duration,
     /// The kinds of fault in the finding that took effect on a faulty disk.
     disk_faults: Vec<String>,
@@ -195,7 +195,7 @@ impl RunVariations {
         if names_leader && number % 2 == 1 {
             for step in &mut schedule.steps {
                 if let Some(aim) = aimed_at_leader(step, &self.settings.layout) {
-                    step.aim = aim.into();
+                    step.aim = aim;
                 }
             }
         }
@@ -217,7 +217,7 @@ impl RunVariations {
 
     /// Returns a copy of `case` that repeatedly injects the request faults in `steps`, instead of its own
     /// faults. Each `round` gets a different seed.
-    fn with_steps(&self, case: &Case, steps: Vec<AnyStep>, round: u64) -> Case {
+    fn with_steps(&self, case: &Case, steps: Vec<Step>, round: u64) -> Case {
         let seed = case.flags().seed.unwrap_or_default().wrapping_add(round);
         let mut base = Case { ops: None, checksum: None, file: None, ..case.with_seed(seed) };
         base.clear_faults();

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use history::text::count;
-use nemesis::{Kind, Kinds, LinkConditions, Schedule};
+use nemesis::{Kind, LinkConditions, Schedule};
 use report::exit::Refusal;
 use report::flags::{of, writable_folder};
 use report::series::seeds;
@@ -31,9 +31,9 @@ pub(super) struct Arguments {
     pub(super) plan: AnyPlan,
     pub(super) seeds: Range<u64>,
     /// The requested kinds of fault. The summary reports any that had no effect.
-    pub(super) kinds: Kinds,
+    pub(super) kinds: Vec<Kind>,
     /// The kinds of fault that `--nemesis all` skips because the cluster has too few nodes.
-    left_out: Kinds,
+    left_out: Vec<Kind>,
     pub(super) schedule: Option<PathBuf>,
     pub(super) out: PathBuf,
     pub(super) trace: bool,
@@ -65,14 +65,14 @@ impl Arguments {
             ));
         }
         let (kinds, left_out) = match &schedule {
-            Some(schedule) => (schedule.kinds(), Kinds::default()),
-            None => Kinds::select(&common.nemesis(), &available_faults(system), nodes.into())
+            Some(schedule) => (schedule.kinds(), Vec::new()),
+            None => common
+                .nemesis()
+                .kinds_for(&available_faults(system), nodes.into())
                 .map_err(of("--nemesis"))?,
         };
         // Repeat commands spell `all` as a list, so compare the kinds instead of the names.
-        let all =
-            Kinds::select(&"all".parse().expect("it is a list"), &available_faults(system), nodes.into());
-        let has_named_kinds = schedule.is_none() && !all.is_ok_and(|(all, _)| all == kinds);
+        let has_named_kinds = schedule.is_none() && kinds != possible_faults(system, nodes);
         let seeds = seeds(&args.seeds)?;
         let seed_count = seeds.end - seeds.start;
         if args.trace && seed_count > 1 {
@@ -138,7 +138,7 @@ impl Arguments {
             kinds: base.kinds.clone(),
             plan,
             seeds: 0..0,
-            left_out: Kinds::default(),
+            left_out: Vec::new(),
             schedule,
             out: "histories/runs".into(),
             trace: false,
@@ -175,7 +175,7 @@ impl Arguments {
     pub(super) fn faults(&self) -> String {
         match &self.schedule {
             Some(path) => format!("from {}", path.display()),
-            None => self.kinds.to_string(),
+            None => Kind::join(&self.kinds),
         }
     }
 
@@ -210,13 +210,14 @@ fn available_faults(system: System) -> Vec<Kind> {
     // Also accept `wipe`, the only *unfair* fault, which a correct system need not survive. Don't offer it
     // for the cache, which cannot replace a node whose disk was wiped.
     let here = |kind: &Kind| system.faults().contains(kind) || !kind.is_fair() && system != System::Cache;
-    Kind::ALL.into_iter().filter(here).collect()
+    Kind::GENERIC.into_iter().filter(here).collect()
 }
 
 /// Returns the kinds of fault that `--nemesis all` selects for this number of nodes.
-pub(super) fn possible_faults(system: System, nodes: u16) -> Kinds {
-    let all = Kinds::parse_for("all", &available_faults(system), nodes.into());
-    all.map_or_default(|(possible, _)| possible)
+pub(super) fn possible_faults(system: System, nodes: u16) -> Vec<Kind> {
+    let mut kinds = available_faults(system);
+    kinds.retain(|kind| kind.is_fair() && kind.needs_nodes() <= nodes.into());
+    kinds
 }
 
 /// Rejects a rate that would exceed the op limit. A run without a rate stops when it reaches that limit.

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use nemesis::{Aim, AnyStep, End, Start, Time};
+use nemesis::{Aim, End, Start, Step, Time};
 use sim::{ReplayFile, RunResult};
 
 use super::settings;
@@ -18,11 +18,8 @@ const DECIMALS: usize = 6;
 pub(super) fn steps(file: &ReplayFile, result: &RunResult) -> Vec<String> {
     let mut events = Vec::new();
     for applied in &result.faults {
-        let step = AnyStep::once(
-            Start::At(applied.at),
-            End::Until(applied.until),
-            Aim::Exactly(applied.fault.clone()),
-        );
+        let step =
+            Step::once(Start::At(applied.at), End::Until(applied.until), Aim::Exactly(applied.fault.clone()));
         let roles = nemesis::Roles::single(applied.fault.nodes());
         events.push((applied.at, instruction(&step, &roles, None, DECIMALS)));
     }

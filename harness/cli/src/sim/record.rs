@@ -1,7 +1,7 @@
 //! Builds the `RunRecord` of a failed simulation. Passing seeds get no record, and only contribute to the
 //! totals.
 
-use nemesis::{AppliedFault, Time};
+use nemesis::{AppliedFault, Kind, Time};
 use report::{RecordedFault, RunRecord, SavedEngine, Targets, Verdict};
 use serde_json::{Value, json};
 use sim::{Failure, RunResult};
@@ -24,8 +24,7 @@ pub(super) fn of_failure(
     for AppliedFault { at, until, fault } in &result.faults {
         // Clamp the fault's end to the end of the run, which may have failed while the fault was active.
         let until = Time(result.lasted.saturating_sub(result.began)).min(*until).max(*at);
-        let recorded =
-            RecordedFault::new(fault.kind().name(), *at, until, format!("{at} to {until}: {fault}"));
+        let recorded = RecordedFault::new(fault.name(), *at, until, format!("{at} to {until}: {fault}"));
         record.faults.push_mut(recorded).targets = Targets::from(fault);
     }
     record.add_finding(findings::convert(failure, result));
@@ -40,7 +39,7 @@ pub(super) fn case(arguments: &Arguments) -> Value {
     json!({
         "system": plan.system(),
         "workload": arguments.plan.workload(),
-        "nemesis": arguments.kinds.to_string(),
+        "nemesis": Kind::join(&arguments.kinds),
         "schedule": arguments.schedule,
         "nodes": plan.nodes,
         "concurrency": plan.concurrency,

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::ops::Range;
 use std::path::Path;
 
-use nemesis::{Kind, Kinds};
+use nemesis::Kind;
 use report::words::{program, quote};
 use sim::{AnyPlan, NoVerdict, Plan, SweepResult};
 
@@ -24,7 +24,7 @@ pub(crate) fn flags(plan: &AnyPlan, schedule: Option<&Path>) -> String {
     let Plan { nodes, concurrency, rate, time_limit, kinds, .. } = plan;
     let faults = match schedule {
         Some(path) => format!("--schedule {}", quote(&path.to_string_lossy())),
-        None if *kinds == Kinds::of(plan.simulated().faults().iter().copied()) => "--nemesis all".to_owned(),
+        None if kinds == plan.simulated().faults() => "--nemesis all".to_owned(),
         None => format!("--nemesis {}", faults_flag(kinds)),
     };
     let system = match plan.system() {
@@ -45,8 +45,8 @@ pub(crate) fn flags(plan: &AnyPlan, schedule: Option<&Path>) -> String {
 }
 
 /// Formats a set of fault kinds as the value of `--nemesis`.
-pub(crate) fn faults_flag(kinds: &Kinds) -> String {
-    if *kinds == Kinds::of(Kind::SIMULATED) { "all".to_owned() } else { kinds.to_string() }
+pub(crate) fn faults_flag(kinds: &[Kind]) -> String {
+    if kinds == Kind::SIMULATED { "all".to_owned() } else { Kind::join(kinds) }
 }
 
 /// Returns the range that contains only `seed`.

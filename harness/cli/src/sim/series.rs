@@ -75,7 +75,7 @@ impl Engine for Arguments {
 /// Returns the coverage of a run.
 pub(super) fn coverage(system: System, nodes: u16, run: &RunResult) -> Coverage {
     let mut coverage = Coverage::default();
-    for kind in possible_faults(system, nodes).as_slice() {
+    for kind in &possible_faults(system, nodes) {
         coverage.add_faults(kind.name(), 0);
     }
     for (kind, (_, effective)) in &run.coverage.faults {

@@ -10,7 +10,7 @@ mod stored;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use nemesis::{Kind, Kinds, Schedule};
+use nemesis::{FaultList, Kind, Schedule};
 use report::exit::Refusal;
 use report::flags::of;
 use report::recheck::{FIRST_LONG_RUN, SavedFinding, Variations};
@@ -170,8 +170,9 @@ impl Sweep {
     /// Returns these flags with a schedule of much longer faults, and the duration of the longest fault.
     /// The faults start `delay` later. Returns `None` if there are no scheduled faults.
     fn with_long_faults(mut self, delay: Duration) -> Option<(Sweep, Duration)> {
-        let schedule = Schedule::parse(self.schedule.as_ref()?, &nemesis::cluster(self.nodes)).ok()?;
-        let mut long = LongFaults::new(schedule.into())?;
+        let schedule =
+            Schedule::parse_simulated(self.schedule.as_ref()?, &nemesis::cluster(self.nodes)).ok()?;
+        let mut long = LongFaults::new(schedule)?;
         postpone(&mut long.schedule, delay);
         self.schedule = Some(long.schedule.to_toml());
         self.time_limit += long.extra_time + delay;
@@ -185,11 +186,13 @@ impl Sweep {
             |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", SavedFinding::FILE));
         let system = System::named(&self.system).ok_or_else(|| wrong(&"this system can't be simulated"))?;
         let schedule =
-            self.schedule.as_ref().map(|text| Schedule::parse(text, &nemesis::cluster(self.nodes)));
+            self.schedule.as_ref().map(|text| Schedule::parse_simulated(text, &nemesis::cluster(self.nodes)));
         let schedule = schedule.transpose().map_err(|why| wrong(&why))?;
+        let available: Vec<Kind> = Kind::GENERIC.into_iter().filter(|kind| kind.is_simulated()).collect();
+        let Ok(list) = self.faults.parse::<FaultList>();
         let kinds = match &schedule {
             Some(schedule) => schedule.kinds(),
-            None => Kinds::parse(&self.faults, &Kind::ALL).map_err(|why| wrong(&why))?,
+            None => list.kinds(&available).map_err(|why| wrong(&why))?,
         };
         let Sweep { nodes, concurrency, rate, time_limit, .. } = *self;
         let bugs = system.bugs(&self.bugs).map_err(|why| wrong(&why))?;

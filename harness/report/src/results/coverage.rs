@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use itertools::Itertools as _;
-use nemesis::KindSpec;
+use nemesis::Kind;
 use serde::{Deserialize, Serialize};
 
 use crate::RequestTable;
@@ -90,7 +90,10 @@ impl Fact {
 
 /// Returns the `--nemesis` name and the singular and plural nouns of each built-in kind of fault.
 fn fault_facts() -> impl Iterator<Item = Fact> {
-    let table = KindSpec::all().iter().map(|kind| fact(kind.name, kind.noun[0], kind.noun[1]));
+    let table = Kind::BUILT_IN.into_iter().map(|kind| {
+        let [singular, plural] = kind.nouns();
+        fact(kind.name(), singular, plural)
+    });
     table.chain(NODE_PROGRAM_FAULTS.iter().copied())
 }
 

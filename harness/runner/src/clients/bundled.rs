@@ -49,7 +49,7 @@ pub(crate) fn of_cluster(node: NodeId, map: &ClusterMap, plan: &Plan) -> Vec<Fla
 
 /// Returns the `--fault-dir` flag if any planned fault needs it.
 pub(crate) fn fault_dir(endpoints: &Endpoints, plan: &Plan) -> Option<Flag> {
-    let needs = plan.faults().as_slice().iter().any(|kind| SELF_INJECTED_FAULTS.contains(kind));
+    let needs = plan.faults().iter().any(|kind| SELF_INJECTED_FAULTS.contains(kind));
     needs.then(|| ("fault-dir".into(), endpoints.faults().into()))
 }
 

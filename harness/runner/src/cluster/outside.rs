@@ -25,9 +25,8 @@ pub(crate) struct Changes {
 /// Returns warnings about earlier runs that weren't cleaned up, because their leftovers may keep this run
 /// from starting. Empty unless this run uses external nodes, containers or custom faults.
 pub(crate) fn left_by_other_runs(layout: &Layout, cleanup: &Cleanup) -> Vec<String> {
-    let reaches_outside = layout.has_running_nodes()
-        || layout.has_containers()
-        || layout.roles.own_faults().any(|name| nemesis::KindSpec::find(name).is_none());
+    let reaches_outside =
+        layout.has_running_nodes() || layout.has_containers() || layout.roles.has_custom_faults();
     if reaches_outside { cleanup.of_other_runs() } else { Vec::new() }
 }
 

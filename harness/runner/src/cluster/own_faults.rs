@@ -35,10 +35,6 @@ impl Cluster {
         self.cleanup.is_some()
     }
 
-    pub(crate) fn has_own_fault(&self, name: &str) -> bool {
-        self.own_faults.contains_key(name)
-    }
-
     pub(crate) fn causes_failover(&self, name: &str) -> bool {
         self.own_faults.get(name).is_some_and(|fault| fault.causes_failover)
     }

@@ -52,7 +52,7 @@ impl Member {
 
         // If the system can't simulate clock faults itself, inject them from outside.
         let mut clock = None;
-        if settings.faults.kinds().as_slice().contains(&Kind::Clock) && !system.reads_fault_dir() {
+        if settings.faults.kinds().contains(&Kind::Clock) && !system.reads_fault_dir() {
             if Capabilities::of(&settings.overrides).has_own_clock() {
                 clock = Some(ForeignClock::start_traced(node, &endpoints.faults())?);
             } else {

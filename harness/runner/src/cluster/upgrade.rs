@@ -106,14 +106,14 @@ fn upgraded(plan: &Plan, to: &Path) -> Plan {
 /// Returns the reason, if any, why this plan can't upgrade to the program `to`.
 pub(crate) fn obstacle(plan: &Plan, system: &dyn System, to: &Path) -> Option<String> {
     let faults = plan.faults();
-    if !faults.as_slice().contains(&Kind::Restart) {
+    if !faults.contains(&Kind::Restart) {
         return Some(
             "--upgrade-to needs the fault `upgrade`, or a schedule that restarts each node".to_owned(),
         );
     }
     // Reject clock faults that are injected from outside. The mechanism is chosen once for the old program,
     // and may not work for the new one.
-    if faults.as_slice().contains(&Kind::Clock) && !system.reads_fault_dir() {
+    if faults.contains(&Kind::Clock) && !system.reads_fault_dir() {
         return Some(format!(
             "--upgrade-to: {} does not support clock faults during an upgrade",
             system.name()

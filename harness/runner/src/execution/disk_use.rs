@@ -66,7 +66,7 @@ pub(crate) fn discount_bypassed_disks(ending: &mut Ending, roles: &Roles) {
     let needs_data = |kind: Kind| kind == Kind::Power || (kind.needs(Capability::Disks) && !has_any_data);
     let has_lost_power = played.faults.iter().any(|report| report.fault.kind() == Kind::Power);
     for (role, reason) in &reasons {
-        for kind in Kind::ALL.into_iter().filter(|kind| needs_data(*kind)) {
+        for kind in Kind::GENERIC.into_iter().filter(|kind| needs_data(*kind)) {
             coverage.clear_role_faults(role.name(), kind.name());
         }
         if has_any_data && has_lost_power {

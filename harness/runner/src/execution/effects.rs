@@ -104,7 +104,7 @@ pub(super) fn disturbed_nodes(healed: &Evidence) -> Nodes {
     links.into_iter().flat_map(|link| [link.from, link.to]).collect()
 }
 
-/// Decides whether a built-in fault had an effect, from its direct evidence and its symptoms.
+/// Decides whether a generic fault had an effect, from its direct evidence and its symptoms.
 pub(super) fn effect(
     fault: &Fault,
     injected: &Evidence,

@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use nemesis::{AnyFault, NodeId, Nodes};
+use nemesis::{Fault, NodeId};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -28,7 +28,7 @@ pub(crate) struct Failovers {
     /// The kinds of fault during which the schedule has already waited for a failover.
     done: BTreeSet<String>,
     /// The active fault that was prolonged to wait for a failover, if any.
-    awaited: Option<AnyFault>,
+    awaited: Option<Fault>,
     /// The total time for which the schedule has been paused.
     pub(crate) waited: Duration,
     /// The first fault that took down the leader.
@@ -61,12 +61,12 @@ impl Player {
         &mut self,
         played: &mut Played,
         stop: &CancellationToken,
-        fault: &AnyFault,
+        fault: &Fault,
         leader: Option<NodeId>,
     ) -> Result<(), Error> {
-        let is_taken_away = |leader: &NodeId| match fault.built_in() {
-            Some(fault) => fault.victim() == Some(*leader),
-            None => self.cluster.causes_failover(fault.name()) && fault.nodes() == Nodes::from([*leader]),
+        let is_taken_away = |leader: &NodeId| match fault {
+            Fault::Custom { name, nodes } => self.cluster.causes_failover(name) && *nodes == [*leader].into(),
+            _ => fault.victim() == Some(*leader),
         };
         let Some(old) = leader.filter(is_taken_away) else { return Ok(()) };
         played.failovers.first_hit.get_or_insert_with(|| fault.to_string());
@@ -117,7 +117,7 @@ impl Player {
         played: &mut Played,
         stop: &CancellationToken,
         runtime: &Handle,
-        fault: &AnyFault,
+        fault: &Fault,
     ) -> Result<(), Error> {
         if played.failovers.awaited.take_if(|awaited| awaited == fault).is_some()
             && let Some(waiting) = played.failovers.waiting
@@ -164,7 +164,7 @@ impl Player {
 
 #[cfg(test)]
 mod tests {
-    use nemesis::{Fault, Grudge, Sever, cluster};
+    use nemesis::{Grudge, Sever, cluster};
 
     use super::*;
 

@@ -4,8 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use checker::{Verdict, Witness, WitnessOp};
-use itertools::Itertools as _;
-use nemesis::{Effect, Fault, Nodes, Time};
+use nemesis::{Effect, Fault, Time};
 use serde::{Deserialize, Serialize};
 
 /// An alias that hides the reference from serde's derive, which would otherwise try to borrow the string from
@@ -93,11 +92,9 @@ impl Sent {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Untested {
     /// The kind of fault.
-    #[serde(deserialize_with = "static_str")]
-    pub fault: StaticStr,
+    pub fault: String,
     /// The reason that the fault wasn't tested, such as "had no effect".
-    #[serde(deserialize_with = "static_str")]
-    pub why: StaticStr,
+    pub why: String,
 }
 
 impl Untested {
@@ -125,7 +122,7 @@ impl fmt::Display for Untested {
 }
 
 /// A fault that was injected and healed.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
 pub(crate) struct FaultReport {
     /// The fault, with the names of the nodes or links.
     #[serde(flatten)]
@@ -154,47 +151,11 @@ impl FaultReport {
 impl fmt::Display for FaultReport {
     /// Formats the report like `2.003 s to 7.008 s: kill n1; took effect: n1 (process 81) ended by signal 9`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&fault_line(
-            [self.began, self.heal_effective],
-            &self.fault,
-            self.took_effect,
-            &self.because,
-        ))
+        let [from, to] =
+            [self.began, self.heal_effective].map(|time| time.since(Time::default()).as_secs_f64());
+        let effect = if self.took_effect { "took effect" } else { "no effect" };
+        write!(f, "{from:.3} s to {to:.3} s: {}; {effect}: {}", self.fault, self.because)
     }
-}
-
-/// A custom fault that was injected and healed. The fields mean the same as in a [`FaultReport`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct OwnFaultReport {
-    /// The fault's name in the system file.
-    pub(crate) fault: String,
-    /// The nodes that the fault targeted.
-    pub(crate) nodes: Nodes,
-    /// When the injection was requested.
-    pub(crate) began: Time,
-    /// When the heal was requested.
-    pub(crate) heal_requested: Time,
-    /// When the `heal` command finished.
-    pub(crate) heal_effective: Time,
-    /// The number of client ops that overlapped with the fault.
-    pub(crate) ops: u64,
-    /// True if there is evidence that the fault affected the system.
-    pub(crate) took_effect: bool,
-    /// The evidence of the effect, or a description of the missing evidence.
-    pub(crate) because: String,
-}
-
-impl fmt::Display for OwnFaultReport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let fault = format!("{} {}", self.fault, self.nodes.iter().join(" "));
-        f.write_str(&fault_line([self.began, self.heal_effective], &fault, self.took_effect, &self.because))
-    }
-}
-
-fn fault_line(times: [Time; 2], fault: &dyn fmt::Display, took_effect: bool, because: &str) -> String {
-    let [from, to] = times.map(|time| time.since(Time::default()).as_secs_f64());
-    let effect = if took_effect { "took effect" } else { "no effect" };
-    format!("{from:.3} s to {to:.3} s: {fault}; {effect}: {because}")
 }
 
 /// Converts an effect to a report's `took_effect` and `because`.

@@ -19,7 +19,6 @@ mod online_check;
 pub(crate) mod open_op;
 pub(crate) mod ops;
 pub(crate) mod outcome;
-mod own_faults;
 pub(crate) mod phases;
 pub(crate) mod play;
 pub(crate) mod progress;

@@ -143,7 +143,7 @@ impl<'a> Visitor for Start<'_, 'a> {
         let Plan { rate, seed, nodes, isolation, .. } = *self.plan;
         // Adapt the workload to the faults and the isolation level of this run.
         let mut workload = definition.build(self.choice);
-        if self.plan.faults().as_slice().contains(&nemesis::Kind::Pause) {
+        if self.plan.faults().contains(&nemesis::Kind::Pause) {
             workload = workload.with_pauses();
         }
         if let Some(level) = self.plan.expect {

@@ -4,7 +4,9 @@
 //! Injecting or healing a fault can block, for example until a process exits or a member joins. The nemesis
 //! therefore runs on its own thread, and returns the cluster when it is done.
 
+mod custom;
 mod heals;
+mod injection;
 mod maintenance;
 mod requests;
 mod retries;
@@ -14,28 +16,24 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use itertools::Itertools as _;
-use nemesis::{
-    AnyAim, AnyFault, Evidence, Fault, Kind, Met, Nemesis, NodeId, Nodes, Roles, Seen, Time, Turn,
-};
-use serde_json::{Value, json};
+use nemesis::{Aim, Fault, Kind, Nemesis, NodeId, Nodes, Roles, Seen, Time, Turn};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use self::injection::ActiveFault;
 pub(super) use self::retries::Retries;
 use crate::cluster::Cluster;
 use crate::cluster::disks::{PowerLoss, Repair};
 use crate::cluster::probe::Leadership;
 use crate::error::Error;
 use crate::execution::aftermath::{self, Aftermath};
-use crate::execution::effects::Onset;
 use crate::execution::failover::Failovers;
 use crate::execution::findings::{FaultReport, Untested};
 use crate::execution::moments::{self, Moments};
-use crate::execution::own_faults::OwnFaults;
 use crate::execution::progress::Progress;
-use crate::execution::recorder::{ClientState, Recorder};
+use crate::execution::recorder::Recorder;
 use crate::execution::required_faults::Injection;
 use crate::execution::stalled_election::{ElectionWatch, Observation};
 use crate::folder::Folder;
@@ -89,28 +87,13 @@ impl Recovery {
     }
 }
 
-/// An active fault.
-struct ActiveFault {
-    fault: Fault,
-    onset: Onset,
-    /// The time at which the injection completed.
-    confirmed: Time,
-    /// The clients' op counts at the time when they could first notice the fault.
-    at_effect: ClientState,
-    evidence: Evidence,
-    /// Extra details for the description of the fault's effect.
-    details: Vec<String>,
-    /// The intercepted request that triggered this kill, if any.
-    request: Option<Value>,
-}
-
 /// The state and results of a run's fault injection.
 #[derive(Default)]
 pub(crate) struct Played {
-    /// The built-in faults that were injected and healed, ordered by start time.
+    /// The faults that were injected and healed, ordered by start time.
     pub(crate) faults: Vec<FaultReport>,
-    /// The built-in faults that could not be injected, each with a line that gives the reason.
-    pub(crate) skipped: Vec<(Kind, String)>,
+    /// The name of each fault that could not be injected, with a line that gives the reason.
+    pub(crate) skipped: Vec<(String, String)>,
     active: Vec<ActiveFault>,
     /// The heals that are waiting for restarted nodes to come back.
     heals: Vec<heals::Heal>,
@@ -121,12 +104,11 @@ pub(crate) struct Played {
     /// The time at which each injection was complete, by the fault's start time and description.
     pub(crate) confirmed: BTreeMap<(Time, String), Time>,
     /// The membership faults whose heal is postponed until other faults have ended. See `heals_last`.
-    postponed: Vec<AnyFault>,
+    postponed: Vec<Fault>,
     /// The reason why the system is allowed to lose data, and the history line from which that applies.
     pub(crate) excuse: Option<(String, u64)>,
     pub(crate) failovers: Failovers,
     pub(crate) elections: ElectionWatch,
-    pub(crate) own: OwnFaults,
     pub(crate) maintenance: maintenance::Maintenance,
     pub(crate) requests: requests::RequestFaults,
     pub(crate) retries: Retries,
@@ -136,8 +118,8 @@ pub(crate) struct Played {
     pub(crate) bypassed_kinds: BTreeSet<&'static str>,
     /// A message for each step whose trigger, such as a file operation or an output line, didn't occur.
     pub(crate) missed_moments: Vec<String>,
-    /// The fault kinds of the steps whose trigger never occurred.
-    without_moment: Vec<Kind>,
+    /// The names of the faults whose trigger never occurred in some step.
+    without_moment: BTreeSet<String>,
     /// The leader of each role other than the default role.
     pub(super) other_leaders: Vec<(String, watch::Receiver<Leadership>)>,
     /// True if the remaining faults are skipped once a node crashes or an election stalls.
@@ -171,7 +153,7 @@ impl Played {
 
     /// True if a heal was requested and has not finished.
     fn is_healing(&self) -> bool {
-        !self.heals.is_empty() || self.maintenance.is_overdue()
+        !self.heals.is_empty() || self.active.iter().any(ActiveFault::is_overdue)
     }
 
     /// Returns `until`, or an earlier time if requests, heals or disk faults need polling.
@@ -185,62 +167,48 @@ impl Played {
         if self.aftermath.is_empty() { until } else { until.min(Instant::now() + aftermath::POLL) }
     }
 
-    /// The built-in faults that are active or still being healed. Only an interrupted run ends with any.
+    /// The faults that are active or still being healed. Only an interrupted run ends with any.
     pub(crate) fn unhealed_faults(&self) -> impl Iterator<Item = &Fault> {
         self.active.iter().chain(self.heals.iter().map(|heal| &heal.active)).map(|active| &active.fault)
     }
 
     /// When the first fault began, and when the last one was healed.
     pub(super) fn span(&self) -> Option<(Time, Time)> {
-        let built_in = self.faults.iter().map(|fault| (fault.began, fault.heal_effective));
-        let own = self.own.reports.iter().map(|fault| (fault.began, fault.heal_effective));
-        built_in.chain(own).reduce(|all, one| (all.0.min(one.0), all.1.max(one.1)))
+        let spans = self.faults.iter().map(|fault| (fault.began, fault.heal_effective));
+        spans.reduce(|all, one| (all.0.min(one.0), all.1.max(one.1)))
     }
 
     fn note_overlaps(&mut self) {
-        let others = self.own.active.len() + self.maintenance.active.len() + self.requests.active.len();
-        if self.unhealed_faults().count() + others > 1 {
-            let built_in = self.active.iter_mut().map(|active| &mut active.onset);
-            let own = self.own.active.iter_mut().map(|active| &mut active.onset);
-            built_in.chain(own).for_each(|onset| onset.overlaps = true);
+        if self.unhealed_faults().count() > 1 {
+            for active in &mut self.active {
+                active.onset.overlaps = true;
+            }
         }
     }
 
-    fn note_missed_moment(&mut self, aim: &AnyAim) {
-        match aim.kind() {
-            Some(kind) => self.without_moment.push(kind),
-            None => drop(self.own.without_moment.insert(aim.name().to_owned())),
-        }
+    fn note_missed_moment(&mut self, aim: &Aim) {
+        self.without_moment.insert(aim.name().to_owned());
     }
 
-    fn skip(&mut self, aim: &AnyAim, line: String) {
-        if let Some(kind) = aim.kind() {
-            self.skipped.push((kind, line));
-        } else {
-            self.own.skipped.insert(aim.name().to_owned());
-            self.own.skipped_lines.push((self.skipped.len(), line));
-        }
+    fn skip(&mut self, aim: &Aim, line: String) {
+        self.skipped.push((aim.name().to_owned(), line));
     }
 
-    /// Returns a line for each built-in or custom fault that could not be injected, in chronological order.
+    /// Returns a line for each fault that could not be injected, in chronological order.
     pub(crate) fn skipped_lines(&self) -> Vec<String> {
-        let mut lines: Vec<String> = self.skipped.iter().map(|(_, line)| line.clone()).collect();
-        for (position, line) in self.own.skipped_lines.iter().rev() {
-            lines.insert(*position, line.clone());
-        }
-        lines
+        self.skipped.iter().map(|(_, line)| line.clone()).collect()
     }
 }
 
 /// True for a membership fault, which is healed only after all other faults except clock faults. Adding a
 /// member blocks until there is a quorum, and only this thread can heal the faults that prevent one.
-fn heals_last(fault: &AnyFault) -> bool {
-    matches!(fault.built_in(), Some(Fault::Membership { .. }))
+fn heals_last(fault: &Fault) -> bool {
+    fault.kind() == Kind::Membership
 }
 
 /// True if the fault terminates nodes or removes a member.
 fn ends_nodes(fault: &Fault) -> bool {
-    matches!(fault, Fault::Membership { .. }) || fault.harm().is_some_and(|(harm, _)| harm.ends_nodes())
+    fault.kind() == Kind::Membership || fault.kind().ends_nodes()
 }
 
 /// True if `fault` must wait until the nodes of `healing` have restarted.
@@ -250,7 +218,7 @@ fn ends_nodes(fault: &Fault) -> bool {
 /// some data.
 fn waits_for_heal(fault: &Fault, healing: &Fault) -> bool {
     let is_planned = matches!(fault, Fault::Restart { .. } | Fault::Membership { .. });
-    let damages_disk = |fault: &Fault| fault.kind().spec().may_need_repair;
+    let damages_disk = |fault: &Fault| fault.kind().may_need_repair();
     is_planned || damages_disk(fault) || (damages_disk(healing) && ends_nodes(fault))
 }
 
@@ -270,10 +238,12 @@ impl Player {
         outcome = outcome.and(self.finish_requests(&mut played));
         // Heal any custom faults that an interruption or an error left active, because they would outlive the
         // run.
-        while let Some(last) = played.own.active.len().checked_sub(1) {
-            outcome = outcome.and(self.heal_own(last, &mut played, true));
+        while let Some(last) = played.active.iter().rposition(|active| active.fault.kind() == Kind::Custom) {
+            let active = played.active.remove(last);
+            outcome = outcome.and(self.heal_custom(&active, &mut played, true));
         }
-        played.maintenance.active.clear();
+        // Kill the maintenance commands that are still running. The request faults have ended above.
+        played.active.retain(|active| active.fault.kind().is_generic());
         (self.cluster, outcome.map(|()| played))
     }
 
@@ -311,14 +281,11 @@ impl Player {
                 Turn::Inject(fault) => {
                     let step = self.nemesis.latest_step().expect("a step has begun");
                     let requested = self.recorder.time();
-                    match fault.built_in() {
-                        Some(built_in) => self.inject(built_in.clone(), None, played)?,
-                        None if let Some(command) = fault.command() => {
-                            self.watch_ahead(&mut moments)?;
-                            self.begin_maintenance(&fault, command, played)?;
-                        }
-                        None => self.inject_own(&fault, played)?,
+                    // A later step may wait for the first file operation or output line of a command.
+                    if fault.kind() == Kind::Maintenance {
+                        self.watch_ahead(&mut moments)?;
                     }
+                    self.inject(&fault, None, played)?;
                     played.injections.push(Injection { step, period: requested..=self.recorder.time() });
                     played.note_overlaps();
                     // Use the count of leader changes from before the injection, because a successor may have
@@ -455,46 +422,6 @@ impl Player {
         }
     }
 
-    fn inject(&mut self, fault: Fault, request: Option<Value>, played: &mut Played) -> Result<(), Error> {
-        self.recovery = Recovery::default();
-        if ends_nodes(&fault) {
-            self.interrupt_heals(&fault.nodes(), played)?;
-        }
-        let mut recovering = fault.nodes();
-        recovering.retain(|node| self.cluster.is_recovering(*node));
-        let name = fault.kind().name();
-        let from = self.recorder.next_index();
-        let began = self.recorder.nemesis(name, line_value(&fault, request.as_ref(), None))?;
-        let onset = self.onset(began, played);
-        self.recorder.fault_began();
-        self.recorder.injects(true);
-        let at_request = self.recorder.client_state(&fault.nodes());
-        let running = played.maintenance.running();
-        let evidence = fault.inject(&mut self.cluster).map_err(|source| failed(&fault, name, source))?;
-        self.recorder.injects(false);
-        played.maintenance.interrupt(&running, &evidence.deaths.iter().map(|exit| exit.node).collect());
-        let confirmed = self.recorder.nemesis(name, line_value(&fault, request.as_ref(), Some(&evidence)))?;
-        played.confirmed.insert((began, fault.to_string()), confirmed);
-        let at_effect = match fault {
-            // Count a restart's ops from the start of its shutdown, which may take up the whole fault.
-            Fault::Restart { .. } => at_request,
-            _ => self.recorder.client_state(&fault.nodes()),
-        };
-        if ends_nodes(&fault) && played.excuse.is_none() {
-            played.excuse = self.cluster.excuse(&fault.nodes()).map(|why| (why, from));
-        }
-        self.report(&self.roles().describe(&fault));
-
-        let mut details = Vec::new();
-        recovering.retain(|node| evidence.deaths.iter().any(|exit| exit.node == *node && exit.killed));
-        if !recovering.is_empty() && matches!(fault, Fault::Kill { .. } | Fault::Power { .. }) {
-            played.crashes_during_recovery += 1;
-            details.push(format!("it interrupted the recovery of {}", recovering.iter().join(" ")));
-        }
-        played.active.push(ActiveFault { fault, onset, confirmed, at_effect, evidence, details, request });
-        Ok(())
-    }
-
     /// Saves the faults so far to `schedule.toml`, so that they can be replayed even if the run is killed.
     fn save_schedule(&self) -> Result<(), Error> {
         let begins = Time::default().after(self.recorder.schedule_start());
@@ -503,12 +430,9 @@ impl Player {
 
     /// Updates the progress and the schedule after a fault has begun or ended.
     fn publish(&self, played: &Played) -> Result<(), Error> {
-        let active = played.unhealed_faults().map(|fault| self.roles().describe(fault));
-        let active =
-            active.chain(played.maintenance.active.iter().map(|command| self.describe_own(&command.fault)));
-        self.active_faults.send_replace(
-            active.chain(played.own.active.iter().map(|own| self.describe_own(&own.fault))).collect(),
-        );
+        // Request faults are too brief and frequent for the progress display.
+        let shown = played.unhealed_faults().filter(|fault| !matches!(fault, Fault::Request { .. }));
+        self.active_faults.send_replace(shown.map(|fault| self.roles().describe(fault)).collect());
         self.save_schedule()
     }
 
@@ -522,38 +446,6 @@ impl Player {
     }
 }
 
-/// Counts the ops from the time when clients could first notice the fault until its heal was requested.
-fn met(active: &ActiveFault, until: Time, after: ClientState) -> Met {
-    let before = active.at_effect;
-    Met {
-        ops: ops_since(active, after),
-        outlived: after.open_here + after.lost_here - before.lost_here,
-        lasted: until.since(active.confirmed),
-    }
-}
-
-/// The ops that were open when clients could first notice the fault, or that have begun since.
-fn ops_since(active: &ActiveFault, now: ClientState) -> u64 {
-    now.invoked - active.at_effect.invoked + active.at_effect.open
-}
-
-/// Builds the `value` of a fault's history line. Each injection or heal writes two lines, and only the second
-/// has `evidence`.
-fn line_value(fault: &Fault, request: Option<&Value>, evidence: Option<&Evidence>) -> Value {
-    let mut value = json!(fault);
-    if let Value::Object(fields) = &mut value {
-        fields.shift_remove("fault"); // already recorded in the line's `f` field
-        fields.extend(request.map(|request| ("request".to_owned(), request.clone())));
-        fields.extend(evidence.map(|evidence| ("evidence".to_owned(), json!(evidence))));
-    }
-    value
-}
-
-fn failed(fault: &Fault, half: &str, source: std::io::Error) -> Error {
-    let half = if fault.kind().heal_name() == half { "healing " } else { "" };
-    Error::Fault { fault: format!("{half}{fault}"), source }
-}
-
 async fn pause(until: Instant, stop: &CancellationToken) {
     tokio::select! {
         () = stop.cancelled() => {}
@@ -561,17 +453,15 @@ async fn pause(until: Instant, stop: &CancellationToken) {
     }
 }
 
-/// Returns an explanation if no built-in or custom fault had an effect. Assumes that faults were requested.
+/// Returns an explanation if no fault had an effect. Assumes that faults were requested.
 pub(crate) fn without_effect(played: &Played) -> Option<String> {
-    let own = &played.own.reports;
-    if played.faults.iter().any(|fault| fault.took_effect) || own.iter().any(|own| own.took_effect) {
+    if played.faults.iter().any(|fault| fault.took_effect) {
         return None;
     }
     let reasons: Vec<String> = played
         .faults
         .iter()
         .map(|fault| format!("{}: {}", fault.fault, fault.because))
-        .chain(own.iter().map(|own| format!("{}: {}", own.fault, own.because)))
         .chain(played.skipped_lines())
         .unique()
         .collect();
@@ -581,19 +471,17 @@ pub(crate) fn without_effect(played: &Played) -> Option<String> {
     })
 }
 
-/// Returns the requested fault kinds that never had an effect, or whose requested moment never occurred. A
+/// Returns the requested faults that never had an effect, or whose requested moment never occurred. A
 /// valid verdict says nothing about them.
-pub(crate) fn untested(asked: &[Kind], played: &Played) -> Vec<Untested> {
-    let why = |kind: Kind| {
-        let injected = played.faults.iter().filter(|fault| fault.fault.kind() == kind);
-        let was_skipped = played.skipped.iter().any(|(skipped, _)| *skipped == kind);
-        Untested::why(
-            played.without_moment.contains(&kind),
-            injected.map(|fault| fault.took_effect),
-            was_skipped,
-        )
+pub(crate) fn untested(requested: &[&str], played: &Played) -> Vec<Untested> {
+    let untested = |name: &str| {
+        let injected = played.faults.iter().filter(|report| report.fault.name() == name);
+        let effects = injected.map(|report| report.took_effect);
+        let was_skipped = played.skipped.iter().any(|(skipped, _)| skipped == name);
+        let why = Untested::why(played.without_moment.contains(name), effects, was_skipped)?;
+        Some(Untested { fault: name.to_owned(), why: why.to_owned() })
     };
-    asked.iter().filter_map(|kind| Some(Untested { fault: kind.name(), why: why(*kind)? })).collect()
+    requested.iter().copied().filter_map(untested).collect()
 }
 
 #[cfg(test)]
@@ -623,10 +511,10 @@ mod tests {
         };
         let played = |took_effect| Played {
             faults: vec![report(took_effect)],
-            skipped: vec![(Kind::Pause, "pause leader: not injected, nobody leads".to_owned())],
+            skipped: vec![("pause".to_owned(), "pause leader: not injected, nobody leads".to_owned())],
             ..Played::default()
         };
-        let asked = [Kind::Partition, Kind::Kill, Kind::Pause];
+        let asked = ["partition", "kill", "pause"];
         assert_eq!(without_effect(&played(true)), None);
         let lines = |took_effect| {
             let untested = untested(&asked, &played(took_effect));
@@ -641,21 +529,5 @@ mod tests {
         );
         let short = without_effect(&Played::default()).unwrap();
         assert!(short.contains("the run was too short"), "{short}");
-    }
-
-    #[test]
-    fn ops_during_a_fault_are_counted_from_effect_to_heal() {
-        let active = ActiveFault {
-            fault: Fault::Pause { nodes: nemesis::cluster(1) },
-            onset: Onset::default(),
-            confirmed: Time::seconds(2),
-            at_effect: ClientState { invoked: 100, open: 4, open_here: 2, lost_here: 7 },
-            evidence: Evidence::default(),
-            details: Vec::new(),
-            request: None,
-        };
-        let after = ClientState { invoked: 110, open: 5, open_here: 1, lost_here: 9 };
-        let met = met(&active, Time::seconds(6), after);
-        assert_eq!(met, Met { ops: 14, outlived: 3, lasted: std::time::Duration::from_secs(4) });
     }
 }

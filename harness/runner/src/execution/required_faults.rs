@@ -11,10 +11,11 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use itertools::Itertools as _;
-use nemesis::{AnyStep, Fault, FaultEntry, Faults, Kind, Link, Moment, Nodes, Roles, Time};
+use nemesis::{Fault, FaultEntry, Faults, Kind, Link, Moment, Nodes, Roles, Step, Time};
 use report::Targets;
 
 use super::doubt::{Doubt, Reason};
+use super::findings::FaultReport;
 use super::play::Played;
 use crate::settings::Settings;
 
@@ -43,15 +44,14 @@ impl Target {
         if let Some(name) = entry.role() {
             return Some(Target::Role(roles.get(name)?.nodes().clone()));
         }
-        let alone = Faults::resolve(&vec![entry.clone()].into(), roles, &Kind::ALL).ok()?;
+        let alone = Faults::resolve(&vec![entry.clone()].into(), roles, &Kind::GENERIC).ok()?;
         alone.links(entry.kind()?).map(Target::Links)
     }
 
-    /// True if a fault on these nodes hits the target. `built_in` is `None` for a custom fault.
-    fn is_hit_by(&self, nodes: &Nodes, built_in: Option<&Fault>) -> bool {
+    fn is_hit_by(&self, fault: &Fault) -> bool {
         match self {
-            Target::Role(own) => !own.is_disjoint(nodes),
-            Target::Links(links) => built_in.is_some_and(|fault| Targets::from(fault).links == *links),
+            Target::Role(nodes) => !nodes.is_disjoint(&fault.nodes()),
+            Target::Links(links) => Targets::from(fault).links == *links,
         }
     }
 }
@@ -61,36 +61,6 @@ pub(crate) struct Injection {
     pub(crate) step: usize,
     /// The period that the injection took. No other fault began during it.
     pub(crate) period: RangeInclusive<Time>,
-}
-
-/// The parts of a built-in or custom fault's report that decide whether it counts.
-struct Attempt<'a> {
-    name: &'a str,
-    nodes: Nodes,
-    built_in: Option<&'a Fault>,
-    began: Time,
-    took_effect: bool,
-    because: &'a str,
-}
-
-fn attempts(played: &Played) -> impl Iterator<Item = Attempt<'_>> {
-    let built_in = played.faults.iter().map(|report| Attempt {
-        name: report.fault.kind().name(),
-        nodes: report.fault.nodes(),
-        built_in: Some(&report.fault),
-        began: report.began,
-        took_effect: report.took_effect,
-        because: &report.because,
-    });
-    let own = played.own.reports.iter().map(|report| Attempt {
-        name: &report.fault,
-        nodes: report.nodes.clone(),
-        built_in: None,
-        began: report.began,
-        took_effect: report.took_effect,
-        because: &report.because,
-    });
-    built_in.chain(own)
 }
 
 impl RequiredFault {
@@ -108,9 +78,7 @@ impl RequiredFault {
         if settings.overrides.has_optional_kinds {
             return Vec::new();
         }
-        let kinds = faults.kinds();
-        let mut names = faults.own();
-        names.extend(kinds.as_slice().iter().map(|kind| kind.name()));
+        let mut names = faults.names();
         for fault in faults.named_request_faults() {
             names.push(fault.name());
         }
@@ -140,21 +108,21 @@ impl RequiredFault {
     }
 
     /// True if this step, which has this position in its schedule, injects the fault.
-    pub(crate) fn is_injected_by(&self, step: &AnyStep, position: usize, roles: &Roles) -> bool {
+    pub(crate) fn is_injected_by(&self, step: &Step, position: usize, roles: &Roles) -> bool {
         match self {
             RequiredFault::Kind(name) => step.aim.name() == name,
-            RequiredFault::Entry { entry, target } => step.example_fault(roles).is_some_and(|fault| {
-                fault.name() == entry.name && target.is_hit_by(&fault.nodes(), fault.built_in())
-            }),
+            RequiredFault::Entry { entry, target } => step
+                .example_fault(roles)
+                .is_some_and(|fault| fault.name() == entry.name && target.is_hit_by(&fault)),
             RequiredFault::Step { index, .. } => *index == position,
         }
     }
 
-    fn includes(&self, attempt: &Attempt<'_>, played: &Played) -> bool {
+    fn includes(&self, attempt: &FaultReport, played: &Played) -> bool {
         match self {
-            RequiredFault::Kind(name) => attempt.name == name,
+            RequiredFault::Kind(name) => attempt.fault.name() == name,
             RequiredFault::Entry { entry, target } => {
-                attempt.name == entry.name && target.is_hit_by(&attempt.nodes, attempt.built_in)
+                attempt.fault.name() == entry.name && target.is_hit_by(&attempt.fault)
             }
             RequiredFault::Step { index, .. } => played
                 .injections
@@ -167,11 +135,11 @@ impl RequiredFault {
     pub(crate) fn is_tested(&self, played: &Played) -> bool {
         // The harness samples how much a power failure loses, and sometimes that is nothing. Such a power
         // failure still tests its step if another one has shown that the nodes have data to lose.
-        let power = Kind::Power.name();
+        let is_power = |attempt: &FaultReport| attempt.fault.kind() == Kind::Power;
         let can_lose_data = matches!(self, RequiredFault::Step { .. })
-            && attempts(played).any(|attempt| attempt.name == power && attempt.took_effect);
-        let counts = |attempt: &Attempt<'_>| attempt.took_effect || (attempt.name == power && can_lose_data);
-        attempts(played).any(|attempt| counts(&attempt) && self.includes(&attempt, played))
+            && played.faults.iter().any(|attempt| is_power(attempt) && attempt.took_effect);
+        let counts = |attempt: &FaultReport| attempt.took_effect || (is_power(attempt) && can_lose_data);
+        played.faults.iter().any(|attempt| counts(attempt) && self.includes(attempt, played))
     }
 
     /// Returns the reason for an *unknown* verdict if the fault has not taken effect.
@@ -179,8 +147,8 @@ impl RequiredFault {
         if self.is_tested(played) {
             return None;
         }
-        let own_attempts = attempts(played).filter(|attempt| self.includes(attempt, played));
-        let reasons = own_attempts.map(|attempt| attempt.because).unique().join("; ");
+        let own_attempts = played.faults.iter().filter(|attempt| self.includes(attempt, played));
+        let reasons = own_attempts.map(|attempt| &attempt.because).unique().join("; ");
         let sentence = if reasons.is_empty() {
             format!("{self} was never injected")
         } else {

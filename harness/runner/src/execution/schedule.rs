@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use nemesis::{
-    Aim, AnyAim, AnySchedule, AnyStep, End, Fault, Faults, Harm, Kind, Kinds, Moment, Nemesis, Nodes, Rhythm,
-    Schedule, Shift, Skew, Start, Time, Who, ids,
+    Aim, End, Fault, Faults, Harm, Kind, Moment, Nemesis, Nodes, Rhythm, Schedule, Shift, Skew, Start, Step,
+    Time, Who, ids,
 };
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
@@ -37,7 +37,7 @@ pub(super) fn nemesis_of(settings: &Settings, system: &dyn System, limit: Time) 
 /// Generates steps for retrying faults, with at least `rounds` steps for each kind and target. The first
 /// round has the form of each fault that is most likely to have an effect. The steps of a chain wouldn't do,
 /// because they depend on each other and can be very short.
-pub(super) fn spare_steps(settings: &Settings, system: &dyn System, rounds: usize) -> Vec<AnyStep> {
+pub(super) fn spare_steps(settings: &Settings, system: &dyn System, rounds: usize) -> Vec<Step> {
     let faults = settings.faults.clone().in_chain(None);
     let round = time_for_faults(system, &faults, settings.plan.rhythm).saturating_mul(faults.rounds());
     let limit = Time::default().after(round.saturating_mul(u32::try_from(rounds).unwrap_or(u32::MAX)));
@@ -45,7 +45,7 @@ pub(super) fn spare_steps(settings: &Settings, system: &dyn System, rounds: usiz
 }
 
 /// Builds the fault schedule, and aims its steps at the targets that the user has requested.
-fn aimed_schedule(settings: &Settings, faults: &Faults, system: &dyn System, limit: Time) -> AnySchedule {
+fn aimed_schedule(settings: &Settings, faults: &Faults, system: &dyn System, limit: Time) -> Schedule {
     let Settings { plan, overrides, layout, .. } = settings;
     let mut schedule = schedule_of(plan, faults, system, layout, limit);
     if overrides.upgrade_to.is_some() && faults.schedule().is_none() {
@@ -56,19 +56,13 @@ fn aimed_schedule(settings: &Settings, faults: &Faults, system: &dyn System, lim
 }
 
 /// Builds the fault schedule for a run that ends at `limit`.
-fn schedule_of(
-    plan: &Plan,
-    faults: &Faults,
-    system: &dyn System,
-    layout: &Layout,
-    limit: Time,
-) -> AnySchedule {
+fn schedule_of(plan: &Plan, faults: &Faults, system: &dyn System, layout: &Layout, limit: Time) -> Schedule {
     let nodes = layout.roles.default_role().nodes().len();
     let mut listed = faults.schedule().cloned().unwrap_or_default();
     let drawn = if faults.schedule().is_some() {
         let end = listed.until.map_or(limit, |until| until.min(limit));
         let steps = listed.random.take().map(|random| random.draw(plan.seed, nodes, end));
-        Schedule::from(steps.unwrap_or_default()).on_connections(plan.seed).into()
+        Schedule::from(steps.unwrap_or_default()).on_connections(plan.seed)
     } else {
         let wait = layout.failover_timeout().unwrap_or(faults.style().failover_wait());
         let failover = layout.can_show_failover().then_some(wait);
@@ -97,9 +91,9 @@ fn schedule_of(
 }
 
 /// Makes the 2nd, 4th, … power failure trigger at a random file operation.
-fn with_random_moments(mut schedule: AnySchedule, seed: u64) -> AnySchedule {
+fn with_random_moments(mut schedule: Schedule, seed: u64) -> Schedule {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let power_failures = schedule.steps.iter_mut().filter(|step| step.aim.kind() == Some(Kind::Power));
+    let power_failures = schedule.steps.iter_mut().filter(|step| step.aim.kind() == Kind::Power);
     for step in power_failures.skip(1).step_by(2) {
         step.moment.get_or_insert_with(|| Moment::random(&mut rng));
     }
@@ -107,7 +101,7 @@ fn with_random_moments(mut schedule: AnySchedule, seed: u64) -> AnySchedule {
 }
 
 /// Makes the restarts target `nodes` in turn, one node at a time.
-fn with_rolling_restarts(mut schedule: AnySchedule, nodes: &Nodes) -> AnySchedule {
+fn with_rolling_restarts(mut schedule: Schedule, nodes: &Nodes) -> Schedule {
     let restarts = schedule.aims_mut().filter(|aim| aim.kind() == Kind::Restart);
     for (aim, node) in restarts.zip(nodes.iter().cycle()) {
         *aim = Aim::Exactly(Fault::Restart { nodes: [*node].into() });
@@ -117,7 +111,7 @@ fn with_rolling_restarts(mut schedule: AnySchedule, nodes: &Nodes) -> AnySchedul
 
 /// Aims the first three power failures at all nodes, the leader and a majority. All nodes come first, because
 /// surviving replicas would hide the data that one node loses.
-fn with_targeted_power_failures(mut schedule: AnySchedule) -> AnySchedule {
+fn with_targeted_power_failures(mut schedule: Schedule) -> Schedule {
     let mut first = [Who::All, Who::Leader, Who::Majority].into_iter();
     for aim in schedule.aims_mut() {
         if let Aim::Harm { who, harm: Harm::Power } = aim
@@ -144,10 +138,10 @@ pub fn time_for_faults(system: &dyn System, faults: &Faults, rhythm: Rhythm) -> 
         return Duration::ZERO;
     }
     let kinds = faults.kinds();
-    let turns = faults.own().len() + kinds.as_slice().iter().filter(|kind| **kind != Kind::Clock).count();
+    let turns = faults.names().into_iter().filter(|name| *name != Kind::Clock.name()).count();
     let turns = u32::try_from(turns.max(1)).unwrap_or(u32::MAX);
     let mut round = rhythm.on.saturating_add(rhythm.off).saturating_mul(turns).saturating_add(rhythm.calm);
-    if kinds.as_slice().contains(&Kind::Membership) {
+    if kinds.contains(&Kind::Membership) {
         round = round.saturating_add(extra_replacement_time(system, &kinds, rhythm));
     }
     round
@@ -155,21 +149,21 @@ pub fn time_for_faults(system: &dyn System, faults: &Faults, rhythm: Rhythm) -> 
 
 /// Returns the time that replacing a member needs beyond one fault cycle. With clock faults, a replacement
 /// can take twice as long, because clocks may run at half speed.
-fn extra_replacement_time(system: &dyn System, kinds: &Kinds, rhythm: Rhythm) -> Duration {
-    let slowdown = if kinds.as_slice().contains(&Kind::Clock) { 2 } else { 1 };
+fn extra_replacement_time(system: &dyn System, kinds: &[Kind], rhythm: Rhythm) -> Duration {
+    let slowdown = if kinds.contains(&Kind::Clock) { 2 } else { 1 };
     (system.replacement() * slowdown).saturating_sub(rhythm.on.saturating_add(rhythm.off))
 }
 
 /// After each membership fault, delays all later steps by `more`. Drops the steps that would end after
 /// `limit`.
-fn with_time_for_replacements(mut steps: Vec<AnyStep>, more: Duration, limit: Time) -> Vec<AnyStep> {
+fn with_time_for_replacements(mut steps: Vec<Step>, more: Duration, limit: Time) -> Vec<Step> {
     let mut shift = Duration::ZERO;
     for step in &mut steps {
         if let (Start::At(start), End::Until(end)) = (&mut step.start, &mut step.end) {
             *start = start.after(shift);
             *end = end.after(shift);
         }
-        if step.aim.kind() == Some(Kind::Membership) {
+        if step.aim.kind() == Kind::Membership {
             shift += more;
         }
     }
@@ -182,40 +176,37 @@ fn with_time_for_replacements(mut steps: Vec<AnyStep>, more: Duration, limit: Ti
 /// A wrong clock rarely breaks anything by itself, so clock faults overlap the other faults, and change
 /// whenever the next fault begins. Every second fault slows down the leader's clock. If that fault is a
 /// partition, it isolates the leader, which may then trust its lease for too long.
-fn drawn(plan: &Plan, faults: &Faults, system: &dyn System, nodes: usize, limit: Time) -> AnySchedule {
-    let own = faults.own();
-    let kinds = faults.kinds();
-    let more = extra_replacement_time(system, &kinds, plan.rhythm);
-    let draw = |own: &[&str], kinds: &Kinds, rhythm, limit| {
-        let steps = AnySchedule::draw(plan.seed, own, kinds, nodes, rhythm, limit).steps;
+fn drawn(plan: &Plan, faults: &Faults, system: &dyn System, nodes: usize, limit: Time) -> Schedule {
+    let more = extra_replacement_time(system, &faults.kinds(), plan.rhythm);
+    let draw = |faults: &Faults, rhythm, limit| {
+        let steps = Schedule::draw(plan.seed, faults, nodes, rhythm, limit).steps;
         with_time_for_replacements(steps, more, limit)
     };
-    let (clock, others): (Vec<Kind>, Vec<Kind>) =
-        kinds.as_slice().iter().partition(|kind| **kind == Kind::Clock);
-    if clock.is_empty() || (others.is_empty() && own.is_empty()) {
-        return draw(&own, &kinds, plan.rhythm, limit).into();
+    let others = faults.clone().without(Kind::Clock);
+    if !faults.kinds().contains(&Kind::Clock) || others.kinds().is_empty() {
+        return draw(faults, plan.rhythm, limit).into();
     }
-    let others = draw(&own, &Kinds::of(others), plan.rhythm, limit);
+    let others = draw(&others, plan.rhythm, limit);
     // Generate one clock fault for each of the other faults. Their timing is discarded, so ask for
     // `others.len()` steps of one nanosecond each.
     let each = Rhythm { calm: Duration::ZERO, on: Duration::from_nanos(1), off: Duration::ZERO };
-    let mut forms = draw(&[], &Kinds::of(clock), each, Time(others.len() as u64)).into_iter();
+    let mut forms = draw(&vec![Kind::Clock].into(), each, Time(others.len() as u64)).into_iter();
     let mut steps = Vec::new();
     for (number, mut fault) in others.iter().cloned().enumerate() {
         let end = match others.get(number + 1).map(|next| next.start) {
             Some(Start::At(next)) => End::Until(next),
             _ => fault.end,
         };
-        let aims: Vec<AnyAim> = if number.is_multiple_of(2) {
-            if fault.aim.kind() == Some(Kind::Partition) {
-                fault.aim = Aim::telling(Kind::Partition).into();
+        let aims: Vec<Aim> = if number.is_multiple_of(2) {
+            if fault.aim.kind() == Kind::Partition {
+                fault.aim = Aim::telling(Kind::Partition);
             }
-            leader_behind(nodes).into_iter().map(Into::into).collect()
+            leader_behind(nodes)
         } else {
             forms.next().map(|step| step.aim).into_iter().collect()
         };
         // Inject the clock faults first, before the other fault can change the leader.
-        steps.extend(aims.into_iter().map(|aim| AnyStep::once(fault.start, end, aim)));
+        steps.extend(aims.into_iter().map(|aim| Step::once(fault.start, end, aim)));
         steps.push(fault);
     }
     steps.into()
@@ -231,10 +222,10 @@ fn leader_behind(nodes: usize) -> Vec<Aim> {
 }
 
 /// Restricts each fault that would terminate several nodes to a single node.
-fn one_at_a_time(mut schedule: AnySchedule) -> AnySchedule {
+fn one_at_a_time(mut schedule: Schedule) -> Schedule {
     for aim in schedule.aims_mut() {
         if let Aim::Harm { who: who @ (Who::Minority | Who::Majority | Who::All), harm } = aim
-            && harm.ends_nodes()
+            && harm.kind().ends_nodes()
         {
             *who = Who::One;
         }
@@ -258,7 +249,7 @@ fn allowed_drift(plan: &Plan, system: &dyn System) -> Option<i8> {
 }
 
 /// Limits clock drift to `most` percent. If no drift is allowed, replaces it with a clock jump.
-fn within_leases(mut schedule: AnySchedule, most: Option<i8>) -> AnySchedule {
+fn within_leases(mut schedule: Schedule, most: Option<i8>) -> Schedule {
     let Some(most) = most else { return schedule };
     for aim in schedule.aims_mut() {
         if let Aim::Harm { harm: Harm::Clock(skew @ Skew::Drift { .. }), .. } = aim {
@@ -273,7 +264,7 @@ fn within_leases(mut schedule: AnySchedule, most: Option<i8>) -> AnySchedule {
 
 #[cfg(test)]
 mod tests {
-    use nemesis::{RandomFaults, Step};
+    use nemesis::RandomFaults;
 
     use super::*;
     use crate::clients::etcd::system::Raft;
@@ -281,17 +272,17 @@ mod tests {
     use crate::settings::overrides::Overrides;
 
     fn faults(kinds: &[Kind]) -> Faults {
-        Kinds::of(kinds.iter().copied()).into()
+        kinds.to_vec().into()
     }
 
     #[test]
     fn faults_end_one_volatile_node_at_a_time() {
-        let kinds = Kinds::of([Kind::Kill, Kind::Restart, Kind::Pause]);
-        let drawn = AnySchedule::draw(1, &[], &kinds, 5, Rhythm::default(), Time::seconds(2_000));
-        let many = |schedule: &AnySchedule, ends: bool| {
+        let faults = faults(&[Kind::Kill, Kind::Restart, Kind::Pause]);
+        let drawn = Schedule::draw(1, &faults, 5, Rhythm::default(), Time::seconds(2_000));
+        let many = |schedule: &Schedule, ends: bool| {
             let meant = |aim: &Aim| match aim {
                 Aim::Harm { who: Who::Minority | Who::Majority | Who::All, harm } => {
-                    harm.ends_nodes() == ends
+                    harm.kind().ends_nodes() == ends
                 }
                 _ => false,
             };
@@ -327,7 +318,7 @@ mod tests {
     #[test]
     fn next_fault_comes_after_a_slow_replacement() {
         let starts = |kinds: &[Kind], system: &dyn System| {
-            let plan = Plan { nemesis: Kinds::of(kinds.iter().copied()), ..Plan::default() };
+            let plan = Plan { nemesis: kinds.to_vec(), ..Plan::default() };
             let limit = Time(0).after(time_for_faults(system, &faults(kinds), plan.rhythm));
             let steps = drawn(&plan, &faults(kinds), system, 5, limit).steps;
             let shown = steps.iter().map(|step| format!("{} {}", step.start, step.aim.name()));
@@ -361,7 +352,7 @@ mod tests {
 
     #[test]
     fn random_clocks_drift_no_more_than_leases_allow() {
-        let kinds = Kinds::of([Kind::Clock, Kind::Partition]);
+        let kinds = vec![Kind::Clock, Kind::Partition];
         let random = RandomFaults::of(kinds.clone());
         let random = Schedule { random: Some(random), ..Schedule::default() };
         for plan in

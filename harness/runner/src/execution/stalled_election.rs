@@ -10,8 +10,7 @@
 use std::time::Duration;
 
 use nemesis::{
-    Aim, AnyFault, AnyStep, End, Fault, Grudge, Harm, Kind, NodeId, Nodes, Shape, Span, Time, Trigger, Wait,
-    Who,
+    Aim, End, Fault, Grudge, Harm, Kind, NodeId, Nodes, Shape, Span, Step, Time, Trigger, Wait, Who,
 };
 
 use crate::cluster::interface::system::System;
@@ -40,17 +39,15 @@ pub(super) fn election_timeout(settings: &Settings, system: &dyn System) -> Opti
 /// Extends certain steps beyond `timeout`, so that they can expose a stalled election. A step qualifies if it
 /// targets only the leader of a recovered cluster, has a heal trigger, and doesn't overlap with the next
 /// step.
-pub(super) fn outlast_elections(steps: &mut [AnyStep], timeout: Duration) {
+pub(super) fn outlast_elections(steps: &mut [Step], timeout: Duration) {
     let millis = u64::try_from(timeout.saturating_add(MARGIN).as_millis()).unwrap_or(u64::MAX);
     let mut is_overlapped = false;
     for step in steps.iter_mut().rev() {
         let trigger = step.start_cue.map(|cue| cue.trigger);
         let hits_only_leader = matches!(
-            step.aim.built_in(),
-            Some(
-                Aim::Partition { shape: Shape::IsolateLeader, .. }
-                    | Aim::Harm { who: Who::Leader, harm: Harm::Kill | Harm::Pause | Harm::Power }
-            )
+            step.aim,
+            Aim::Partition { shape: Shape::IsolateLeader, .. }
+                | Aim::Harm { who: Who::Leader, harm: Harm::Kill | Harm::Pause | Harm::Power }
         );
         if hits_only_leader
             && trigger == Some(Trigger::Recovered)
@@ -105,19 +102,14 @@ impl ElectionWatch {
         }
     }
 
-    pub(super) fn after_injection(&mut self, fault: &AnyFault, leader: Option<NodeId>, now: Observation) {
+    pub(super) fn after_injection(&mut self, fault: &Fault, leader: Option<NodeId>, now: Observation) {
         self.active_faults += 1;
         self.absent_leader = None;
         let was_healthy = std::mem::take(&mut self.is_healthy);
-        // Keep checking elections after a maintenance command, which can't disable a node. A custom fault
-        // can, so it turns the check off below.
-        if fault.command().is_some() {
-            return;
-        }
-        let Some(fault) = fault.built_in().filter(|fault| !may_disable_a_node(fault.kind())) else {
+        if may_disable_a_node(fault.kind()) {
             self.timeout = None;
             return;
-        };
+        }
         if let Some(leader) = leader
             && self.active_faults == 1
             && was_healthy
@@ -137,7 +129,7 @@ impl ElectionWatch {
         }
     }
 
-    pub(super) fn before_heal(&mut self, fault: &AnyFault, now: Observation) {
+    pub(super) fn before_heal(&mut self, fault: &Fault, now: Observation) {
         self.active_faults = self.active_faults.saturating_sub(1);
         let Some((leader, before)) = self.absent_leader.take() else { return };
         let Some(timeout) = self.timeout else { return };
@@ -169,22 +161,23 @@ impl ElectionWatch {
     }
 }
 
-/// True if a node may be unable to vote even after this kind of fault was healed.
+/// True if a node may be unable to vote even after this kind of fault was healed. A maintenance command
+/// can't disable a node, but a custom fault can do anything.
 fn may_disable_a_node(kind: Kind) -> bool {
-    kind.spec().may_need_repair || kind == Kind::Membership
+    kind.may_need_repair() || matches!(kind, Kind::Membership | Kind::Custom)
 }
 
 #[cfg(test)]
 mod tests {
-    use nemesis::{AnySchedule, Roles, Sever, cluster};
+    use nemesis::{Roles, Schedule, Sever, cluster};
 
     use super::*;
 
     const TIMEOUT: Duration = Duration::from_secs(30);
     const LEADER: Option<NodeId> = Some(NodeId(1));
 
-    fn on(node: u16, harm: Harm) -> AnyFault {
-        harm.on([NodeId(node)].into()).into()
+    fn on(node: u16, harm: &Harm) -> Fault {
+        harm.on([NodeId(node)].into())
     }
 
     fn at(second: u64) -> Observation {
@@ -195,8 +188,8 @@ mod tests {
     /// is one.
     fn stall(mut watch: ElectionWatch, node: u16, end: Observation) -> Option<String> {
         watch.is_healthy = true;
-        watch.after_injection(&on(node, Harm::Kill), LEADER, at(1));
-        watch.before_heal(&on(node, Harm::Kill), end);
+        watch.after_injection(&on(node, &Harm::Kill), LEADER, at(1));
+        watch.before_heal(&on(node, &Harm::Kill), end);
         watch.stalled.map(|(_, sentence)| sentence)
     }
 
@@ -220,8 +213,8 @@ mod tests {
         let is_doubt = |second, seconds_used| {
             let time_used = Duration::from_secs(seconds_used);
             let mut watch = ElectionWatch { is_healthy: true, ..watch() };
-            watch.after_injection(&on(1, Harm::Kill), LEADER, at(1));
-            watch.before_heal(&on(1, Harm::Kill), Observation { time_used, ..at(second) });
+            watch.after_injection(&on(1, &Harm::Kill), LEADER, at(1));
+            watch.before_heal(&on(1, &Harm::Kill), Observation { time_used, ..at(second) });
             watch.cut_short.is_some()
         };
         assert!(is_doubt(21, 60));
@@ -233,8 +226,8 @@ mod tests {
     fn long_election_that_is_cut_short_gets_a_note() {
         let note = |end| {
             let mut watch = ElectionWatch { is_healthy: true, ..watch() };
-            watch.after_injection(&on(1, Harm::Kill), LEADER, at(1));
-            watch.before_heal(&on(1, Harm::Kill), end);
+            watch.after_injection(&on(1, &Harm::Kill), LEADER, at(1));
+            watch.before_heal(&on(1, &Harm::Kill), end);
             watch.unfinished
         };
         assert_eq!(
@@ -249,7 +242,7 @@ mod tests {
 
     #[test]
     fn cluster_is_not_blamed_if_another_node_may_be_down() {
-        let is_blamed = |harm, is_healed| {
+        let is_blamed = |harm: &Harm, is_healed| {
             let mut watch = watch();
             watch.after_injection(&on(2, harm), LEADER, at(0));
             if is_healed {
@@ -257,16 +250,16 @@ mod tests {
             }
             stall(watch, 1, at(32)).is_some()
         };
-        assert!(is_blamed(Harm::Pause, true));
-        assert!(!is_blamed(Harm::Pause, false));
-        assert!(!is_blamed(Harm::BitFlip, true));
+        assert!(is_blamed(&Harm::Pause, true));
+        assert!(!is_blamed(&Harm::Pause, false));
+        assert!(!is_blamed(&Harm::BitFlip, true));
     }
 
     #[test]
     fn followers_must_be_healthy_and_connected() {
         let is_blamed = |is_healthy, blocks: &[&[u16]]| {
             let blocks = blocks.iter().map(|block| block.iter().copied().map(NodeId).collect()).collect();
-            let fault = Fault::Partition { grudge: Grudge::Blocks(blocks), sever: Sever::Cut }.into();
+            let fault = Fault::Partition { grudge: Grudge::Blocks(blocks), sever: Sever::Cut };
             let mut watch = ElectionWatch { is_healthy, ..watch() };
             watch.after_injection(&fault, LEADER, at(1));
             watch.before_heal(&fault, at(32));
@@ -283,7 +276,7 @@ mod tests {
         let text = ["recovered", "serving", "recovered", "previous-began"].map(|when| {
             format!("[[step]]\nwhen = '{when}'\nlasting = '4s'\nheal-when = 'failover'\nfault = 'kill'\nnodes = 'leader'\n")
         });
-        let mut steps = AnySchedule::parse(&text.concat(), &Roles::single(cluster(3))).unwrap().steps;
+        let mut steps = Schedule::parse(&text.concat(), &Roles::single(cluster(3))).unwrap().steps;
         outlast_elections(&mut steps, TIMEOUT);
         let ends: Vec<End> = steps.iter().map(|step| step.end).collect();
         assert_eq!(

@@ -269,13 +269,10 @@ fn note_on_durability(layout: &Layout, played: &Played) -> Option<String> {
                         `acknowledged = \"OP.ARGUMENT\"` and `appears-in.sql = \"SELECT …\"` or `appears-in.op = \"FINAL-OP\"`";
     // Find out whether any fault could have lost data. Custom faults count too, because they may kill nodes,
     // especially on an external cluster.
-    let can_lose_data = |fault: &Fault| fault.restarts_nodes() || matches!(fault, Fault::FailedSync { .. });
-    // `own.reports` also lists request faults and maintenance steps. Exclude both, because they lose no
-    // stored data.
-    let others =
-        played.own.reports.iter().filter(|report| !played.requests.injected.contains_key(&report.began));
-    let has_own_faults = others.count() > played.maintenance.started;
-    let could_lose_data = played.faults.iter().any(|report| can_lose_data(&report.fault)) || has_own_faults;
+    let can_lose_data = |fault: &Fault| {
+        fault.restarts_nodes() || matches!(fault, Fault::FailedSync { .. } | Fault::Custom { .. })
+    };
+    let could_lose_data = played.faults.iter().any(|report| can_lose_data(&report.fault));
     (could_lose_data && !layout.can_check_durability).then(|| NOTE.to_owned())
 }
 

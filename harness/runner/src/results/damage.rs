@@ -38,7 +38,8 @@ impl Timeline<'_> {
         let mut losses = losses.filter(|loss| time(loss) >= from);
         let Some(first) = losses.next() else { return Vec::new() };
         let is_from_later_fault = |loss: &&PowerLoss| {
-            let mut starts = self.played.faults.iter().map(|fault| fault.began.since(Time::default()));
+            let generic = self.played.faults.iter().filter(|report| report.fault.kind().is_generic());
+            let mut starts = generic.map(|fault| fault.began.since(Time::default()));
             starts.any(|start| time(first) < start && start <= time(loss))
         };
         [first].into_iter().chain(losses.next_back().filter(is_from_later_fault)).collect()

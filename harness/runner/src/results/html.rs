@@ -44,8 +44,7 @@ pub fn html_summary(record: &RealRun) -> RunSummary {
         seconds: Duration::from_nanos(change.at.0).as_secs_f64(),
         leader: change.leader.to_string(),
     });
-    let untested =
-        untested.into_iter().map(|kind| html::Untested { fault: kind.fault.into(), why: kind.why.into() });
+    let untested = untested.into_iter().map(|kind| html::Untested { fault: kind.fault, why: kind.why });
     let path = program.path.map(|path| path.display().to_string());
     RunSummary {
         verdict: record.verdict.to_string(),

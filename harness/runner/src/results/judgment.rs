@@ -306,9 +306,7 @@ impl Facts<'_> {
         if !self.has_all_faults() {
             return Vec::new();
         }
-        let played = &self.ending.played;
-        let (built_in, own) = self.settings.faults();
-        [played.own.untested(&own), untested(built_in.as_slice(), played)].concat()
+        untested(&self.settings.faults.names(), &self.ending.played)
     }
 
     /// Returns the reasons why the run hasn't tested the requested faults.
@@ -326,8 +324,7 @@ impl Facts<'_> {
         let required = RequiredFault::all(settings);
         let mut doubts = required.iter().filter_map(|fault| fault.doubt(played)).collect_vec();
         if settings.plan.strict {
-            let is_optional =
-                |kind: &&Untested| !required.contains(&RequiredFault::Kind(kind.fault.to_owned()));
+            let is_optional = |kind: &&Untested| !required.contains(&RequiredFault::Kind(kind.fault.clone()));
             for kind in untested.iter().filter(is_optional) {
                 doubts.push(Reason::FaultUntested.because(format!("requested but not tested: {kind}")));
             }

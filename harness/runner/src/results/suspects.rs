@@ -3,7 +3,6 @@
 //! Normally, a fault counts as tested only with direct evidence of its effect. For example, a power failure
 //! must lose data. But a power failure that loses nothing still kills its node, which may cause a finding.
 
-use itertools::Itertools as _;
 use nemesis::{Effect, Nodes, Roles, Time};
 use report::{Coverage, Finding};
 
@@ -42,23 +41,18 @@ pub(super) fn count_as_tried(
     // Count every unhealed fault as tested. Evidence of a fault's effect is only collected when it is healed,
     // so these faults can't have any.
     for fault in played.unhealed_faults() {
-        count(fault.kind().name(), &fault.nodes());
+        count(fault.name(), &fault.nodes());
     }
     for report in played.faults.iter_mut().filter(|report| !report.took_effect) {
         if !is_suspect(&report.fault.to_string(), report.began) {
             continue;
         }
-        count(report.fault.kind().name(), &report.fault.nodes());
+        count(report.fault.name(), &report.fault.nodes());
         // Mark the fault as effective only if it restarted a node, which is a definite effect. Other faults
         // may be unrelated to the finding.
         if report.fault.restarts_nodes() {
             let because = format!("a finding followed the restart, although {}", report.because);
             report.set_effect(Effect::Observed(because));
-        }
-    }
-    for report in played.own.reports.iter().filter(|report| !report.took_effect) {
-        if is_suspect(&format!("{} {}", report.fault, report.nodes.iter().join(" ")), report.began) {
-            count(&report.fault, &report.nodes);
         }
     }
 }

@@ -12,7 +12,7 @@ pub(crate) mod secrets;
 
 use std::sync::Arc;
 
-use nemesis::{Faults, Kinds};
+use nemesis::Faults;
 use workload::registry::Choice;
 
 use self::layout::Layout;
@@ -40,11 +40,6 @@ impl Settings {
         let faults = overrides.requested_faults(&plan);
         layout.warnings.extend(faults.note_on_roles(&layout.roles));
         Settings { plan, overrides, layout, workload, faults, has_chosen_level: false }
-    }
-
-    /// The requested faults: the built-in kinds, and the names of those that the system file defines.
-    pub(crate) fn faults(&self) -> (Kinds, Vec<&str>) {
-        (self.faults.kinds(), self.faults.own())
     }
 
     /// Returns the display names of the clients and nodes, for use in reports.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use history::Key;
-use nemesis::{AnySchedule, FaultEntry, Faults};
+use nemesis::{FaultEntry, Faults};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use system_file::Timeouts;
@@ -111,7 +111,7 @@ impl Overrides {
     pub fn requested_faults(&self, plan: &Plan) -> Faults {
         match (&self.faults, &plan.schedule) {
             (Some(faults), _) => faults.clone(),
-            (None, Some(schedule)) => AnySchedule::from(schedule.clone()).into(),
+            (None, Some(schedule)) => schedule.clone().into(),
             (None, None) => plan.nemesis.clone().into(),
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use nemesis::{Kinds, NodeId, Rhythm, Schedule};
+use nemesis::{Kind, NodeId, Rhythm, Schedule};
 use nemesis_net::Cores;
 use strum::IntoStaticStr;
 pub use system_file::NetworkKind;
@@ -20,7 +20,7 @@ pub struct Plan {
     pub workload: workload::Name,
     /// The built-in kinds of fault to inject at random. The `faults` field of [`Overrides`](crate::Overrides)
     /// takes precedence if it is set.
-    pub nemesis: Kinds,
+    pub nemesis: Vec<Kind>,
     /// Faults at fixed times, instead of random ones.
     pub schedule: Option<Schedule>,
     /// The durations of random faults and of the quiet periods between them.
@@ -147,7 +147,7 @@ impl Default for Plan {
         Plan {
             system: "raft".to_owned(),
             workload: workload::Name::Register,
-            nemesis: Kinds::default(),
+            nemesis: Vec::new(),
             schedule: None,
             rhythm: Rhythm::default(),
             nodes: 3,
@@ -202,9 +202,11 @@ impl Plan {
         self.network == Some(NetworkKind::Private)
     }
 
-    /// All kinds of fault in this run, from the schedule or chosen at random.
-    pub(crate) fn faults(&self) -> Kinds {
-        self.schedule.as_ref().map_or_else(|| self.nemesis.clone(), Schedule::kinds)
+    /// The generic kinds of fault in this run, from the schedule or chosen at random.
+    pub(crate) fn faults(&self) -> Vec<Kind> {
+        let mut kinds = self.schedule.as_ref().map_or_else(|| self.nemesis.clone(), Schedule::kinds);
+        kinds.retain(|kind| kind.is_generic());
+        kinds
     }
 
     /// Returns a node's settings. Those with its name as a prefix, such as `n1:sync-delay`, override the

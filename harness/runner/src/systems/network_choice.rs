@@ -49,7 +49,7 @@ fn needs_private(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Opt
 ///   acknowledgments.
 /// - Without partitions, it is preferred for packet faults, which proxies only approximate.
 fn prefers_private(plan: &Plan, system: &dyn System) -> bool {
-    let has = |kind| plan.faults().as_slice().contains(&kind);
+    let has = |kind| plan.faults().contains(&kind);
     let is_free = plan.network.is_none() && plan.toxiproxy.is_none() && system.accepts_any_network();
     let suits_faults =
         if has(Kind::Partition) { system.links() == Links::PerDestination } else { has(Kind::Packets) };
@@ -83,9 +83,9 @@ fn virtual_conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> 
     let place = Capabilities::of(overrides);
     let why = if faults.needs_requests() {
         "faults at requests: they need the private network, so run without --virtual-time".to_owned()
-    } else if let Some(kind) = faults.specs().find(|kind| !place.can_inject(kind)) {
+    } else if let Some(kind) = faults.kinds().into_iter().find(|kind| !place.supports(*kind)) {
         let known = itertools::join(VIRTUAL_FAULTS, ", ");
-        format!("the fault `{}`: virtual time supports only {known}", kind.name)
+        format!("the fault `{kind}`: virtual time supports only {known}")
     } else if faults.moments().any(|moment| moment.activity != Activity::Output) {
         "a step that waits for a sync, write or rename: virtual time supports `on` only for output".to_owned()
     } else if system.has_running_nodes() {

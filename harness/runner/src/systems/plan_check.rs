@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use nemesis::Roles;
+use nemesis::{Kind, Roles};
 use system_file::url::take_password;
 use workload::registry::{self, Choice};
 
@@ -44,7 +44,7 @@ impl Plan {
         let system = super::find_in(&self.system, self.network, overrides)?;
         let turn = self.rhythm.on.saturating_add(self.rhythm.off);
         let faults = overrides.requested_faults(self);
-        let built_in = faults.kinds();
+        let is_unsupported = |kind: &Kind| kind.is_generic() && !system.allowed_faults().contains(kind);
         let problem = if self.nodes == 0 || self.nodes > MOST_NODES {
             format!("{} nodes: the cluster size must be between 1 and {MOST_NODES}", self.nodes)
         } else if self.concurrency() == 0 || self.concurrency() > MOST_CLIENTS {
@@ -65,11 +65,9 @@ impl Plan {
             why
         } else if let Some(why) = self.setting_without_nodes(&self.layout(&*system)?) {
             why
-        } else if let Some(kind) =
-            built_in.as_slice().iter().find(|kind| !system.allowed_faults().contains(kind))
-        {
+        } else if let Some(kind) = faults.kinds().into_iter().find(is_unsupported) {
             let known = itertools::join(system.allowed_faults(), ", ");
-            if let Some(why) = system.obstacle(*kind) {
+            if let Some(why) = system.obstacle(kind) {
                 return Err(Error::Plan(format!("fault `{kind}` is not supported: {why}")));
             }
             format!(
@@ -136,7 +134,7 @@ impl Plan {
 
 #[cfg(test)]
 mod tests {
-    use nemesis::{Kind, Kinds, NodeId, Rhythm, Schedule};
+    use nemesis::{NodeId, Rhythm, Schedule};
 
     use super::*;
 
@@ -178,11 +176,11 @@ mod tests {
         assert_eq!(refused(idle), "0 clients: the concurrency must be between 1 and 10000");
         let nano = Duration::from_nanos(1);
         let rhythm = Rhythm { on: nano, off: nano, ..Rhythm::default() };
-        let hail = Plan { nemesis: Kinds::of([Kind::Kill]), rhythm, ..Plan::default() };
+        let hail = Plan { nemesis: vec![Kind::Kill], rhythm, ..Plan::default() };
         assert_eq!(refused(hail), "a fault every 2ns for 30s: a run is limited to 1000000 faults");
         let chance = |kinds: &str, hours| {
             let text = format!("[random]\nkinds = \"{kinds}\"");
-            let schedule = Some(Schedule::parse(&text, &nemesis::cluster(3)).unwrap());
+            let schedule = Some(Schedule::parse(&text, &Roles::single(nemesis::cluster(3))).unwrap());
             Plan { schedule, time_limit: Duration::from_hours(hours), ..Plan::default() }
         };
         assert!(chance("kill", 24).check(&Overrides::default()).is_ok());
@@ -195,7 +193,7 @@ mod tests {
                 "[[step]]\nat = \"1s\"\nlasting = \"1s\"\nfault = \"packets\"\nlinks = \"all\"\n\
                  conditions = {{ {conditions} }}"
             );
-            let schedule = Some(Schedule::parse(&text, &nemesis::cluster(3)).unwrap());
+            let schedule = Some(Schedule::parse(&text, &Roles::single(nemesis::cluster(3))).unwrap());
             Plan { schedule, network: Some(crate::NetworkKind::Proxy), ..Plan::default() }
         };
         assert!(conditions("duplicate = 5, delay = \"5ms\"").check(&Overrides::default()).is_ok());

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use nemesis::{Kind, Kinds, Rhythm, Schedule, Time};
+use nemesis::{Kind, Rhythm, Roles, Schedule, Time};
 use report::{RecordedFault, Verdict};
 use runner::{Error, Overrides, Phase, Plan, Progress, RealRun, Silent, execute};
 use serde_json::Value;
@@ -159,7 +159,7 @@ async fn correct_run_is_valid_and_writes_all_files() {
 #[ignore = "night: real run"]
 async fn lost_data_after_a_kill_is_invalid() {
     let out = tempfile::tempdir().unwrap();
-    let killed = Plan { nemesis: Kinds::of([Kind::Kill]), ..plan(&out) };
+    let killed = Plan { nemesis: vec![Kind::Kill], ..plan(&out) };
     let report = detect(killed).await;
     assert_eq!(report.verdict, Verdict::Invalid, "{:?}", report.reason);
     assert!(report.reason.is_some());
@@ -172,7 +172,7 @@ async fn lost_data_after_a_kill_is_invalid() {
     assert!(heals[1]["value"]["evidence"]["births"][0]["pid"].is_u64());
 
     let schedule = fs::read_to_string(folder_of(&report).join("schedule.toml")).unwrap();
-    let schedule = Schedule::parse(&schedule, &nemesis::cluster(1)).unwrap();
+    let schedule = Schedule::parse(&schedule, &Roles::single(nemesis::cluster(1))).unwrap();
     assert_eq!(schedule.steps.len(), report.faults.len());
 }
 
@@ -180,10 +180,10 @@ async fn lost_data_after_a_kill_is_invalid() {
 #[ignore = "night: a recorded schedule has fixed times, which a busy machine misses"]
 async fn recorded_faults_show_the_same_bug_again() {
     let out = tempfile::tempdir().unwrap();
-    let report = go(Plan { nemesis: Kinds::of([Kind::Kill]), ..plan(&out) }).await.unwrap();
+    let report = go(Plan { nemesis: vec![Kind::Kill], ..plan(&out) }).await.unwrap();
     assert_invalid_with_luck(&report);
     let schedule = fs::read_to_string(folder_of(&report).join("schedule.toml")).unwrap();
-    let schedule = Schedule::parse(&schedule, &nemesis::cluster(1)).unwrap();
+    let schedule = Schedule::parse(&schedule, &Roles::single(nemesis::cluster(1))).unwrap();
     let again = go(Plan { schedule: Some(schedule), ..plan(&out) }).await.unwrap();
     assert_invalid_with_luck(&again);
     assert!(
@@ -198,7 +198,7 @@ async fn recorded_faults_show_the_same_bug_again() {
 async fn step_after_the_time_limit_is_reported() {
     let out = tempfile::tempdir().unwrap();
     let text = "[[step]]\nat = \"600s\"\nlasting = \"1s\"\nfault = \"kill\"\nnodes = \"leader\"\n";
-    let schedule = Schedule::parse(text, &nemesis::cluster(1)).unwrap();
+    let schedule = Schedule::parse(text, &Roles::single(nemesis::cluster(1))).unwrap();
     let report = go(Plan { schedule: Some(schedule), time_limit: millis(100), ..plan(&out) }).await.unwrap();
     assert_eq!(report.details.skipped, ["kill leader at 600s: not injected, the run had ended"]);
 }
@@ -207,7 +207,7 @@ async fn step_after_the_time_limit_is_reported() {
 #[ignore = "night: real run"]
 async fn lost_data_after_a_restart_is_invalid() {
     let out = tempfile::tempdir().unwrap();
-    let restarted = Plan { nemesis: Kinds::of([Kind::Restart]), ..plan(&out) };
+    let restarted = Plan { nemesis: vec![Kind::Restart], ..plan(&out) };
     let report = detect(restarted).await;
     assert_eq!(report.verdict, Verdict::Invalid, "{}", reasons_and_notes(&report));
     assert!(faults_took_effect(&report), "{:?}", report.faults);
@@ -226,7 +226,7 @@ async fn restart_of_a_node_that_must_be_killed_counts_only_with_a_finding() {
     // The node ignores SIGTERM and is killed after five seconds. Keep the clients running a little longer
     // than that.
     let text = "[[step]]\nafter = 1\nlasting = \"7s\"\nfault = \"restart\"\nnodes = \"one\"\n";
-    let schedule = Schedule::parse(text, &nemesis::cluster(1)).unwrap();
+    let schedule = Schedule::parse(text, &Roles::single(nemesis::cluster(1))).unwrap();
     let time_limit = Duration::from_secs(8);
     let plan = Plan { bin: Some(script), schedule: Some(schedule), time_limit, ..plan(&out) };
     let report = go(plan).await.unwrap();
@@ -247,7 +247,7 @@ async fn repeated_and_conditional_faults_are_recorded_with_their_times() {
     let text =
         "[[step]]\nafter = 60\nevery = \"400ms\"\nlasting = \"150ms\"\nfault = \"pause\"\nnodes = \"one\"\n
         [[step]]\nwhen = \"leader-changed\"\nlasting = \"1s\"\nfault = \"kill\"\nnodes = \"one\"\n";
-    let schedule = Schedule::parse(text, &nemesis::cluster(1)).unwrap();
+    let schedule = Schedule::parse(text, &Roles::single(nemesis::cluster(1))).unwrap();
     let repeated = Plan { schedule: Some(schedule), ..plan(&out) };
     let report = go_until(repeated, |report| report.faults.len() >= 2).await;
     let before = fs::read_to_string(folder_of(&report).join("history.jsonl")).unwrap();
@@ -261,7 +261,7 @@ async fn repeated_and_conditional_faults_are_recorded_with_their_times() {
     );
 
     let recorded = fs::read_to_string(folder_of(&report).join("schedule.toml")).unwrap();
-    let recorded = Schedule::parse(&recorded, &nemesis::cluster(1)).unwrap();
+    let recorded = Schedule::parse(&recorded, &Roles::single(nemesis::cluster(1))).unwrap();
     let applied = recorded.exact_faults().expect("a recorded schedule has fixed times only");
     let times: Vec<Time> = report.faults.iter().map(|fault| fault.began).collect();
     assert_eq!(applied.len(), times.len());
@@ -323,7 +323,7 @@ async fn nodes_without_replication_are_invalid() {
 #[ignore = "night: real run"]
 async fn faults_without_effect_make_the_verdict_unknown() {
     let out = tempfile::tempdir().unwrap();
-    let alone = Plan { nemesis: Kinds::of([Kind::Partition]), ..plan(&out) };
+    let alone = Plan { nemesis: vec![Kind::Partition], ..plan(&out) };
     let report = go_until(alone, has_many_ops).await;
     assert_eq!(report.verdict, Verdict::Unknown);
     let reason = report.reason.unwrap();
@@ -335,7 +335,7 @@ async fn faults_without_effect_make_the_verdict_unknown() {
 async fn kinds_of_fault_without_time_are_reported_as_untested() {
     let out = tempfile::tempdir().unwrap();
     let rhythm = Rhythm { calm: millis(300), on: millis(1500), off: LONG };
-    let short = Plan { nemesis: Kinds::of([Kind::Pause, Kind::Kill]), rhythm, ..plan(&out) };
+    let short = Plan { nemesis: vec![Kind::Pause, Kind::Kill], rhythm, ..plan(&out) };
     let report = go_until(short, has_ops_and_effective_fault).await;
     assert_eq!(report.verdict, Verdict::Unknown);
     let results = fs::read_to_string(folder_of(&report).join("results.json")).unwrap();
@@ -395,7 +395,7 @@ impl Progress for CancelAtFault {
 async fn killed_node_is_not_reported_as_crashed() {
     let out = tempfile::tempdir().unwrap();
     let cancel = CancellationToken::new();
-    let killed = Plan { nemesis: Kinds::of([Kind::Kill]), time_limit: LONG, ..plan(&out) };
+    let killed = Plan { nemesis: vec![Kind::Kill], time_limit: LONG, ..plan(&out) };
     let report = run(killed, Arc::new(CancelAtFault(cancel.clone())), cancel).await.unwrap();
     assert!(!reasons_and_notes(&report).contains("exited unexpectedly"), "{}", reasons_and_notes(&report));
 }
@@ -404,7 +404,7 @@ async fn killed_node_is_not_reported_as_crashed() {
 #[ignore = "night: real run"]
 async fn paused_node_loses_no_data() {
     let out = tempfile::tempdir().unwrap();
-    let paused = Plan { nemesis: Kinds::of([Kind::Pause]), ..plan(&out) };
+    let paused = Plan { nemesis: vec![Kind::Pause], ..plan(&out) };
     let report = go_until(paused, has_ops_and_effective_fault).await;
     assert_valid(&report);
     let state = |f: &str| lines(folder_of(&report), f)[1]["value"]["evidence"]["states"][0].clone();
@@ -454,7 +454,7 @@ fn mortal(folder: &TempDir) -> PathBuf {
     script
 }
 
-async fn assert_exit_is_detected(nemesis: Kinds) {
+async fn assert_exit_is_detected(nemesis: Vec<Kind>) {
     let out = tempfile::tempdir().unwrap();
     let script = mortal(&out);
     let rhythm = Rhythm { calm: Duration::from_secs(1), on: millis(300), off: Duration::from_secs(9) };
@@ -467,13 +467,13 @@ async fn assert_exit_is_detected(nemesis: Kinds) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn crashed_node_makes_the_verdict_unknown() {
-    assert_exit_is_detected(Kinds::default()).await;
+    assert_exit_is_detected(Vec::new()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "night: real run"]
 async fn kill_does_not_hide_an_earlier_crash() {
-    assert_exit_is_detected(Kinds::of([Kind::Kill])).await;
+    assert_exit_is_detected(vec![Kind::Kill]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

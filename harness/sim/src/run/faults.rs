@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use nemesis::{AnyFault, Evidence, Fault, Met, Seen, Time, Turn, effect_of};
+use nemesis::{Evidence, Fault, Met, Seen, Time, Turn, effect_of};
 use serde_json::{Value, json};
 
 use super::{Run, replacements};
@@ -27,8 +27,8 @@ impl<M: Machine> Run<'_, M> {
                 leader_changes: self.cluster.coverage.leader_changes,
             };
             match self.nemesis.next_turn(Time(self.cluster.now - self.start), &seen, &mut |_| true) {
-                Turn::Inject(fault) => self.inject(built_in(&fault).clone()),
-                Turn::Heal(fault) => self.heal_fault(built_in(&fault)),
+                Turn::Inject(fault) => self.inject(fault),
+                Turn::Heal(fault) => self.heal_fault(&fault),
                 Turn::Skip(aim, why) => self.cluster.trace_line(|| format!("fault skipped: {aim}, {why}")),
                 Turn::Wait(until) => return self.check_at((until.0 + self.start).min(limit)),
                 Turn::Done => return,
@@ -38,8 +38,7 @@ impl<M: Machine> Run<'_, M> {
 
     fn inject(&mut self, fault: Fault) {
         self.cluster.trace_line(|| format!("fault: {fault}"));
-        let name = fault.kind().name();
-        self.clients.nemesis(self.cluster.now, name, as_value(&fault, None));
+        self.clients.nemesis(self.cluster.now, fault.name(), as_value(&fault, None));
         if let Some(slot) = replacements::replaced_slot(&fault) {
             let met = self.clients.progress(&fault.nodes());
             let evidence = Evidence::default();
@@ -47,7 +46,7 @@ impl<M: Machine> Run<'_, M> {
                 .begin_replacement(slot, ActiveFault { fault, began: self.cluster.now, met, evidence });
         }
         let evidence = fault.inject(&mut self.cluster).expect("a simulated fault cannot fail");
-        self.clients.nemesis(self.cluster.now, name, as_value(&fault, Some(&evidence)));
+        self.clients.nemesis(self.cluster.now, fault.name(), as_value(&fault, Some(&evidence)));
         let met = self.clients.progress(&fault.nodes());
         self.active_faults.push(ActiveFault { fault, began: self.cluster.now, met, evidence });
     }
@@ -61,10 +60,10 @@ impl<M: Machine> Run<'_, M> {
         let active = self.active_faults.remove(active.expect("only injected faults are healed"));
         let met = self.met(&active);
         self.cluster.trace_line(|| format!("healed: {fault}"));
-        let name = fault.kind().heal_name();
-        self.clients.nemesis(self.cluster.now, name, as_value(fault, None));
+        let name = fault.heal_name();
+        self.clients.nemesis(self.cluster.now, &name, as_value(fault, None));
         let evidence = fault.heal(&mut self.cluster).expect("a simulated fault cannot fail");
-        self.clients.nemesis(self.cluster.now, name, as_value(fault, Some(&evidence)));
+        self.clients.nemesis(self.cluster.now, &name, as_value(fault, Some(&evidence)));
         let effect = effect_of(fault, &active.evidence, &evidence, met);
         self.cluster.coverage.fault(fault.kind(), effect.is_observed());
     }
@@ -77,11 +76,6 @@ impl<M: Machine> Run<'_, M> {
             lasted: Duration::from_nanos(self.cluster.now - active.began),
         }
     }
-}
-
-/// Unwraps a fault that the nemesis chose from the run's `Schedule`.
-pub(super) fn built_in(fault: &AnyFault) -> &Fault {
-    fault.built_in().expect("a `Schedule` has only built-in faults")
 }
 
 /// Serializes a fault for the history. Faults are logged before and after they are applied, and the second

@@ -251,10 +251,10 @@ impl<'a, M: Machine> Run<'a, M> {
         let nemesis_seed = rand::Rng::next_u64(&mut RandomStream::Nemesis.rng(config.seed));
         let limit = Time::default().after(config.time_limit);
         let roles = Roles::single(nemesis::cluster(config.nodes));
-        let nemesis = Nemesis::playing(config.schedule.clone().into(), roles, nemesis_seed, limit);
+        let nemesis = Nemesis::playing(config.schedule.clone(), roles, nemesis_seed, limit);
         let Settings { operator_interval, operator_requests, .. } = config.settings;
         let operator_interval = operator_interval.map(|every| (every.0, operator_requests));
-        let replaces = config.schedule.kinds().as_slice().contains(&nemesis::Kind::Membership);
+        let replaces = config.schedule.kinds().contains(&nemesis::Kind::Membership);
         let operator = (replaces || operator_interval.is_some()).then(|| {
             Operator::new(
                 usize::from(config.nodes),
@@ -379,7 +379,7 @@ impl<'a, M: Machine> Run<'a, M> {
     /// Ends all faults, and waits for open ops. Returns whether the cluster recovered.
     fn heal(&mut self) -> bool {
         for fault in self.nemesis.finish(Time(self.cluster.now - self.start)) {
-            self.heal_fault(faults::built_in(&fault));
+            self.heal_fault(&fault);
         }
         if let Some(operator) = &mut self.operator {
             operator.finish();

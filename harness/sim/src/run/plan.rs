@@ -4,7 +4,7 @@
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use nemesis::{Kinds, Schedule, Time};
+use nemesis::{Kind, Schedule, Time};
 use raft::Bugs;
 use rand::Rng;
 use workload::Name;
@@ -34,7 +34,7 @@ pub struct Plan {
     /// How long clients and faults are active, in virtual time.
     pub time_limit: Duration,
     /// The kinds of faults that a random schedule may contain.
-    pub kinds: Kinds,
+    pub kinds: Vec<Kind>,
     /// A fixed schedule of faults, instead of a random one.
     pub schedule: Option<Schedule>,
     /// The deliberate bugs to enable in the servers.
@@ -51,7 +51,7 @@ impl Default for Plan {
             concurrency: 10,
             rate: 30.0,
             time_limit: Duration::from_mins(1),
-            kinds: Kinds::default(),
+            kinds: Vec::new(),
             schedule: None,
             bugs: Bugs::none(),
         }

@@ -80,7 +80,7 @@ impl<M: Machine> Run<'_, M> {
     fn end_without_effect(&mut self, replacement: &Replacement, why: &str) {
         let evidence = replacement.removal(self.cluster.now, Some(why.to_owned()));
         let fault = &replacement.active.fault;
-        self.clients.nemesis(self.cluster.now, fault.kind().name(), as_value(fault, Some(&evidence)));
+        self.clients.nemesis(self.cluster.now, fault.name(), as_value(fault, Some(&evidence)));
         self.cluster.coverage.fault(fault.kind(), false);
     }
 
@@ -100,7 +100,7 @@ impl<M: Machine> Run<'_, M> {
             replacement.removed_at = Some(now);
             replacement.active.evidence = replacement.removal(now, None);
             let evidence = &replacement.active.evidence;
-            self.clients.nemesis(now, fault.kind().name(), as_value(&fault, Some(evidence)));
+            self.clients.nemesis(now, fault.name(), as_value(&fault, Some(evidence)));
         }
         let occupant = self.cluster.nodes[index_of(replacement.slot)].id;
         let Some(healed) = &mut replacement.healed else { return false };
@@ -123,7 +123,7 @@ impl<M: Machine> Run<'_, M> {
             births: vec![ProcessStart { node: replacement.slot, pid }],
             ..Evidence::default()
         };
-        self.clients.nemesis(now, fault.kind().heal_name(), as_value(&fault, Some(&evidence)));
+        self.clients.nemesis(now, &fault.heal_name(), as_value(&fault, Some(&evidence)));
         let effect = effect_of(&fault, &replacement.active.evidence, &evidence, healed.met);
         self.cluster.coverage.fault(fault.kind(), effect.is_observed());
         true

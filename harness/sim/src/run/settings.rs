@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use nemesis::{Aim, Harm, Kind, Kinds, Schedule, Skew, Span};
+use nemesis::{Aim, Harm, Kind, Schedule, Skew, Span};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
@@ -30,8 +30,8 @@ pub enum OperatorRequest {
 impl OperatorRequest {
     /// Returns the request kinds that these fault kinds enable, or `None` if they include neither
     /// `membership` nor `transfer`.
-    fn of(kinds: &Kinds) -> Option<OperatorRequest> {
-        let has = |kind| kinds.as_slice().contains(&kind);
+    fn of(kinds: &[Kind]) -> Option<OperatorRequest> {
+        let has = |kind| kinds.contains(&kind);
         match (has(Kind::Membership), has(Kind::Transfer)) {
             (true, true) => Some(OperatorRequest::Any),
             (true, false) => Some(OperatorRequest::Members),
@@ -197,7 +197,7 @@ impl Settings {
     /// Adapts the settings to a user's schedule, by disabling lease reads if it has clock faults.
     #[must_use]
     pub(crate) fn for_schedule(self, schedule: &Schedule) -> Settings {
-        let lease = self.lease.filter(|_| !schedule.kinds().as_slice().contains(&Kind::Clock));
+        let lease = self.lease.filter(|_| !schedule.kinds().contains(&Kind::Clock));
         Settings { lease, ..self }
     }
 
@@ -223,7 +223,7 @@ impl Settings {
     /// Lets the operator make random membership changes and leadership transfers only if `kinds` includes
     /// those faults.
     #[must_use]
-    pub(crate) fn for_faults(self, kinds: &Kinds) -> Settings {
+    pub(crate) fn for_faults(self, kinds: &[Kind]) -> Settings {
         match OperatorRequest::of(kinds) {
             Some(operator_requests) => Settings { operator_requests, ..self },
             None => Settings { operator_interval: None, ..self },
@@ -232,8 +232,8 @@ impl Settings {
 
     /// If `kinds` includes power cuts, enables cuts between disk changes in half of the runs.
     #[must_use]
-    pub(crate) fn with_power_cuts(self, kinds: &Kinds, rng: &mut ChaCha8Rng) -> Settings {
-        let goes = kinds.as_slice().contains(&Kind::Power) && rng.random_bool(0.5);
+    pub(crate) fn with_power_cuts(self, kinds: &[Kind], rng: &mut ChaCha8Rng) -> Settings {
+        let goes = kinds.contains(&Kind::Power) && rng.random_bool(0.5);
         Settings { power_cut_within: goes.then(|| *pick(rng, &[300, 1_000, 3_000])), ..self }
     }
 

@@ -242,7 +242,7 @@ impl ReplayFile {
         check_settings(&self.settings).map_err(ReplayError::Invalid)?;
         let (variant, _) = self.name()?;
         let bugs = variant.system.bugs(&self.bugs)?;
-        let schedule = Schedule::parse(&self.schedule.join("\n"), &cluster(self.nodes))?;
+        let schedule = Schedule::parse_simulated(&self.schedule.join("\n"), &cluster(self.nodes))?;
         if schedule.names_clients() {
             return Err(ReplayError::Invalid("`schedule`: only links between nodes"));
         }

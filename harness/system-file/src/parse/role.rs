@@ -11,7 +11,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::reader::{CheckEntry, Names, NeedEntry, Reader, Scalar};
-use crate::description::{Check, DISK_FAULTS, NetworkKind, OptionSpec, RoleSpec, Runs};
+use crate::description::{Check, NetworkKind, OptionSpec, RoleSpec, Runs};
 use crate::error::ParseError;
 use crate::files::CommandLine;
 use crate::node_limits::{MAX_NODES, NodeLimits};
@@ -70,6 +70,9 @@ pub(super) const SYSTEM_KEYS: [&str; 11] = [
 /// The default faults for nodes that the harness starts. They need only signals and links.
 pub(super) const DEFAULT_FAULTS: [Kind; 5] =
     [Kind::Partition, Kind::Kill, Kind::Pause, Kind::Packets, Kind::Restart];
+
+/// The generic faults that can't be injected into real processes.
+const SIMULATOR_ONLY: [Kind; 2] = [Kind::Wipe, Kind::Transfer];
 
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "kebab-case")]
@@ -329,7 +332,8 @@ impl Reader<'_> {
                 "the fault `membership` needs the protocol `etcd`, and a file without roles",
             ));
         }
-        let known = [&DEFAULT_FAULTS[..], &[Kind::Clock, Kind::Membership], DISK_FAULTS].concat();
+        let all = DEFAULT_FAULTS.into_iter().chain([Kind::Clock, Kind::Membership]).chain(Kind::GENERIC);
+        let known = all.unique().filter(|kind| !SIMULATOR_ONLY.contains(kind)).collect_vec();
         if known.contains(&kind) {
             return Ok(kind);
         }

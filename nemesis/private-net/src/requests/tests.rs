@@ -1,4 +1,4 @@
-use nemesis::{AnySchedule, Faults, Kind, Nemesis, NodeId, Nodes, Role, Roles, Seen, Time};
+use nemesis::{Faults, Kind, Nemesis, NodeId, Nodes, Role, Roles, Schedule, Seen, Time};
 
 use super::*;
 use crate::addresses::mac;
@@ -30,11 +30,11 @@ impl Output for Arrivals {
 
 /// Returns a switch with one open connection, and a trap for this fault.
 fn switch_with(fault: &str, on: &str) -> Switch {
-    let role = |name, node| Role::new(name, Nodes::from([node]), &Kind::ALL, true);
+    let role = |name, node| Role::new(name, Nodes::from([node]), &Kind::GENERIC, true);
     let roles = Roles::new(vec![role("app", APP), role("db", DB)], 0);
     let text = format!("[[step]]\nfault = '{fault}'\nnodes = 'app'\non = {{ {on} }}");
     let limit = Time::seconds(9);
-    let mut nemesis = Nemesis::playing(AnySchedule::parse(&text, &roles).unwrap(), roles.clone(), 1, limit);
+    let mut nemesis = Nemesis::playing(Schedule::parse(&text, &roles).unwrap(), roles.clone(), 1, limit);
     nemesis.next_turn(Time(0), &Seen::default(), &mut |_| true);
     let mut traps = RequestTraps::new(&Faults::default(), roles, &[], 1, limit);
     traps.arm(Time(0), &nemesis, Nodes::new());

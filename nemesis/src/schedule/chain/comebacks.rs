@@ -15,10 +15,9 @@ use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
 use crate::fault::{Harm, Pace, Sever};
-use crate::schedule::Start;
-use crate::schedule::any::AnyStep;
 use crate::schedule::cue::{HealCue, Reaction, StartCue, Trigger};
 use crate::schedule::steering::Favorite;
+use crate::schedule::{Start, Step};
 use crate::span::Span;
 
 /// The longest time that a frozen leader stays isolated after it resumes, in milliseconds.
@@ -27,11 +26,11 @@ const MAX_ISOLATION: u64 = 600;
 /// Replaces some steps with partitions that isolate the leader and influence who wins the next election. They
 /// usually favor the node that the previous step stopped or isolated. In a series of these partitions, two
 /// nodes alternate as leader, and each is cut off soon after its election.
-pub(super) fn steer_elections(steps: &mut [AnyStep], failover_wait: Duration, rng: &mut impl Rng) {
+pub(super) fn steer_elections(steps: &mut [Step], failover_wait: Duration, rng: &mut impl Rng) {
     for index in 1..steps.len() {
         let (earlier, rest) = steps.split_at_mut(index);
         let Some(previous) = earlier.last_mut().filter(|step| disables_one_node(step)) else { continue };
-        let is_repeated_kind = rest[0].aim.kind() == Some(Kind::Partition)
+        let is_repeated_kind = rest[0].aim.kind() == Kind::Partition
             || rest[1..].iter().any(|step| step.aim.name() == rest[0].aim.name());
         // Make back-to-back forced elections less likely. Clients can't write during a long series of
         // elections, so the leaders' logs would hardly differ.
@@ -42,8 +41,8 @@ pub(super) fn steer_elections(steps: &mut [AnyStep], failover_wait: Duration, rn
 
         // Make the previous partition drop traffic instead of holding it. Held traffic would be delivered at
         // the heal and let the isolated node catch up.
-        if let Some(Aim::Partition { shape, .. }) = previous.aim.built_in() {
-            previous.aim = Aim::Partition { shape: *shape, sever: Sever::Cut }.into();
+        if let Aim::Partition { sever, .. } = &mut previous.aim {
+            *sever = Sever::Cut;
         }
         // Usually heal the previous fault right after the failover, so that the old leader's uncommitted
         // entries may outnumber the new leader's entries.
@@ -58,14 +57,14 @@ pub(super) fn steer_elections(steps: &mut [AnyStep], failover_wait: Duration, rn
         // node.
         let aim = Aim::Partition { shape: Shape::IsolateLeader, sever: Sever::Cut };
         let reaction = pick(rng, &[Reaction::LeaderChanged, Reaction::Failover]);
-        rest[0] = AnyStep {
+        rest[0] = Step {
             start_cue: Some(StartCue { trigger: Trigger::PreviousHealed, delay: Span::millis(0) }),
             heal_cue: Some(HealCue { reaction, linger: Span::millis(magnitude(1, 300, rng)) }),
             favorite: Some(pick(
                 rng,
                 &[Favorite::Previous, Favorite::Previous, Favorite::Previous, Favorite::One],
             )),
-            ..AnyStep::once(Start::After(0), lasting_for(failover_wait / 2), aim)
+            ..Step::once(Start::After(0), lasting_for(failover_wait / 2), aim)
         };
     }
 }
@@ -74,10 +73,10 @@ pub(super) fn steer_elections(steps: &mut [AnyStep], failover_wait: Duration, rn
 /// leader then handles the messages that arrived just after it froze, and its clients' requests, without
 /// learning of its successor.
 pub(super) fn isolate_frozen_leaders(
-    steps: Vec<AnyStep>,
+    steps: Vec<Step>,
     failover_wait: Duration,
     rng: &mut impl Rng,
-) -> Vec<AnyStep> {
+) -> Vec<Step> {
     let mut extended = Vec::new();
     for mut step in steps {
         if !freezes_leader(&step) || step.heal_cue.is_none() || !rng.random_ratio(2, 3) {
@@ -97,16 +96,16 @@ pub(super) fn isolate_frozen_leaders(
         let aim = Aim::Partition { shape: Shape::IsolateLeader, sever: Sever::Hold };
         let delay = Span::millis(magnitude(10, 40, rng));
         let end = lasting_for(failover_wait.saturating_add(Duration::from_millis(MAX_ISOLATION)));
-        extended.push(AnyStep {
+        extended.push(Step {
             start_cue: Some(StartCue { trigger: Trigger::PreviousBegan, delay }),
             heal_cue: after_failover(isolated),
-            ..AnyStep::once(Start::After(0), end, aim)
+            ..Step::once(Start::After(0), end, aim)
         });
     }
     extended
 }
 
-fn freezes_leader(step: &AnyStep) -> bool {
-    let Some(Aim::Harm { who: Who::Leader, harm }) = step.aim.built_in() else { return false };
+fn freezes_leader(step: &Step) -> bool {
+    let Aim::Harm { who: Who::Leader, harm } = &step.aim else { return false };
     step.scope.is_none() && matches!(harm, Harm::Pause | Harm::SlowDisk(Pace::Stuck))
 }

@@ -18,10 +18,9 @@ use crate::fault::{Fault, Grudge, Harm, Sever};
 use crate::ids::Nodes;
 use crate::request::Faults;
 use crate::roles::{Role, Roles};
-use crate::schedule::Start;
-use crate::schedule::any::AnyStep;
 use crate::schedule::cue::{StartCue, Trigger};
 use crate::schedule::moment::{Activity, Moment};
+use crate::schedule::{Start, Step};
 use crate::span::Span;
 
 /// The time that a recovery is assumed to take, unless a longer one was measured.
@@ -38,15 +37,15 @@ pub(super) struct Patterns<'a> {
 impl Patterns<'_> {
     /// After randomly chosen steps, inserts a step that crashes the affected nodes during their recovery or
     /// maintenance.
-    pub(super) fn add_crashes(&self, steps: Vec<AnyStep>, rng: &mut impl Rng) -> Vec<AnyStep> {
+    pub(super) fn add_crashes(&self, steps: Vec<Step>, rng: &mut impl Rng) -> Vec<Step> {
         let percent = pick(rng, &[25, 50, 75]);
         let mut extended = Vec::new();
         let mut steps = steps.into_iter().peekable();
         while let Some(step) = steps.next() {
             let is_in_pattern = step.hits_previous
                 || steps.peek().is_some_and(|next| next.hits_previous || builds_on_previous(next));
-            let adds_crash =
-                !is_in_pattern && rng.random_ratio(if step.aim.is_maintenance() { 75 } else { percent }, 100);
+            let adds_crash = !is_in_pattern
+                && rng.random_ratio(if step.aim.kind() == Kind::Maintenance { 75 } else { percent }, 100);
             let crash = if adds_crash { self.crash_after(&step, rng) } else { None };
             extended.push(step);
             extended.extend(crash);
@@ -54,18 +53,18 @@ impl Patterns<'_> {
         extended
     }
 
-    fn crash_after(&self, step: &AnyStep, rng: &mut impl Rng) -> Option<AnyStep> {
+    fn crash_after(&self, step: &Step, rng: &mut impl Rng) -> Option<Step> {
         let role = self.roles.role_for(step.aim.kind(), step.scope.as_ref());
-        if step.aim.is_maintenance() {
-            let aim = Aim::Harm { who: Who::One, harm: *self.crashes(&role).choose(rng)? };
+        if step.aim.kind() == Kind::Maintenance {
+            let aim = Aim::Harm { who: Who::One, harm: self.crashes(&role).choose(rng)?.clone() };
             let crash = self.interruption(aim, Trigger::PreviousBegan, rng);
-            return Some(AnyStep { hits_previous: true, scope: step.scope.clone(), ..crash });
+            return Some(Step { hits_previous: true, scope: step.scope.clone(), ..crash });
         }
         if self.faults.style.omits_recovery_crashes {
             return None;
         }
-        let who = match step.aim.built_in()? {
-            Aim::Harm { harm, .. } if !harm.only_stops_nodes() => return None,
+        let who = match &step.aim {
+            Aim::Harm { harm, .. } if !harm.kind().only_stops_nodes() => return None,
             Aim::Harm { who: Who::All, .. } => Who::All,
             Aim::Harm { who, .. } if matches!(who, Who::Leader | Who::One) || role.nodes().len() == 1 => {
                 Who::One
@@ -80,16 +79,16 @@ impl Patterns<'_> {
             _ => return None,
         };
         let hits_previous = who == Who::One;
-        let harm = *self.crashes(&role).choose(rng)?;
+        let harm = self.crashes(&role).choose(rng)?.clone();
         let crash = self.interruption(Aim::Harm { who, harm }, Trigger::PreviousHealed, rng);
-        Some(AnyStep { hits_previous, scope: step.scope.clone(), ..crash })
+        Some(Step { hits_previous, scope: step.scope.clone(), ..crash })
     }
 
     /// Returns a step that crashes a node during the recovery or maintenance that starts at `trigger`. The
     /// crash is timed by a file operation, a line of output or a delay.
-    fn interruption(&self, aim: Aim, trigger: Trigger, rng: &mut impl Rng) -> AnyStep {
+    fn interruption(&self, aim: Aim, trigger: Trigger, rng: &mut impl Rng) -> Step {
         // File operations are only guaranteed to be observable if the run includes `power` faults.
-        let sees_files = self.faults.kinds.as_slice().contains(&Kind::Power);
+        let sees_files = self.faults.generates(Kind::Power);
         let moment = if sees_files && rng.random_ratio(2, 3) {
             Moment::random_rare(rng)
         } else if rng.random() {
@@ -106,7 +105,7 @@ impl Patterns<'_> {
             return brief_step(aim, trigger, delay, rng);
         };
         let moment = Moment { max_wait: Some(2 * self.recovery()), ..moment };
-        AnyStep { moment: Some(moment), ..brief_step(aim, trigger, 0, rng) }
+        Step { moment: Some(moment), ..brief_step(aim, trigger, 0, rng) }
     }
 
     /// Inserts steps that keep one node down or isolated while the others restart, and may then crash it
@@ -114,7 +113,7 @@ impl Patterns<'_> {
     ///
     /// If all nodes go down together, this is a staggered restart. If the others first run for a few seconds,
     /// they may discard log entries that the absent node needs, which forces it to install a snapshot.
-    pub(super) fn add_absence(&self, steps: &mut Vec<AnyStep>, rng: &mut impl Rng) {
+    pub(super) fn add_absence(&self, steps: &mut Vec<Step>, rng: &mut impl Rng) {
         // Insert the new steps before a step that waits for a healthy cluster. They take over its start
         // condition, and that step then waits until they are healed.
         let cues = steps.iter().enumerate().filter_map(|(index, step)| Some((index, step.start_cue?)));
@@ -126,10 +125,10 @@ impl Patterns<'_> {
         }
     }
 
-    fn absence(&self, cue: StartCue, rng: &mut impl Rng) -> Option<Vec<AnyStep>> {
+    fn absence(&self, cue: StartCue, rng: &mut impl Rng) -> Option<Vec<Step>> {
         let is_suitable = |role: &&Role| role.nodes().len() > 1 && !self.crashes(role).is_empty();
         let role = self.roles.as_slice().iter().filter(is_suitable).choose(rng)?;
-        let harm = *self.crashes(role).choose(rng)?;
+        let harm = self.crashes(role).choose(rng)?.clone();
         let node = *role.nodes().iter().choose(rng)?;
         let absent = Nodes::from([node]);
         let lag = if rng.random_ratio(1, 3) { 0 } else { magnitude(1_500, 6_000, rng) };
@@ -142,10 +141,10 @@ impl Patterns<'_> {
             harm.on(absent.clone())
         };
         let end = lasting_for(Duration::from_millis(lag) + head_start);
-        let leave = AnyStep {
+        let leave = Step {
             start_cue: Some(cue),
             keeps_target: true,
-            ..AnyStep::once(Start::After(0), end, Aim::Exactly(fault))
+            ..Step::once(Start::After(0), end, Aim::Exactly(fault))
         };
         let others = Aim::Exactly(harm.on(role.nodes() - &absent));
         let mut steps = vec![leave, brief_step(others, Trigger::PreviousBegan, lag, rng)];
@@ -157,7 +156,7 @@ impl Patterns<'_> {
         if lag > 0 && self.crashes(role).contains(&Harm::Power) {
             let moment = Some(Moment { nth: 1, max_wait, ..Moment::random_rare(rng) });
             let crash = brief_step(Aim::Exactly(Harm::Power.on(absent)), Trigger::PreviousHealed, 0, rng);
-            steps.push(AnyStep { moment, repeats_at_moment: MAX_REPEATED_CRASHES, ..crash });
+            steps.push(Step { moment, repeats_at_moment: MAX_REPEATED_CRASHES, ..crash });
             return Some(steps);
         }
 
@@ -185,10 +184,10 @@ impl Patterns<'_> {
     }
 }
 
-fn brief_step(aim: Aim, trigger: Trigger, delay_millis: u64, rng: &mut impl Rng) -> AnyStep {
-    AnyStep {
+fn brief_step(aim: Aim, trigger: Trigger, delay_millis: u64, rng: &mut impl Rng) -> Step {
+    Step {
         start_cue: Some(StartCue { trigger, delay: Span::millis(delay_millis) }),
         keeps_target: true,
-        ..AnyStep::once(Start::After(0), lasting(magnitude(20, 200, rng)), aim)
+        ..Step::once(Start::After(0), lasting(magnitude(20, 200, rng)), aim)
     }
 }

@@ -13,12 +13,12 @@ use super::{disables_one_node, lasting, lasting_for};
 use crate::aim::random::magnitude;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
+use crate::fault::kind::Kind;
 use crate::fault::{Harm, Sever};
-use crate::schedule::Start;
-use crate::schedule::any::AnyStep;
 use crate::schedule::chain_style::ChainStyle;
 use crate::schedule::cue::{HealCue, Reaction, StartCue, Trigger};
 use crate::schedule::moment::Moment;
+use crate::schedule::{Start, Step};
 use crate::span::Span;
 
 /// Adds steps that crash returning nodes, and steps that isolate the leader of a recovered cluster to check
@@ -28,12 +28,12 @@ use crate::span::Span;
 /// - If `style.recovery` is set, only the crashes are added.
 /// - If a failover takes more than 2 s, the leader is isolated at most once, at the end.
 pub(super) fn test_recoveries<R: Rng>(
-    mut steps: Vec<AnyStep>,
+    mut steps: Vec<Step>,
     crashes: &[Harm],
     style: ChainStyle,
     failover_wait: Duration,
     rng: &mut R,
-) -> Vec<AnyStep> {
+) -> Vec<Step> {
     if style.recovery.is_some() {
         return crash_returning_nodes(steps, crashes, rng);
     }
@@ -58,7 +58,7 @@ pub(super) fn test_recoveries<R: Rng>(
 
 /// After a step that stops or isolates one node, adds a step that crashes the node as it returns. The kind of
 /// crash is chosen from `crashes`.
-fn crash_returning_nodes(steps: Vec<AnyStep>, crashes: &[Harm], rng: &mut impl Rng) -> Vec<AnyStep> {
+fn crash_returning_nodes(steps: Vec<Step>, crashes: &[Harm], rng: &mut impl Rng) -> Vec<Step> {
     let mut extended = Vec::new();
     let mut steps = steps.into_iter().peekable();
     while let Some(step) = steps.next() {
@@ -67,21 +67,21 @@ fn crash_returning_nodes(steps: Vec<AnyStep>, crashes: &[Harm], rng: &mut impl R
         let adds_crash = has_room && disables_one_node(&step);
         extended.push(step);
         if adds_crash && let Some(harm) = crashes.choose(rng) {
-            extended.push(crash_previous(*harm, rng));
+            extended.push(crash_previous(harm, rng));
         }
     }
     extended
 }
 
-fn crash_previous(harm: Harm, rng: &mut impl Rng) -> AnyStep {
+fn crash_previous(harm: &Harm, rng: &mut impl Rng) -> Step {
     let end = lasting(magnitude(20, 200, rng));
-    let mut step = AnyStep::once(Start::After(0), end, Aim::Harm { who: Who::One, harm });
+    let mut step = Step::once(Start::After(0), end, Aim::Harm { who: Who::One, harm: harm.clone() });
     step.hits_previous = true;
 
     // Time a power failure by one of the node's syncs. A kill uses a delay instead, because syncs may not be
     // observable in a run without power failures.
     let mut delay = Span::millis(0);
-    if harm == Harm::Power {
+    if *harm == Harm::Power {
         step.moment = Some(Moment::random_sync(rng));
     } else {
         delay = Span::millis(magnitude(10, 300, rng));
@@ -94,7 +94,7 @@ fn crash_previous(harm: Harm, rng: &mut impl Rng) -> AnyStep {
 /// faults could revive a stuck node and hide the bug.
 ///
 /// Stops and returns false at the first step that may legitimately leave a node down.
-fn wait_for_all_nodes(steps: &mut [AnyStep]) -> bool {
+fn wait_for_all_nodes(steps: &mut [Step]) -> bool {
     for step in steps {
         if let Some(cue) = &mut step.start_cue
             && cue.trigger == Trigger::Serving
@@ -110,10 +110,10 @@ fn wait_for_all_nodes(steps: &mut [AnyStep]) -> bool {
 
 /// Inserts an `extra` step before most steps that wait for a recovered cluster.
 fn insert_between_recoveries<R: Rng>(
-    steps: Vec<AnyStep>,
+    steps: Vec<Step>,
     rng: &mut R,
-    extra: impl Fn(&mut R) -> AnyStep,
-) -> Vec<AnyStep> {
+    extra: impl Fn(&mut R) -> Step,
+) -> Vec<Step> {
     let mut extended = Vec::new();
     for step in steps {
         let awaits_recovery = step.start_cue.is_some_and(|cue| cue.trigger == Trigger::Recovered);
@@ -126,29 +126,29 @@ fn insert_between_recoveries<R: Rng>(
 }
 
 /// Isolates the leader just until it has a successor.
-fn brief_failover(failover_wait: Duration, rng: &mut impl Rng) -> AnyStep {
+fn brief_failover(failover_wait: Duration, rng: &mut impl Rng) -> Step {
     let cue = HealCue { reaction: Reaction::LeaderChanged, linger: Span::millis(magnitude(1, 30, rng)) };
-    AnyStep { heal_cue: Some(cue), ..isolate_leader(failover_wait, rng) }
+    Step { heal_cue: Some(cue), ..isolate_leader(failover_wait, rng) }
 }
 
 /// Isolates the leader for less than a typical failover, so that it may return in the middle of an election.
-fn interrupted_election(style: ChainStyle, rng: &mut impl Rng) -> AnyStep {
+fn interrupted_election(style: ChainStyle, rng: &mut impl Rng) -> Step {
     let duration = Duration::from_millis(magnitude(100, 600, rng));
     isolate_leader(style.stretch(duration), rng)
 }
 
-fn isolate_leader(duration: Duration, rng: &mut impl Rng) -> AnyStep {
+fn isolate_leader(duration: Duration, rng: &mut impl Rng) -> Step {
     let aim = Aim::Partition { shape: Shape::IsolateLeader, sever: Sever::Hold };
     let cue = StartCue { trigger: Trigger::Recovered, delay: Span::millis(magnitude(50, 200, rng)) };
-    AnyStep { start_cue: Some(cue), ..AnyStep::once(Start::After(0), lasting_for(duration), aim) }
+    Step { start_cue: Some(cue), ..Step::once(Start::After(0), lasting_for(duration), aim) }
 }
 
 /// True if a correct node may stay down after this step is healed, for example because its disk is corrupt.
-fn may_need_repair(step: &AnyStep) -> bool {
-    step.aim.spec().is_none_or(|spec| spec.may_need_repair)
+fn may_need_repair(step: &Step) -> bool {
+    step.aim.kind().may_need_repair() || step.aim.kind() == Kind::Custom
 }
 
-pub(super) fn builds_on_previous(step: &AnyStep) -> bool {
+pub(super) fn builds_on_previous(step: &Step) -> bool {
     let trigger = step.start_cue.map(|cue| cue.trigger);
     step.favorite.is_some() || matches!(trigger, Some(Trigger::PreviousBegan | Trigger::PreviousReacted))
 }

@@ -18,10 +18,9 @@ use crate::fault::kind::Kind;
 use crate::fault::{Fault, Grudge};
 use crate::ids::{Link, NodeId, Nodes, Time};
 use crate::roles::{Role, Roles};
-use crate::schedule::any::{AnySchedule, AnyStep};
-use crate::schedule::turn::{Aimed, AnyFault};
+use crate::schedule::{Schedule, Step};
 
-impl AnySchedule {
+impl Schedule {
     /// Serializes the schedule as TOML, naming targets by role (`db.2`) instead of by node number (`n3`). The
     /// schedule must have been parsed with `roles`. A system without roles usually keeps its node numbers.
     pub fn to_toml_by_role(&self, roles: &Roles) -> String {
@@ -32,11 +31,11 @@ impl AnySchedule {
 
     /// Converts a schedule for the `old` cluster into one that hits the same roles in the `new` cluster.
     /// Fails if a target no longer exists.
-    pub fn retargeted(self, old: &Roles, new: &Roles) -> Result<AnySchedule, BadSchedule> {
+    pub fn retargeted(self, old: &Roles, new: &Roles) -> Result<Schedule, BadSchedule> {
         if old == new {
             return Ok(self);
         }
-        let mut schedule = AnySchedule::parse(&self.into_toml(Time::default(), &[], Some(old)), new)?;
+        let mut schedule = Schedule::parse(&self.into_toml(Time::default(), &[], Some(old)), new)?;
 
         // Add each new node to the largest block that has nodes of its role, or to the largest block overall
         // if the role is new. A node that is in no block can reach both sides, and would bridge the
@@ -44,7 +43,7 @@ impl AnySchedule {
         let old_size = |role: &Role| old.get(role.name()).map_or(0, |role| role.nodes().len());
         for aim in schedule.aims_mut() {
             let Aim::Exactly(Fault::Partition { grudge: Grudge::Blocks(blocks), .. }) = aim else { continue };
-            for role in new.that_allow(Some(Kind::Partition)) {
+            for role in new.that_allow(Kind::Partition) {
                 let is_placed = |node: &NodeId| blocks.iter().any(|block| block.contains(node));
                 let added = role.nodes().iter().copied().skip(old_size(role));
                 let added = added.filter(|node| !is_placed(node)).collect_vec();
@@ -58,15 +57,15 @@ impl AnySchedule {
     }
 }
 
-impl AnyStep {
+impl Step {
     /// Returns a fault that this step could inject. A run may choose other nodes of the same role.
-    pub fn example_fault(&self, roles: &Roles) -> Option<AnyFault> {
+    pub fn example_fault(&self, roles: &Roles) -> Option<Fault> {
         let leader = roles.role_for(self.aim.kind(), self.scope.as_ref()).nodes().first().copied();
         roles.resolve(&self.aim, self.scope.as_ref(), leader, &mut ChaCha8Rng::seed_from_u64(0)).ok()
     }
 }
 
-fn isolated(step: &AnyStep) -> Option<&Who> {
+fn isolated(step: &Step) -> Option<&Who> {
     step.scope.as_ref()?.isolated.as_ref()
 }
 
@@ -79,7 +78,7 @@ impl Roles {
             return self.clone();
         }
         let default = nodes.keys().position(|name| name == self.default_role().name()).unwrap_or(0);
-        let all = nodes.into_iter().map(|(name, nodes)| Role::new(&name, nodes, &Kind::ALL, true));
+        let all = nodes.into_iter().map(|(name, nodes)| Role::new(&name, nodes, &Kind::GENERIC, true));
         let mut roles = Roles::new(all.collect(), default);
         roles.own = self.own.iter().filter(|fault| roles.is_role(&fault.role)).cloned().collect();
         roles.maintenance.clone_from(&self.maintenance);
@@ -122,7 +121,7 @@ impl Roles {
     }
 
     /// Returns the TOML line for a step's target, using role names, such as `nodes = "db.leader"`.
-    pub(super) fn target_field(&self, step: &AnyStep) -> String {
+    pub(super) fn target_field(&self, step: &Step) -> String {
         let role = self.role_for(step.aim.kind(), step.scope.as_ref());
         let name = role.name();
         let is_whole_role = role.nodes().len() == 1 && self.as_slice().len() > 1 && step.favorite.is_none();
@@ -132,22 +131,20 @@ impl Roles {
             Who::Leader if !role.has_leader() => format!("{field} = \"{name}.one\""),
             _ => format!("{field} = \"{name}.{who}\""),
         };
-        match &step.aim.0 {
-            Aimed::Named { who, .. } | Aimed::BuiltIn(Aim::Harm { who, .. } | Aim::Membership { who }) => {
-                members("nodes", who)
-            }
-            Aimed::BuiltIn(Aim::Partition { shape, .. }) => match isolated(step) {
+        match &step.aim {
+            Aim::Harm { who, .. } | Aim::Membership { who } => members("nodes", who),
+            Aim::Partition { shape, .. } => match isolated(step) {
                 Some(who) => members("nodes", who),
                 None if is_whole_role => members("nodes", &Who::All),
                 None => format!("shape = \"{name}.{shape}\""),
             },
-            Aimed::BuiltIn(Aim::Packets { route, .. }) => match route {
+            Aim::Packets { route, .. } => match route {
                 Route::All => members("links", &Who::All),
                 Route::Leader => members("links", &Who::Leader),
                 Route::OneNode => members("links", &Who::One),
                 Route::OneLink => write::target_field(step),
             },
-            Aimed::BuiltIn(Aim::Exactly(fault)) => match fault {
+            Aim::Exactly(fault) => match fault {
                 Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => {
                     format!("blocks = [{}]", blocks.iter().map(|block| self.node_list(block)).join(", "))
                 }
@@ -167,13 +164,13 @@ mod tests {
 
     fn cluster(sizes: &[(&str, usize)]) -> Roles {
         let mut nodes = (1..).map(NodeId);
-        let role = |&(name, size)| Role::new(name, nodes.by_ref().take(size).collect(), &Kind::ALL, true);
+        let role = |&(name, size)| Role::new(name, nodes.by_ref().take(size).collect(), &Kind::GENERIC, true);
         Roles::new(sizes.iter().map(role).collect(), 0)
     }
 
-    fn schedule(fault: &str, target: &str, roles: &Roles) -> AnySchedule {
+    fn schedule(fault: &str, target: &str, roles: &Roles) -> Schedule {
         let text = format!("[[step]]\nat = '1s'\nuntil = '2s'\nfault = '{fault}'\n{target}");
-        AnySchedule::parse(&text, roles).unwrap()
+        Schedule::parse(&text, roles).unwrap()
     }
 
     #[test]
@@ -200,7 +197,7 @@ mod tests {
         ] {
             let saved = schedule(fault, before, &old).to_toml_by_role(&old);
             assert!((1..=4).all(|number| !saved.contains(&format!("n{number}"))), "{saved}");
-            let moved = AnySchedule::parse(&saved, &old).unwrap().retargeted(&old, &new);
+            let moved = Schedule::parse(&saved, &old).unwrap().retargeted(&old, &new);
             assert_eq!(moved, Ok(schedule(fault, after, &new)), "{saved}");
         }
     }

@@ -10,7 +10,6 @@ use crate::aim::Aim;
 use crate::aim::shape::Shape;
 use crate::schedule::cue::{HealCue, Reaction, StartCue, Trigger};
 use crate::schedule::steering::Favorite;
-use crate::schedule::turn::AnyAim;
 use crate::span::Span;
 
 impl Reader<'_> {
@@ -44,9 +43,9 @@ impl Reader<'_> {
         Ok(Some(HealCue { reaction, linger: self.span_or_zero(entry.linger.as_ref())? }))
     }
 
-    pub(super) fn favorite(&self, entry: &Entry, aim: &AnyAim) -> Result<Option<Favorite>, BadSchedule> {
+    pub(super) fn favorite(&self, entry: &Entry, aim: &Aim) -> Result<Option<Favorite>, BadSchedule> {
         let Some(name) = &entry.elect else { return Ok(None) };
-        if !matches!(aim.built_in(), Some(Aim::Partition { shape: Shape::IsolateLeader, .. })) {
+        if !matches!(aim, Aim::Partition { shape: Shape::IsolateLeader, .. }) {
             return Err(
                 self.error(&name.span(), "`elect` needs a partition with `shape = \"isolate-leader\"`")
             );
@@ -60,7 +59,7 @@ impl Reader<'_> {
         })
     }
 
-    pub(super) fn hits_previous(&self, entry: &Entry, aim: &AnyAim) -> Result<bool, BadSchedule> {
+    pub(super) fn hits_previous(&self, entry: &Entry, aim: &Aim) -> Result<bool, BadSchedule> {
         let Some(nodes) = &entry.nodes else { return Ok(false) };
         // If the system defines a role named `previous`, the role takes precedence over the keyword.
         if !matches!(nodes.get_ref(), RoleOrList::Role(name) if name == PREVIOUS)
@@ -68,7 +67,7 @@ impl Reader<'_> {
         {
             return Ok(false);
         }
-        if !matches!(aim.built_in(), Some(Aim::Harm { .. })) {
+        if !matches!(aim, Aim::Harm { .. }) {
             let problem = format!("`{}` doesn't support `nodes = \"{PREVIOUS}\"`", aim.name());
             return Err(self.error(&nodes.span(), problem));
         }

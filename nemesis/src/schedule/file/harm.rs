@@ -9,7 +9,7 @@ use super::reader::Reader;
 use super::{BadSchedule, Entry};
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
-use crate::fault::{Fault, Harm, LinkConditions, Pace, Skew};
+use crate::fault::{Fault, LinkConditions, Skew};
 use crate::span::{Shift, Span};
 
 #[derive(Deserialize)]
@@ -39,18 +39,7 @@ pub(super) struct SkewEntry {
 impl Reader<'_> {
     pub(super) fn harm(&self, entry: &Spanned<Entry>, kind: Kind) -> Result<Aim, BadSchedule> {
         let who = self.who(entry, kind)?;
-        let Entry { skew, pace, .. } = entry.get_ref();
-        let harm = match kind {
-            Kind::Clock => {
-                let skew = skew.as_ref().ok_or_else(|| self.missing(entry, kind, "skew"))?;
-                Harm::Clock(self.skew(skew)?)
-            }
-            Kind::SlowDisk => {
-                let pace = pace.as_ref().ok_or_else(|| self.missing(entry, kind, "pace"))?;
-                Harm::SlowDisk(self.read::<Pace>(pace)?)
-            }
-            _ => kind.spec().harm.expect("every other kind harms nodes"),
-        };
+        let harm = self.parameters(entry, kind)?;
         Ok(match who {
             Who::These(nodes) => Aim::Exactly(harm.on(nodes)),
             who => Aim::Harm { who, harm },
@@ -124,7 +113,7 @@ impl Reader<'_> {
         Ok(conditions)
     }
 
-    fn skew(&self, spanned: &Spanned<SkewEntry>) -> Result<Skew, BadSchedule> {
+    pub(super) fn skew(&self, spanned: &Spanned<SkewEntry>) -> Result<Skew, BadSchedule> {
         let SkewEntry { jump, drift, strobe, every } = spanned.get_ref();
         let place = spanned.span();
         match (jump, drift, strobe, every) {

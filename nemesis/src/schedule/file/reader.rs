@@ -6,18 +6,17 @@ use std::ops::Range;
 use std::str::FromStr;
 
 use serde::Deserialize;
-use strum::{IntoStaticStr, VariantArray};
+use strum::VariantArray as _;
 use toml::Spanned;
 
-use super::{BadSchedule, Entry};
+use super::{BadSchedule, Entry, Field};
 use crate::aim::route::Route;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
-use crate::fault::at_request::RequestFault;
 use crate::fault::kind::Kind;
 use crate::fault::{Fault, Grudge, Sever};
 use crate::ids::{Link, NodeId, Nodes};
-use crate::roles::{OwnFault, Roles, Target};
+use crate::roles::{Definition, Roles, Target};
 
 /// The value of `nodes` or `links`: a single selector such as `"leader"`, or a list such as `["n1", "n2"]`.
 #[derive(Deserialize)]
@@ -25,44 +24,6 @@ use crate::roles::{OwnFault, Roles, Target};
 pub(super) enum RoleOrList {
     Role(String),
     List(Vec<String>),
-}
-
-/// The fields of a step that depend on the fault.
-#[derive(Clone, Copy, PartialEq, Eq, IntoStaticStr, VariantArray)]
-#[strum(serialize_all = "kebab-case")]
-pub(super) enum Field {
-    Shape,
-    Blocks,
-    Links,
-    Sever,
-    Conditions,
-    Nodes,
-    Skew,
-    Pace,
-    Command,
-}
-
-impl Field {
-    const ALL: [Field; 9] = *Field::VARIANTS.as_array().unwrap();
-
-    fn name(self) -> &'static str {
-        self.into()
-    }
-
-    /// Returns the field's byte range in the schedule file, or `None` if the step doesn't set it.
-    fn place(self, entry: &Entry) -> Option<Range<usize>> {
-        match self {
-            Field::Shape => entry.shape.as_ref().map(Spanned::span),
-            Field::Blocks => entry.blocks.as_ref().map(Spanned::span),
-            Field::Links => entry.links.as_ref().map(Spanned::span),
-            Field::Sever => entry.sever.as_ref().map(Spanned::span),
-            Field::Conditions => entry.conditions.as_ref().map(Spanned::span),
-            Field::Nodes => entry.nodes.as_ref().map(Spanned::span),
-            Field::Skew => entry.skew.as_ref().map(Spanned::span),
-            Field::Command => entry.command.as_ref().map(Spanned::span),
-            Field::Pace => entry.pace.as_ref().map(Spanned::span),
-        }
-    }
 }
 
 pub(super) struct Reader<'a> {
@@ -89,7 +50,7 @@ impl Reader<'_> {
         kind: impl Display,
         fields: &[Field],
     ) -> Result<(), BadSchedule> {
-        let others = Field::ALL.into_iter().filter(|field| !fields.contains(field));
+        let others = Field::VARIANTS.iter().filter(|field| !fields.contains(field));
         let mut found = others.filter_map(|field| Some((field, field.place(entry.get_ref())?)));
         match found.next() {
             None => Ok(()),
@@ -158,11 +119,11 @@ impl Reader<'_> {
     fn shape(&self, field: &Spanned<String>) -> Result<Shape, BadSchedule> {
         let text = field.get_ref();
         let (role, name) = match text.split_once('.') {
-            Some((role, name)) => (self.roles.get_or_all(role, Some(Kind::Partition)), name),
+            Some((role, name)) => (self.roles.get_or_all(role, Kind::Partition), name),
             None => (None, text.as_str()),
         };
         let shape = self.read::<Shape>(&Spanned::new(field.span(), name.to_owned()))?;
-        let role = role.unwrap_or_else(|| self.roles.role_for(Some(Kind::Partition), None));
+        let role = role.unwrap_or_else(|| self.roles.role_for(Kind::Partition, None));
         // Count a single-node role as two nodes if there are other roles, because its node can still be cut
         // off from them.
         let there = role.nodes().len().max(self.nodes.len().min(2));
@@ -280,24 +241,19 @@ impl Reader<'_> {
             return self.parse_target(&name, kind, &field.span());
         }
         if kind == Kind::Partition && nodes.is_some() {
-            let name = format!("{}.{name}", self.roles.role_for(Some(kind), None).name());
+            let name = format!("{}.{name}", self.roles.role_for(kind, None).name());
             return self.parse_target(&name, kind, &field.span());
         }
         Ok(None)
     }
 
-    /// Parses the target of a step whose fault has no `Kind` variant, such as a user-defined fault or
-    /// `maintenance`.
-    pub(super) fn own_target(&self, entry: &Spanned<Entry>, fault: &OwnFault) -> Result<Target, BadSchedule> {
-        let is_loss = RequestFault::find(&fault.name).is_some_and(RequestFault::is_loss);
-        let fields: &[Field] = if self.roles.is_maintenance(&fault.name) {
-            &[Field::Nodes, Field::Command]
-        } else if is_loss && !self.roles.is_user_defined(&fault.name) {
-            &[Field::Nodes, Field::Sever]
-        } else {
-            &[Field::Nodes]
-        };
-        self.check_fields(entry, &fault.name, fields)?;
+    /// Parses the target of a step whose fault is not generic. The target defaults to that of the definition.
+    pub(super) fn defined_target(
+        &self,
+        entry: &Spanned<Entry>,
+        fault: &Definition,
+    ) -> Result<Target, BadSchedule> {
+        self.check_fields(entry, fault.harm.name(), Field::for_kind(fault.harm.kind()))?;
         let Some(field) = &entry.get_ref().nodes else { return Ok(fault.target()) };
         let name = match field.get_ref() {
             RoleOrList::List(_) => return Ok(Target::Role(fault.role.clone(), Some(self.who_of(field)?))),

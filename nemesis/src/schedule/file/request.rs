@@ -4,7 +4,7 @@ use toml::Spanned;
 
 use super::reader::Reader;
 use super::{BadSchedule, Entry};
-use crate::{Aim, AnyStep, RequestFault, Who};
+use crate::{Aim, RequestFault, Step, Who};
 
 impl Reader<'_> {
     /// Validates a step that is triggered by a request or response. For example, `lose-response` needs
@@ -12,13 +12,13 @@ impl Reader<'_> {
     pub(super) fn complete_request_step(
         &self,
         spanned: &Spanned<Entry>,
-        step: &mut AnyStep,
+        step: &mut Step,
     ) -> Result<(), BadSchedule> {
         let entry = spanned.get_ref();
         let place = entry.on.as_ref().map_or_else(|| spanned.span(), Spanned::span);
         let reject = |problem: &str| Err(self.error(&place, problem));
 
-        let fault = step.aim.spec().and_then(|spec| RequestFault::find(spec.name));
+        let fault = RequestFault::from_kind(step.aim.kind());
         let moment = step.moment.as_ref().filter(|moment| moment.is_at_request());
         let (fault, moment) = match (fault, moment) {
             (None | Some(RequestFault::Kill), None) => return Ok(()),
@@ -38,8 +38,8 @@ impl Reader<'_> {
         };
         self.roles.check_several().map_err(|error| self.error(&place, error.to_string()))?;
 
-        let has_fixed_nodes = matches!(step.aim.who(), Some(Who::All | Who::These(_)))
-            || matches!(step.aim.built_in(), Some(Aim::Exactly(_) | Aim::Harm { who: Who::All, .. }));
+        let has_fixed_nodes =
+            matches!(step.aim, Aim::Exactly(_) | Aim::Harm { who: Who::All | Who::These(_), .. });
         if entry.nodes.is_none() || !has_fixed_nodes || moment.node.is_some() {
             return reject(
                 "this fault hits the node that sends the request; set `nodes` to a role or a list, and omit `node`",

@@ -3,23 +3,16 @@
 use std::fmt::Write as _;
 
 use super::PREVIOUS;
+use super::entry::parameter_field;
 use crate::aim::{Aim, Who};
-use crate::fault::{Fault, Grudge, Harm, LinkConditions, Skew};
+use crate::fault::kind::Kind;
+use crate::fault::{Fault, Grudge, LinkConditions};
 use crate::ids::Time;
 use crate::roles::Roles;
-use crate::schedule::any::{AnySchedule, AnyStep};
 use crate::schedule::random::RandomFaults;
-use crate::schedule::turn::Aimed;
-use crate::schedule::{End, Schedule, Start};
+use crate::schedule::{End, Schedule, Start, Step};
 
 impl Schedule {
-    /// Writes the schedule as TOML, which [`Schedule::parse`] reads back unchanged.
-    pub fn to_toml(&self) -> String {
-        AnySchedule::from(self.clone()).into_toml(Time::default(), &[], None)
-    }
-}
-
-impl AnySchedule {
     /// Writes the schedule as TOML. Targets outside the default role must be explicit nodes or links.
     pub fn to_toml(&self) -> String {
         self.clone().into_toml(Time::default(), &[], None)
@@ -53,26 +46,25 @@ impl AnySchedule {
             let on = step.moment.as_ref().map(|moment| format!("\non = {}", moment.to_toml(name_of)));
             let on = on.unwrap_or_default();
             let target = match roles {
-                _ if step.hits_previous && matches!(step.aim.built_in(), Some(Aim::Harm { .. })) => {
+                _ if step.hits_previous && matches!(step.aim, Aim::Harm { .. }) => {
                     format!("nodes = \"{PREVIOUS}\"")
                 }
                 Some(roles) => roles.target_field(step),
                 None => target_field(step),
             };
             let sever = step.sever.map_or_default(|sever| format!("\nsever = \"{sever}\""));
-            let fields = with_parameters(&target, step.aim.built_in()) + &sever;
+            let fields = target + &parameters(&step.aim) + &sever;
             let elect = step.favorite.map_or_default(|favorite| format!("\nelect = \"{favorite}\""));
-            let command = step.aim.command().map_or_default(|name| format!("\ncommand = \"{name}\""));
             let timing = timing(step);
             let name = step.aim.name();
-            line(format!("\n[[step]]{comment}\n{timing}{on}\nfault = \"{name}\"\n{fields}{command}{elect}"));
+            line(format!("\n[[step]]{comment}\n{timing}{on}\nfault = \"{name}\"\n{fields}{elect}"));
         }
         text
     }
 }
 
 fn section(RandomFaults { kinds, weights, day, night }: &RandomFaults) -> String {
-    let mut text = format!("\n[random]\nkinds = \"{kinds}\"");
+    let mut text = format!("\n[random]\nkinds = \"{}\"", Kind::join(kinds));
     for (name, wait) in [("calm", day), ("faulty", night)] {
         if let Some(wait) = wait {
             let _ = write!(text, "\n{name} = \"{wait}\"");
@@ -87,7 +79,7 @@ fn section(RandomFaults { kinds, weights, day, night }: &RandomFaults) -> String
     text
 }
 
-fn timing(step: &AnyStep) -> String {
+fn timing(step: &Step) -> String {
     let start = match (step.start_cue, step.start) {
         (Some(cue), _) => format!("when = \"{}\"\ndelay = \"{}\"", cue.trigger, cue.delay),
         (None, Start::At(at)) => format!("at = \"{at}\""),
@@ -105,15 +97,13 @@ fn timing(step: &AnyStep) -> String {
 }
 
 /// Returns the TOML line for a step's target, without role names, such as `nodes = ["n2"]`.
-pub(super) fn target_field(step: &AnyStep) -> String {
-    match &step.aim.0 {
-        Aimed::Named { who: Who::These(nodes), .. } => format!("nodes = {}", quoted(nodes)),
-        Aimed::Named { who, .. } | Aimed::BuiltIn(Aim::Harm { who, .. } | Aim::Membership { who }) => {
-            format!("nodes = \"{who}\"")
-        }
-        Aimed::BuiltIn(Aim::Partition { shape, .. }) => format!("shape = \"{shape}\""),
-        Aimed::BuiltIn(Aim::Packets { route, .. }) => format!("links = \"{route}\""),
-        Aimed::BuiltIn(Aim::Exactly(fault)) => match fault {
+pub(super) fn target_field(step: &Step) -> String {
+    match &step.aim {
+        Aim::Harm { who: Who::These(nodes), .. } => format!("nodes = {}", quoted(nodes)),
+        Aim::Harm { who, .. } | Aim::Membership { who } => format!("nodes = \"{who}\""),
+        Aim::Partition { shape, .. } => format!("shape = \"{shape}\""),
+        Aim::Packets { route, .. } => format!("links = \"{route}\""),
+        Aim::Exactly(fault) => match fault {
             Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => {
                 format!("blocks = [{}]", itertools::join(blocks.iter().map(quoted), ", "))
             }
@@ -125,32 +115,21 @@ pub(super) fn target_field(step: &AnyStep) -> String {
     }
 }
 
-fn with_parameters(target: &str, aim: Option<&Aim>) -> String {
-    match aim {
-        Some(Aim::Partition { sever, .. } | Aim::Exactly(Fault::Partition { sever, .. })) => {
-            format!("{target}\nsever = \"{sever}\"")
+/// Returns the TOML line for a fault's parameter, preceded by a newline. Returns an empty string if the fault
+/// has no parameter.
+fn parameters(aim: &Aim) -> String {
+    let field = match aim {
+        Aim::Partition { sever, .. } | Aim::Exactly(Fault::Partition { sever, .. }) => {
+            Some(format!("sever = \"{sever}\""))
         }
-        Some(Aim::Packets { weather, .. } | Aim::Exactly(Fault::Packets { weather, .. })) => {
-            format!("{target}\n{}", conditions_of(weather))
+        Aim::Packets { weather, .. } | Aim::Exactly(Fault::Packets { weather, .. }) => {
+            Some(conditions_of(weather))
         }
-        Some(Aim::Harm { harm, .. }) => with_harm(target, *harm),
-        Some(Aim::Exactly(fault)) => {
-            fault.harm().map_or_else(|| target.to_owned(), |(harm, _)| with_harm(target, harm))
-        }
-        Some(Aim::Membership { .. }) | None => target.to_owned(),
-    }
-}
-
-fn with_harm(nodes: &str, harm: Harm) -> String {
-    match harm {
-        Harm::Clock(Skew::Jump { by }) => format!("{nodes}\nskew = {{ jump = \"{by}\" }}"),
-        Harm::Clock(Skew::Drift { percent }) => format!("{nodes}\nskew = {{ drift = {percent} }}"),
-        Harm::Clock(Skew::Strobe { by, every }) => {
-            format!("{nodes}\nskew = {{ strobe = \"{by}\", every = \"{every}\" }}")
-        }
-        Harm::SlowDisk(pace) => format!("{nodes}\npace = \"{pace}\""),
-        _ => nodes.to_owned(),
-    }
+        Aim::Harm { harm, .. } => parameter_field(harm),
+        Aim::Exactly(fault) => fault.harm().and_then(|(harm, _)| parameter_field(&harm)),
+        Aim::Membership { .. } => None,
+    };
+    field.map_or_default(|field| format!("\n{field}"))
 }
 
 fn conditions_of(weather: &LinkConditions) -> String {

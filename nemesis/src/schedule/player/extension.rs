@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use super::{Nemesis, Planned};
 use crate::ids::Time;
-use crate::schedule::any::AnyStep;
-use crate::schedule::{End, Start};
+use crate::schedule::{End, Start, Step};
 use crate::span::{Span, Wait};
 
 impl Nemesis {
@@ -23,8 +22,8 @@ impl Nemesis {
     }
 
     /// Adds a copy of `step` that starts at `at`, and whose fault lasts for `length`.
-    pub fn add_step(&mut self, step: &AnyStep, at: Time, length: Duration) {
-        let step = AnyStep { start: Start::At(at), end: lasting(length), ..step.clone() };
+    pub fn add_step(&mut self, step: &Step, at: Time, length: Duration) {
+        let step = Step { start: Start::At(at), end: lasting(length), ..step.clone() };
         let index = self.steps.len();
         self.steps.push(Planned::new(step, index, self.seed));
         self.timed.insert((at, index));
@@ -65,7 +64,7 @@ fn lasting(length: Duration) -> End {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{AnySchedule, Roles, Seen, Turn, cluster};
+    use crate::{Roles, Schedule, Seen, Turn, cluster};
 
     /// Plays the schedule from `now` until it is done. Returns the times of its injections and heals.
     fn play(nemesis: &mut Nemesis, mut now: Time) -> Vec<String> {
@@ -84,7 +83,7 @@ mod tests {
     fn steps_after_the_limit_are_played_and_recorded() {
         let roles = Roles::single(cluster(3));
         let text = "[[step]]\nat = '1s'\nuntil = '3s'\nfault = 'kill'\nnodes = 'one'";
-        let schedule = AnySchedule::parse(text, &roles).unwrap();
+        let schedule = Schedule::parse(text, &roles).unwrap();
         let mut nemesis = Nemesis::playing(schedule.clone(), roles.clone(), 1, Time::seconds(4));
         assert_eq!(play(&mut nemesis, Time(0)), ["1s", "3s"]);
 
@@ -93,7 +92,7 @@ mod tests {
         nemesis.add_step(&schedule.steps[0], Time::seconds(10), Duration::from_secs(3));
         assert_eq!(play(&mut nemesis, Time::seconds(4)), ["5s", "7s", "10s", "13s"]);
 
-        let recorded = AnySchedule::parse(&nemesis.replay(Time::default()), &roles).unwrap();
+        let recorded = Schedule::parse(&nemesis.replay(Time::default()), &roles).unwrap();
         let mut replay = Nemesis::playing(recorded, roles, 2, Time::seconds(20));
         assert_eq!(play(&mut replay, Time(0)), ["1s", "3s", "5s", "7s", "10s", "13s"]);
     }

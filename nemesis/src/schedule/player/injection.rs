@@ -6,15 +6,15 @@ use itertools::Itertools as _;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
-use super::{Applied, DueEnd, Nemesis, Obstacle, Seen, State, Watch};
+use super::{Applied, DueEnd, Nemesis, Obstacle, Seen, State, Turn, Watch};
 use crate::aim::Aim;
 use crate::aim::shape::Impossible;
 use crate::fault::Fault;
+use crate::fault::kind::Kind;
 use crate::ids::Time;
-use crate::schedule::any::AnyStep;
+use crate::schedule::Step;
 use crate::schedule::cue::AwaitedReaction;
 use crate::schedule::steering::{Favorite, steer};
-use crate::schedule::turn::{AnyFault, Turn};
 
 /// The number of attempts to pick random nodes that no other fault has claimed, before the step has to wait.
 const RESOLVE_ATTEMPTS: usize = 8;
@@ -42,7 +42,7 @@ impl Nemesis {
             return None;
         }
         let why = match self.resolve(&self.steps[due.index].step, seen) {
-            Ok(fault) if fault.built_in().is_some_and(|fault| !may_begin(fault)) => Obstacle::NotRecovered,
+            Ok(fault) if !may_begin(&fault) => Obstacle::NotRecovered,
             Ok(fault) if self.waits_for_moment(turn, now, &fault) => return None,
             Ok(fault) => {
                 self.begin(turn, now, until, fault.clone(), seen);
@@ -80,7 +80,7 @@ impl Nemesis {
     }
 
     /// Records `fault` as active, for the step at position `turn` of the `due` queue.
-    fn begin(&mut self, turn: usize, at: Time, until: Time, fault: AnyFault, seen: &Seen) {
+    fn begin(&mut self, turn: usize, at: Time, until: Time, fault: Fault, seen: &Seen) {
         let due = &self.due[turn];
         let step = &self.steps[due.index].step;
         let waited = due.watch.as_ref().and_then(|watch| Some((watch.since, watch.come.clone()?)));
@@ -93,10 +93,10 @@ impl Nemesis {
         // `favorite` also cuts links between followers, but its victim is the leader.
         self.latest_victim = if step.favorite.is_some() {
             seen.leader
-        } else if fault.command().is_some() {
+        } else if fault.kind() == Kind::Maintenance {
             fault.nodes().into_iter().exactly_one().ok()
         } else {
-            fault.built_in().and_then(Fault::victim)
+            fault.victim()
         };
 
         let mut overlaps_leader_fault = false;
@@ -131,7 +131,7 @@ impl Nemesis {
 
     /// True if a step that is otherwise ready must keep waiting for its [`Moment`], an event inside a node.
     /// The wait restarts if the nodes to watch have changed.
-    pub(super) fn waits_for_moment(&mut self, turn: usize, now: Time, fault: &AnyFault) -> bool {
+    pub(super) fn waits_for_moment(&mut self, turn: usize, now: Time, fault: &Fault) -> bool {
         let due = &mut self.due[turn];
         let Some(moment) = &self.steps[due.index].step.moment else { return false };
         let nodes = moment.node.map_or_else(|| fault.nodes(), |node| [node].into());
@@ -143,8 +143,8 @@ impl Nemesis {
     }
 
     /// Chooses specific nodes or links for a step's fault, avoiding those that active faults have claimed.
-    pub(super) fn resolve(&self, step: &AnyStep, seen: &Seen) -> Result<AnyFault, Obstacle> {
-        let AnyStep { aim, scope, favorite, .. } = step;
+    pub(super) fn resolve(&self, step: &Step, seen: &Seen) -> Result<Fault, Obstacle> {
+        let Step { aim, scope, favorite, .. } = step;
         let role = self.roles.role_for(aim.kind(), scope.as_ref());
         let is_default = *role == *self.roles.default_role();
         let mut leader = if is_default { seen.leader } else { self.leaders.get(role.name()).copied() };
@@ -159,15 +159,15 @@ impl Nemesis {
         for _ in 0..RESOLVE_ATTEMPTS {
             let mut fault =
                 self.roles.resolve(aim, scope.as_ref(), leader, &mut rng).map_err(Obstacle::Impossible)?;
-            if let (Some(favorite), Some(isolation)) = (favorite, fault.built_in()) {
+            if let Some(favorite) = favorite {
                 let node = if *favorite == Favorite::Previous { self.latest_victim } else { None };
-                fault = steer(isolation, node, &mut rng).map_or(fault, AnyFault::from);
+                fault = steer(&fault, node, &mut rng).unwrap_or(fault);
             }
             if step.hits_previous
-                && let Some(Aim::Harm { harm, .. }) = aim.built_in()
+                && let Aim::Harm { harm, .. } = aim
                 && let Some(node) = self.latest_victim.filter(|node| role.nodes().contains(node))
             {
-                fault = harm.on([node].into()).into();
+                fault = harm.on([node].into());
             }
             self.roles.choose_command(&mut fault, self.applied.iter().map(|done| &done.fault), &mut rng);
             match fault.claims().iter().find_map(|claim| self.claimed.get(claim)) {

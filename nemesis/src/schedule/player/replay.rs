@@ -1,10 +1,10 @@
 //! Writes the faults that were injected as a schedule that repeats the run.
 
 use super::Nemesis;
+use crate::aim::Aim;
+use crate::fault::Fault;
 use crate::ids::Time;
-use crate::schedule::any::{AnySchedule, AnyStep};
-use crate::schedule::turn::{AnyAim, AnyFault};
-use crate::schedule::{End, Start};
+use crate::schedule::{End, Schedule, Start, Step};
 use crate::span::Span;
 
 impl Nemesis {
@@ -28,16 +28,16 @@ impl Nemesis {
             }
             let hits_previous = self.steps[done.step].step.hits_previous && done.aim.exact_fault().is_none();
             let keeps_aim = done.aim.follows_leader() || done.overlaps_leader_fault || hits_previous;
-            let aim = if keeps_aim { done.aim.clone() } else { AnyAim::exactly(done.fault.clone()) };
+            let aim = if keeps_aim { done.aim.clone() } else { Aim::Exactly(done.fault.clone()) };
             let (since, moment) = done.waited.clone().unzip();
-            let mut step = AnyStep::once(Start::At(since.unwrap_or(done.at)), End::Until(done.until), aim);
-            let AnyStep { start, end, start_cue, heal_cue, favorite, .. } = self.steps[done.step].step;
+            let mut step = Step::once(Start::At(since.unwrap_or(done.at)), End::Until(done.until), aim);
+            let Step { start, end, start_cue, heal_cue, favorite, .. } = self.steps[done.step].step;
             if step.aim.follows_leader() {
                 step.favorite = favorite;
             }
             if start_cue.is_some() || heal_cue.is_some() {
                 let start = if start_cue.is_some() { start } else { step.start };
-                step = AnyStep { start, end, start_cue, heal_cue, ..step };
+                step = Step { start, end, start_cue, heal_cue, ..step };
             }
             // If the step waited for an event that never occurred, the replay doesn't wait for it. Add the
             // time spent waiting to the delay, so that the fault doesn't begin earlier.
@@ -45,22 +45,23 @@ impl Nemesis {
                 let millis = u64::try_from(done.missed_moment_wait.as_millis()).unwrap_or(u64::MAX);
                 cue.delay = Span(cue.delay.0.saturating_add(Span::millis(millis).0));
             }
-            steps.push(AnyStep { moment, hits_previous, ..step });
+            steps.push(Step { moment, hits_previous, ..step });
             comments.push(keeps_aim.then(|| done.fault.to_string()));
         }
-        AnySchedule::from(steps).into_toml(begins, &comments, None)
+        Schedule::from(steps).into_toml(begins, &comments, None)
     }
 
     /// Returns the fault and target to record for a replay. A recorded schedule names no roles, so a selector
     /// such as `leader` is only kept for the default role. Other roles get exact nodes.
-    pub(super) fn aim_to_repeat(&self, step: &AnyStep, fault: &AnyFault) -> AnyAim {
+    pub(super) fn aim_to_repeat(&self, step: &Step, fault: &Fault) -> Aim {
         let role = self.roles.role_for(step.aim.kind(), step.scope.as_ref());
-        let own = self.roles.named_fault(step.aim.name());
-        let is_usual = *role == *self.roles.default_role() && own.is_none_or(|own| own.role == role.name());
+        let definition = self.roles.definition(step.aim.name());
+        let is_usual =
+            *role == *self.roles.default_role() && definition.is_none_or(|fault| fault.role == role.name());
         if is_usual && role.has_leader() {
             step.aim.clone().with_command(fault.command())
         } else {
-            AnyAim::exactly(fault.clone())
+            Aim::Exactly(fault.clone())
         }
     }
 }

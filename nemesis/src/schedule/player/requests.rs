@@ -9,23 +9,19 @@ use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
 use super::{Applied, Due, DueEnd, Nemesis, Planned, Seen};
-use crate::schedule::turn::{Name, Resolved};
 use crate::traps::Origin;
-use crate::{
-    Aim, AnyAim, AnyFault, AnyStep, End, Fault, KindSpec, Moment, Nodes, RequestFault, RequestHit, Span,
-    Start, Time, Wait, Who,
-};
+use crate::{Aim, End, Fault, Harm, Moment, Nodes, RequestFault, RequestHit, Span, Start, Step, Time, Wait};
 
 impl Nemesis {
     /// Starts the fault for an intercepted request, and returns it for the caller to inject.
     /// [`Nemesis::next_turn`] later returns its heal.
     ///
     /// Returns `None` if the step has expired, or if another fault has already stopped the node to be killed.
-    pub fn begin_at_request(&mut self, hit: &RequestHit, now: Time, seen: &Seen) -> Option<AnyFault> {
+    pub fn begin_at_request(&mut self, hit: &RequestHit, now: Time, seen: &Seen) -> Option<Fault> {
         let nodes = Nodes::from([hit.link.from]);
-        let fault = match KindSpec::find_table_only(hit.fault.name()) {
-            Some(spec) => AnyFault(Resolved::Named { name: Name::Hit(spec, hit.id), nodes }),
-            None => Fault::Kill { nodes }.into(),
+        let fault = match hit.fault {
+            RequestFault::Kill => Fault::Kill { nodes },
+            kind => Fault::Request { kind, nodes, hit: Some(hit.id) },
         };
         self.expire_request_steps(now, seen);
         if now >= self.horizon || fault.claims().iter().any(|claim| self.claimed.contains_key(claim)) {
@@ -49,7 +45,7 @@ impl Nemesis {
             step: index,
             reaction: None,
             // Record all of the step's nodes, because a different node may send the request in a replay.
-            aim: AnyAim::exactly(step.example_fault(&self.roles)?),
+            aim: Aim::Exactly(step.example_fault(&self.roles)?),
             waited: Some((self.due[turn].since, step.moment.clone()?)),
             missed_moment_wait: Duration::ZERO,
             overlaps_leader_fault: false,
@@ -60,14 +56,14 @@ impl Nemesis {
     }
 
     /// Returns the request steps that have never injected their fault, with their positions in the schedule.
-    pub fn missed_request_steps(&self) -> impl Iterator<Item = (usize, &AnyStep)> {
+    pub fn missed_request_steps(&self) -> impl Iterator<Item = (usize, &Step)> {
         let steps = self.steps.iter().map(|planned| &planned.step).enumerate();
         steps.filter(|(index, _)| {
             self.is_request_step(*index) && self.applied.iter().all(|done| done.step != *index)
         })
     }
 
-    pub(crate) fn due_request_steps(&self) -> impl Iterator<Item = (usize, &AnyStep)> {
+    pub(crate) fn due_request_steps(&self) -> impl Iterator<Item = (usize, &Step)> {
         let due = self.due.iter().filter(|due| self.is_request_step(due.index));
         due.map(|due| (due.index, &self.steps[due.index].step))
     }
@@ -87,7 +83,7 @@ impl Nemesis {
 
     /// Returns the step that replays `done`, or `None` if no request triggered that fault. The step has a
     /// duration instead of an end time, because the request may come later in a replay.
-    pub(super) fn request_step_to_repeat(&self, done: &Applied) -> Option<AnyStep> {
+    pub(super) fn request_step_to_repeat(&self, done: &Applied) -> Option<Step> {
         let step = &self.steps[done.step].step;
         step.request_fault()?;
         let (since, moment) = done.waited.clone()?;
@@ -95,10 +91,10 @@ impl Nemesis {
             End::Lasting(Wait::Exactly(_)) => step.end,
             _ => End::Lasting(Wait::Exactly(Span(done.until.0 - done.at.0))),
         };
-        Some(AnyStep {
+        Some(Step {
             moment: Some(moment),
             sever: step.sever,
-            ..AnyStep::once(Start::At(since), end, done.aim.clone())
+            ..Step::once(Start::At(since), end, done.aim.clone())
         })
     }
 
@@ -106,11 +102,8 @@ impl Nemesis {
     /// recorded like a scheduled fault. Returns the step's index.
     fn add_due_step(&mut self, hit: &RequestHit, pattern: &str, lasting: Span, now: Time) -> Option<usize> {
         let nodes = self.roles.get(&hit.from)?.nodes().clone();
-        let aim = match hit.fault {
-            RequestFault::Kill => Aim::Exactly(Fault::Kill { nodes }).into(),
-            fault => AnyAim::named(fault.name(), Who::These(nodes)),
-        };
-        let mut step = AnyStep::once(Start::At(now), End::Lasting(Wait::Exactly(lasting)), aim);
+        let aim = Aim::Exactly(Harm::Request(hit.fault).on(nodes));
+        let mut step = Step::once(Start::At(now), End::Lasting(Wait::Exactly(lasting)), aim);
         step.sever = hit.sever;
         step.moment = Some(Moment {
             activity: hit.fault.activity(),

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use super::{Due, DueEnd, Nemesis, Obstacle, Seen};
+use super::{Due, DueEnd, Nemesis, Obstacle, Seen, Turn};
 use crate::ids::Time;
 use crate::schedule::cue::Trigger;
-use crate::schedule::turn::Turn;
 use crate::schedule::{End, Happening, Start};
 
 /// The minimum time that a blocked step waits to start before it is skipped. Doesn't apply to steps with a

@@ -8,7 +8,7 @@ use std::fmt;
 
 use faulty_disk::model::Sector;
 use itertools::Itertools as _;
-use nemesis::{FaultEntry, FaultList, Kind, KindSpec, Role};
+use nemesis::{FaultEntry, FaultList, Kind, Role};
 
 use super::Mix;
 use super::dimension::{FAULT, LINKS, LONG_FAULT, PATTERN, POSIX};
@@ -18,8 +18,6 @@ use crate::search::calibration;
 
 /// The maximum number of kinds of fault in one run.
 pub(super) const MAX_KINDS: usize = 4;
-/// The [search weight](KindSpec::search_weight) of a user-defined fault.
-const USER_FAULT_WEIGHT: u32 = 2;
 /// The number of faults (`--chain`) in each of a search's first runs. It is low to keep these runs short.
 const SHORT_CHAIN: u32 = 8;
 /// The `--interval` for one-way partitions. They use fixed times because `--chain` continues as soon as
@@ -255,17 +253,17 @@ impl Mix {
     }
 }
 
-/// Returns the specification of a built-in fault, or `None` for a user-defined fault.
-pub(super) fn spec(entry: &FaultEntry) -> Option<&'static KindSpec> {
-    KindSpec::find(&entry.name.to_ascii_lowercase())
+/// Returns the kind that an entry names. A name that isn't built in belongs to a custom fault.
+pub(super) fn kind_of(entry: &FaultEntry) -> Kind {
+    Kind::find(&entry.name.to_ascii_lowercase()).unwrap_or(Kind::Custom)
 }
 
 pub(super) fn weight(entry: &FaultEntry) -> u32 {
-    spec(entry).map_or(USER_FAULT_WEIGHT, |spec| spec.search_weight)
+    kind_of(entry).search_weight()
 }
 
 pub(super) fn may_need_repair(entry: &FaultEntry) -> bool {
-    spec(entry).is_some_and(|spec| spec.may_need_repair)
+    kind_of(entry).may_need_repair()
 }
 
 /// True if `--long-fault` applies to this fault.

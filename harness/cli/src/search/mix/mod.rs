@@ -252,7 +252,8 @@ impl Mix {
         // Exclude faults that a single node can't be expected to survive: disk damage that replicas would
         // repair, and targeted or user-defined faults, which may assume other nodes.
         let is_fair = |entry: &&FaultEntry| {
-            entry.target.is_none() && faults::spec(entry).is_some_and(|spec| !spec.may_need_repair)
+            let kind = faults::kind_of(entry);
+            entry.target.is_none() && kind != Kind::Custom && !kind.may_need_repair()
         };
         self.faults
             .iter()

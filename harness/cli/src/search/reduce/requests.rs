@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use itertools::Itertools as _;
-use nemesis::{AnyStep, End, FaultEntry, RequestFault, Roles, Span, Start, Time, Wait};
+use nemesis::{End, FaultEntry, RequestFault, Roles, Span, Start, Step, Time, Wait};
 use report::exit::Refusal;
 use report::{Finding, Outcome, RecordedFault};
 use runner::RealRun;
@@ -89,10 +89,10 @@ impl Narrowing<'_> {
         Some(case)
     }
 
-    fn narrow(&self, steps: &[AnyStep], run: &RealRun) -> Result<Option<NamedCase>, Refusal> {
+    fn narrow(&self, steps: &[Step], run: &RealRun) -> Result<Option<NamedCase>, Refusal> {
         let roles = &self.original.roles;
         let mut suspects = ranked(steps, run, self.finding_in(run), roles);
-        let mut tried: Vec<Vec<AnyStep>> = Vec::new();
+        let mut tried: Vec<Vec<Step>> = Vec::new();
         let mut best: Option<Candidate> = None;
         loop {
             let mut groups = subsets(&suspects);
@@ -138,7 +138,7 @@ impl Narrowing<'_> {
 
     /// Returns a case with these steps if it fails `CONFIRMATIONS` times in a row. Tries brief faults first,
     /// because they make a recheck faster.
-    fn confirm(&self, steps: &[AnyStep], run: &RealRun) -> Result<Option<Candidate>, Refusal> {
+    fn confirm(&self, steps: &[Step], run: &RealRun) -> Result<Option<Candidate>, Refusal> {
         let mut brief = steps.to_vec();
         for step in brief.iter_mut().filter(|step| lasting(step) > MAX_GAP) {
             step.end = End::Lasting(Wait::Exactly(BRIEF_FAULT));
@@ -169,7 +169,7 @@ impl Narrowing<'_> {
 
     /// Returns a case that repeats these steps. Its time limit is extended so that the rarest targeted
     /// request can occur several times, based on that request's frequency in `run`.
-    fn candidate(&self, steps: &[AnyStep], run: &RealRun) -> Candidate {
+    fn candidate(&self, steps: &[Step], run: &RealRun) -> Candidate {
         let rows = run.details.requests.rows().iter();
         let awaited = rows.filter(|row| steps.iter().any(|step| waits_for(step, row, &self.original.roles)));
         let seen = awaited.filter_map(|row| u32::try_from(row.seen).ok()).min();
@@ -220,7 +220,7 @@ fn similar_faults(run: &RealRun, finding: Option<&Finding>) -> Vec<(RequestFault
 
 /// Returns the distinct steps that fired in a run, likeliest cause first. The finding's suspected faults come
 /// first, followed by the faults nearest in time, because two faults that act together are usually close.
-fn ranked(steps: &[AnyStep], run: &RealRun, finding: Option<&Finding>, roles: &Roles) -> Vec<AnyStep> {
+fn ranked(steps: &[Step], run: &RealRun, finding: Option<&Finding>, roles: &Roles) -> Vec<Step> {
     let cited = cited_faults(run, finding);
     let noticed = finding.and_then(|finding| finding.at_millis).map_or(u64::MAX, |at| Span::millis(at).0);
     let anchor = cited.first().map_or(noticed, |fault| fault.began.0);

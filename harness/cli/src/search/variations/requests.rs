@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use history::printable;
 use history::text::count;
 use itertools::Itertools as _;
-use nemesis::{AnyStep, RequestCounts, RequestFault, Roles};
+use nemesis::{RequestCounts, RequestFault, Roles, Step};
 use report::RequestTable;
 
 use crate::conditions::requests::{MAX_REDUCED_STEPS, key, targets_sender, waits_for};
@@ -32,7 +32,7 @@ type Pair = (String, [String; 3]);
 /// been tried.
 pub(super) struct Survey {
     /// The steps of the finding that inject a fault at a request.
-    steps: Vec<AnyStep>,
+    steps: Vec<Step>,
     roles: Roles,
     table: RequestTable,
     /// The number of runs started for each (fault, request) pair. New runs prefer the lowest counts, so that
@@ -44,7 +44,7 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    pub(super) fn new(steps: &[AnyStep], roles: Roles) -> Survey {
+    pub(super) fn new(steps: &[Step], roles: Roles) -> Survey {
         Survey {
             steps: steps.iter().filter(|step| step.request_fault().is_some()).cloned().collect(),
             roles,
@@ -82,7 +82,7 @@ impl Survey {
     }
 
     /// Returns the steps of the next run and the pairs that they test, or `None` if nothing is left to try.
-    pub(super) fn next_run(&mut self) -> Option<(Vec<AnyStep>, Vec<Pair>)> {
+    pub(super) fn next_run(&mut self) -> Option<(Vec<Step>, Vec<Pair>)> {
         let (steps, pairs) = self.steps.iter().find_map(|step| self.plan(step))?;
         for pair in &pairs {
             *self.started.entry(pair.clone()).or_default() += 1;
@@ -90,7 +90,7 @@ impl Survey {
         Some((steps, pairs))
     }
 
-    fn plan(&self, step: &AnyStep) -> Option<(Vec<AnyStep>, Vec<Pair>)> {
+    fn plan(&self, step: &Step) -> Option<(Vec<Step>, Vec<Pair>)> {
         let pair = |row: &RequestCounts| (step.aim.name().to_owned(), key(row));
         let mut rows = self.sent_by_role(step);
         rows.retain(|row| {
@@ -117,20 +117,20 @@ impl Survey {
 
     /// Returns a copy of the step. If its request no longer occurs, the copy targets the most similar request
     /// instead.
-    pub(super) fn updated(&self, step: &AnyStep) -> AnyStep {
+    pub(super) fn updated(&self, step: &Step) -> Step {
         self.successor(step).map_or_else(|| step.clone(), |row| moved(step, row))
     }
 
     /// Returns the steps of the finding whose own requests have occurred in some run.
-    pub(super) fn required_steps(&self) -> Vec<AnyStep> {
+    pub(super) fn required_steps(&self) -> Vec<Step> {
         self.steps.iter().filter(|step| self.has_occurred(step)).cloned().collect()
     }
 
-    fn has_occurred(&self, step: &AnyStep) -> bool {
+    fn has_occurred(&self, step: &Step) -> bool {
         self.table.rows().iter().any(|row| waits_for(step, row, &self.roles))
     }
 
-    fn successor(&self, step: &AnyStep) -> Option<&RequestCounts> {
+    fn successor(&self, step: &Step) -> Option<&RequestCounts> {
         step.request_fault()?;
         let peer = step.moment.as_ref()?.peer.as_ref();
         let rows = self.table.rows();
@@ -147,7 +147,7 @@ impl Survey {
 
     /// Returns the requests that the step's role sends, ordered by similarity to the request that the step
     /// targets.
-    fn sent_by_role(&self, step: &AnyStep) -> Vec<&RequestCounts> {
+    fn sent_by_role(&self, step: &Step) -> Vec<&RequestCounts> {
         let Some(moment) = &step.moment else { return Vec::new() };
         let similarity = |row: &&RequestCounts| {
             let starts = row.name.bytes().zip(moment.pattern.bytes());
@@ -190,11 +190,11 @@ impl Survey {
     }
 }
 
-fn was_hit(step: &AnyStep, row: &RequestCounts) -> bool {
+fn was_hit(step: &Step, row: &RequestCounts) -> bool {
     row.faults.get(step.aim.name()).is_some_and(|times| *times > 0)
 }
 
-fn moved(step: &AnyStep, row: &RequestCounts) -> AnyStep {
+fn moved(step: &Step, row: &RequestCounts) -> Step {
     let mut step = step.clone();
     if let Some(moment) = &mut step.moment {
         // Don't escape `*`, because the row may cover a group of requests such as `GET /users/*`.

@@ -14,9 +14,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use nemesis::{
-    Aim, AnySchedule, AnyStep, Capability, End, Fault, Kind, Nodes, Roles, Span, Start, Time, Wait,
-};
+use nemesis::{Aim, Capability, End, Fault, Kind, Nodes, Roles, Schedule, Span, Start, Step, Time, Wait};
 use report::exit::Refusal;
 use report::recheck::{Control, ControlResult, SavedFinding};
 use report::signals::is_interrupted;
@@ -122,7 +120,7 @@ impl Rollback<'_> {
         let schedule = base.schedule.as_deref().map(|text| parse_schedule(text, None, roles)).transpose()?;
         let steps = schedule.map_or_default(|schedule| schedule.steps);
         let halfway = Time::default().after(self.variations.time_limit / 2);
-        let mut schedule = AnySchedule::from(with_power_failure(&steps, &self.nodes(roles), halfway, roles));
+        let mut schedule = Schedule::from(with_power_failure(&steps, &self.nodes(roles), halfway, roles));
         postpone(&mut schedule, HEAD_START);
 
         base.clear_faults();
@@ -138,12 +136,11 @@ impl Rollback<'_> {
 ///
 /// Faults on other nodes stay, because they may be what makes the data matter. For example, a queue only
 /// holds jobs while its worker is paused.
-fn with_power_failure(steps: &[AnyStep], nodes: &Nodes, otherwise: Time, roles: &Roles) -> Vec<AnyStep> {
-    let is_disk_fault =
-        |step: &AnyStep| step.aim.built_in().is_some_and(|aim| aim.kind().needs(Capability::Disks));
+fn with_power_failure(steps: &[Step], nodes: &Nodes, otherwise: Time, roles: &Roles) -> Vec<Step> {
+    let is_disk_fault = |step: &Step| step.aim.kind().needs(Capability::Disks);
     let power_failure = |start| {
         let aim = Aim::Exactly(Fault::Power { nodes: nodes.clone() });
-        AnyStep::once(start, End::Lasting(Wait::Exactly(OUTAGE)), aim)
+        Step::once(start, End::Lasting(Wait::Exactly(OUTAGE)), aim)
     };
     let Some(last) = steps.iter().rposition(is_disk_fault) else {
         return vec![power_failure(Start::At(otherwise))];
@@ -217,10 +214,10 @@ mod tests {
     #[test]
     fn last_disk_fault_becomes_a_power_failure_of_the_whole_role() {
         let role = |name, nodes: &[u16]| {
-            Role::new(name, nodes.iter().copied().map(NodeId).collect(), &Kind::ALL, false)
+            Role::new(name, nodes.iter().copied().map(NodeId).collect(), &Kind::GENERIC, false)
         };
         let roles = Roles::new(vec![role("queue", &[1, 2]), role("worker", &[3])], 0);
-        let steps = |text: &str| AnySchedule::parse(&format!("step = [{text}]"), &roles).unwrap().steps;
+        let steps = |text: &str| Schedule::parse(&format!("step = [{text}]"), &roles).unwrap().steps;
         let pause = "{ at = '1s', until = '9s', fault = 'pause', nodes = ['n3'] }";
         let original = steps(&format!(
             "{pause}, {{ at = '2s', until = '3s', fault = 'power', nodes = ['n1'] }},

@@ -78,7 +78,7 @@ fn failure_directory_has_history_trace_and_replay_file() {
     let results: Value = serde_json::from_str(&read("results.json")).unwrap();
     assert_eq!(results, object, "the file has the printed results");
     assert!(read("trace.txt").contains(" calls "));
-    nemesis::Schedule::parse(&read("schedule.toml"), &nemesis::cluster(3)).unwrap();
+    nemesis::Schedule::parse_simulated(&read("schedule.toml"), &nemesis::cluster(3)).unwrap();
 
     for (name, bad) in [("history.jsonl", &object["bad"]), ("small-history.jsonl", &object["bad"]["shrunk"])]
     {

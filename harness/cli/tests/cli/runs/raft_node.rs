@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use nemesis::{Aim, Schedule};
+use nemesis::{Aim, Roles, Schedule};
 use tempfile::TempDir;
 
 use super::{check_again, decided, evidence, record, survives, test_dir, test_dir_with_step};
@@ -165,7 +165,7 @@ fn transactions_are_strict_serializable() {
 /// The targets of the faults in the latest run.
 fn fault_targets(dir: &TempDir) -> Vec<Aim> {
     let schedule = fs::read_to_string(dir.path().join("latest/schedule.toml")).unwrap();
-    let schedule = Schedule::parse(&schedule, &nemesis::cluster(3)).unwrap();
+    let schedule = Schedule::parse(&schedule, &Roles::single(nemesis::cluster(3))).unwrap();
     schedule.steps.into_iter().map(|step| step.aim).collect()
 }
 

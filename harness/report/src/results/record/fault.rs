@@ -55,7 +55,7 @@ impl RecordedFault {
         }
     }
 
-    /// Parses `kind` and `details` as a built-in fault. Returns `None` if they describe another fault, such
+    /// Parses `kind` and `details` as a generic fault. Returns `None` if they describe another fault, such
     /// as a custom one.
     pub fn built_in(&self) -> Option<Fault> {
         let mut fault = json!(self.details);

@@ -32,7 +32,7 @@ use crate::settings::plan::Plan;
 /// Names the fault or option that requires the FUSE file system, if there is one.
 pub(crate) fn needs_mounts(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
     let faults = overrides.requested_faults(plan);
-    if let Some(kind) = faults.kinds().as_slice().iter().find(|kind| is_caused_by_mount(system, **kind)) {
+    if let Some(kind) = faults.kinds().iter().find(|kind| is_caused_by_mount(system, **kind)) {
         Some(format!("fault `{kind}`"))
     } else if faults.moments().any(|moment| moment.activity != Activity::Output && !moment.is_at_request()) {
         Some("--schedule: the field `on`".to_owned())

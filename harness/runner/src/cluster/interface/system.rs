@@ -332,7 +332,7 @@ impl Plan {
 impl Folder {
     /// Creates a new run directory for this plan, and points the `latest` symlink at it.
     pub fn create(plan: &Plan, system: &dyn System, started: SystemTime) -> Result<Folder, Error> {
-        Folder::create_for(plan, system.name(), plan.workload.entry(), &plan.faults().to_string(), started)
+        Folder::create_for(plan, system.name(), plan.workload.entry(), &Kind::join(&plan.faults()), started)
     }
 }
 

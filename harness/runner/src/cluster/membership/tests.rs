@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use bytes::BytesMut;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
-use nemesis::{AnySchedule, Joining, Kind, Nemesis, NodeId, ProcessStart, Target as _, Time};
+use nemesis::{Joining, Kind, Nemesis, NodeId, ProcessStart, Schedule, Target as _, Time};
 use nemesis_net::Launch;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
@@ -221,7 +221,7 @@ fn nemesis_uses_the_membership_of_the_protocol() {
     let roles = nemesis::Roles::single(nemesis::cluster(3));
     let limit = Time::default().after(Duration::from_hours(1));
     let player = Player {
-        nemesis: Nemesis::playing(AnySchedule::parse(FAULTS, &roles).unwrap(), roles, 0, limit),
+        nemesis: Nemesis::playing(Schedule::parse(FAULTS, &roles).unwrap(), roles, 0, limit),
         cluster: running.cluster,
         recorder: Arc::new(Recorder::new(tempfile::tempfile().unwrap())),
         folder: running.folder,

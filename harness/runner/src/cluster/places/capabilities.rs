@@ -1,7 +1,7 @@
 //! Describes what the nodes' environment supports. Nodes run either as ordinary processes or in virtual time.
 //! Other code queries these capabilities instead of checking for a specific environment.
 
-use nemesis::{Capability, Kind, KindSpec};
+use nemesis::{Capability, Kind};
 
 use super::traced;
 use crate::settings::overrides::Overrides;
@@ -38,11 +38,7 @@ impl Capabilities {
     /// True if this kind of fault can be injected in this environment. The system under test or the host
     /// machine may have further restrictions.
     pub fn supports(self, fault: Kind) -> bool {
-        self.can_inject(fault.spec())
-    }
-
-    pub(crate) fn can_inject(self, fault: &KindSpec) -> bool {
-        self.faults.is_none_or(|provided| fault.needs.iter().all(|need| provided.contains(need)))
+        self.faults.is_none_or(|provided| fault.capabilities().iter().all(|need| provided.contains(need)))
     }
 
     /// Returns the default for `--rate` in operations per second, or `None` to use the general default.
@@ -81,9 +77,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_agree_with_the_table_of_faults() {
-        let supported = Kind::ALL.into_iter().filter(|kind| traced::CAPABILITIES.supports(*kind));
+    fn virtual_faults_agree_with_the_table_of_faults() {
+        let supported = Kind::GENERIC.into_iter().filter(|kind| traced::CAPABILITIES.supports(*kind));
         assert_equal(supported, traced::VIRTUAL_FAULTS.iter().copied().sorted());
-        assert_equal(Kind::needing(Capability::Disks), system_file::DISK_FAULTS.iter().copied());
     }
 }

@@ -59,7 +59,7 @@ async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, 
 
     // If the run has network faults, put a proxy in front of each external node.
     let disturbs_links =
-        settings.faults.kinds().as_slice().iter().any(|kind| matches!(kind, Kind::Partition | Kind::Packets));
+        settings.faults.kinds().iter().any(|kind| matches!(kind, Kind::Partition | Kind::Packets));
     if let Some((host, _)) = running.values().find(|(host, _)| disturbs_links && host.socket.is_some()) {
         return Err(Error::Plan(format!("network faults need TCP, but {host} is a Unix socket")));
     }

@@ -30,11 +30,9 @@ const MAX_OP_DURATION: Duration = Duration::from_mins(1);
 /// If a deposed leader stays partitioned for this long, the run is expected to have sent it a request.
 const MAX_TIME_WITHOUT_OPS: Duration = Duration::from_secs(3);
 
-/// A built-in or custom fault that took effect.
+/// A fault that took effect.
 struct EffectiveFault<'a> {
-    name: &'a str,
-    /// The built-in fault, or `None` for a custom fault.
-    built_in: Option<&'a Fault>,
+    fault: &'a Fault,
     nodes: Nodes,
     began: Time,
     /// When the heal was requested. If the fault restarts nodes, this is when they were back instead.
@@ -44,8 +42,7 @@ struct EffectiveFault<'a> {
 impl<'a> From<&'a FaultReport> for EffectiveFault<'a> {
     fn from(report: &'a FaultReport) -> EffectiveFault<'a> {
         EffectiveFault {
-            name: report.fault.kind().name(),
-            built_in: Some(&report.fault),
+            fault: &report.fault,
             nodes: report.fault.nodes(),
             began: report.began,
             ended: if report.fault.restarts_nodes() { report.heal_effective } else { report.heal_requested },
@@ -59,17 +56,20 @@ impl EffectiveFault<'_> {
     }
 
     fn ends_nodes(&self) -> bool {
-        self.built_in.and_then(Fault::harm).is_some_and(|(harm, _)| harm.ends_nodes())
+        self.fault.kind().ends_nodes()
     }
 
     /// True if this fault may cut `node` off from its peers without killing it.
     fn isolates(&self, node: NodeId) -> bool {
-        match self.built_in {
-            Some(Fault::Partition { grudge, .. }) => {
+        match self.fault {
+            Fault::Partition { grudge, .. } => {
                 grudge.links().iter().any(|link| !link.has_clients() && [link.from, link.to].contains(&node))
             }
-            Some(Fault::Pause { .. }) | None => self.nodes.contains(&node),
-            Some(_) => false,
+            Fault::Pause { .. }
+            | Fault::Maintenance { .. }
+            | Fault::Request { .. }
+            | Fault::Custom { .. } => self.nodes.contains(&node),
+            _ => false,
         }
     }
 }
@@ -97,8 +97,8 @@ pub(super) fn tried(
     for name in layout.roles.own_faults() {
         coverage.add_faults(name, 0);
     }
-    for fault in &faults {
-        coverage.add_faults(fault.name, 1);
+    for effective in &faults {
+        coverage.add_faults(effective.fault.name(), 1);
     }
     played.maintenance.add_to(&mut coverage);
     if roles.len() > 1 {
@@ -159,13 +159,13 @@ fn count_by_role(
     disturbed: &[(Kind, Nodes)],
 ) {
     let mut hits: Vec<(&str, &Nodes)> = disturbed.iter().map(|(kind, nodes)| (kind.name(), nodes)).collect();
-    for fault in faults {
-        if !matches!(fault.built_in, Some(Fault::Partition { .. } | Fault::Packets { .. })) {
-            hits.push((fault.name, &fault.nodes));
+    for EffectiveFault { fault, nodes, .. } in faults {
+        if !matches!(fault, Fault::Partition { .. } | Fault::Packets { .. }) {
+            hits.push((fault.name(), nodes));
         }
     }
     let is_possible = |kind: &Kind| coverage.faults().any(|(name, _)| name == kind.name());
-    let possible: Vec<Kind> = Kind::ALL.into_iter().filter(is_possible).collect();
+    let possible: Vec<Kind> = Kind::GENERIC.into_iter().filter(is_possible).collect();
     for role in roles {
         for kind in possible.iter().filter(|kind| role.allows(**kind)) {
             coverage.add_role_faults(role.name(), kind.name(), 0);
@@ -185,7 +185,7 @@ pub(super) fn silence(
     log: &OpLog,
 ) -> Option<String> {
     let mut partitions = effective_faults(played);
-    partitions.retain(|fault| matches!(fault.built_in, Some(Fault::Partition { .. })));
+    partitions.retain(|effective| effective.fault.kind() == Kind::Partition);
     let all = deposed_leaders(&partitions, leaders, log);
     let longest = all.iter().max_by_key(|deposed| deposed.lasted)?;
     let is_silent = all.iter().all(|deposed| deposed.ops == 0) && longest.lasted >= MAX_TIME_WITHOUT_OPS;
@@ -213,17 +213,10 @@ fn count<T>(all: impl Iterator<Item = T>, counts: impl FnMut(&T) -> bool) -> u64
     all.filter(counts).count() as u64
 }
 
-/// Returns the built-in and custom faults that took effect, sorted by start time.
+/// Returns the faults that took effect, sorted by start time.
 fn effective_faults(played: &Played) -> Vec<EffectiveFault<'_>> {
-    let built_in = played.faults.iter().filter(|report| report.took_effect).map(EffectiveFault::from);
-    let own = played.own.reports.iter().filter(|report| report.took_effect).map(|report| EffectiveFault {
-        name: &report.fault,
-        built_in: None,
-        nodes: report.nodes.clone(),
-        began: report.began,
-        ended: report.heal_requested,
-    });
-    let mut all: Vec<EffectiveFault<'_>> = built_in.chain(own).collect();
+    let effective = played.faults.iter().filter(|report| report.took_effect);
+    let mut all: Vec<EffectiveFault<'_>> = effective.map(EffectiveFault::from).collect();
     all.sort_by_key(|fault| fault.began);
     all
 }

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use checker::{Verdict, Witness, proof};
-use nemesis::Time;
+use nemesis::{Kind, Time};
 use report::Fact;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
@@ -217,7 +217,7 @@ impl Run {
 
     /// Tells the user about the run's changes to external systems, and records them for cleanup.
     async fn record_changes(&mut self, cluster: &Cluster) -> Result<(), Error> {
-        let has_own_faults = self.settings.faults.own().into_iter().any(|name| cluster.has_own_fault(name));
+        let has_own_faults = self.settings.faults.kinds().contains(&Kind::Custom);
         let changes = cluster.record_changes(&self.cleanup, has_own_faults).await?;
         for warning in changes.warnings {
             self.warn(warning);

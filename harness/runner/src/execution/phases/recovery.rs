@@ -69,7 +69,8 @@ impl Run {
             repaired.extend(damaged);
         };
         recorder.nemesis("await-health", json!({ "healthy": missing.is_empty(), "missing": missing }))?;
-        let last_heal = self.ending.played.faults.iter().map(|fault| fault.heal_requested).max();
+        let generic = self.ending.played.faults.iter().filter(|report| report.fault.kind().is_generic());
+        let last_heal = generic.map(|report| report.heal_requested).max();
         if missing.is_empty() && self.ending.recovery.is_none() {
             self.ending.recovery = last_heal.map(|healed| recorder.time().since(healed));
         }

@@ -4,15 +4,16 @@
 //! until each node responds, exits, times out or is stopped by another fault. Only then is its completion
 //! recorded in the history. Other steps continue in the meantime.
 
+use std::io;
 use std::time::Duration;
 
-use nemesis::{AnyFault, Effect, Evidence, Fault, Met, Nodes, Time};
+use nemesis::{Effect, Evidence, Fault, Kind, Met, Nodes, Time};
+use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use super::{ActiveFault, Played, Player, failed, heals_last, line_value, met, ops_since};
+use super::{ActiveFault, Played, Player, heals_last};
 use crate::error::Error;
 use crate::execution::effects::{self, Symptoms};
-use crate::execution::findings::{FaultReport, split_effect};
 
 /// The polling interval for unfinished heals.
 pub(super) const POLL: Duration = Duration::from_millis(10);
@@ -28,24 +29,43 @@ pub(super) struct Heal {
     starting: Nodes,
 }
 
+impl Played {
+    fn take_active(&mut self, fault: &Fault) -> ActiveFault {
+        let position = self.active.iter().position(|active| active.fault == *fault);
+        self.active.remove(position.expect("only active faults are healed"))
+    }
+}
+
+pub(super) fn heal_error(fault: &Fault) -> impl FnOnce(io::Error) -> Error {
+    move |source| Error::Fault { fault: format!("healing {fault}"), source }
+}
+
 impl Player {
-    pub(super) fn heal(&mut self, fault: &AnyFault, played: &mut Played) -> Result<(), Error> {
-        if let Some(position) = played.requests.active.iter().position(|active| active.fault == *fault) {
-            return self.heal_hit(position, played);
+    pub(super) fn heal(&mut self, fault: &Fault, played: &mut Played) -> Result<(), Error> {
+        // A lost or delayed request can't cause an election.
+        if !matches!(fault, Fault::Request { .. }) {
+            played.elections.before_heal(fault, self.observe());
         }
-        played.elections.before_heal(fault, self.observe());
-        if fault.command().is_some() {
-            return self.end_maintenance(fault, played);
+        match fault {
+            Fault::Maintenance { .. } => self.end_maintenance(fault, played),
+            Fault::Request { .. } => self.heal_request(&played.take_active(fault), played),
+            Fault::Custom { .. } => {
+                self.heal_custom(&played.take_active(fault), played, false)?;
+                self.publish(played)
+            }
+            _ => self.heal_generic(fault, played),
         }
-        let Some(fault) = fault.built_in() else {
-            self.heal_own(played.own.position(fault), played, false)?;
-            return self.publish(played);
-        };
-        let active = played.active.iter().position(|active| active.fault == *fault);
-        let mut active = played.active.remove(active.expect("only active faults are healed"));
-        let name = fault.kind().heal_name();
-        let requested = self.recorder.nemesis(name, line_value(fault, active.request.as_ref(), None))?;
-        let met = met(&active, requested, self.recorder.client_state(&fault.nodes()));
+    }
+
+    /// Writes a history line of a fault's heal, and returns its time. The first line has no `evidence`.
+    pub(super) fn record_heal(&self, active: &ActiveFault, evidence: Option<Value>) -> Result<Time, Error> {
+        self.recorder.nemesis(&active.fault.heal_name(), active.line_value(evidence))
+    }
+
+    fn heal_generic(&mut self, fault: &Fault, played: &mut Played) -> Result<(), Error> {
+        let mut active = played.take_active(fault);
+        let requested = self.record_heal(&active, None)?;
+        let met = active.met(requested, self.recorder.client_state(&fault.nodes()));
         let mut symptoms = self.symptoms(&active.onset, &fault.nodes(), played);
         match fault {
             Fault::Pause { nodes } => {
@@ -61,20 +81,24 @@ impl Player {
             _ => {}
         }
 
-        if fault.harm().is_some_and(|(harm, _)| harm.ends_nodes()) {
-            let evidence = self.cluster.begin_heal(fault).map_err(|source| failed(fault, name, source))?;
+        if fault.kind().ends_nodes() {
+            let evidence = self.cluster.begin_heal(fault).map_err(heal_error(fault))?;
             played.heals.push(Heal { active, requested, met, symptoms, evidence, starting: fault.nodes() });
             return self.publish(played);
         }
         self.recorder.fault_ended();
-        let evidence = fault.heal(&mut self.cluster).map_err(|source| failed(fault, name, source))?;
-        self.record_heal(Heal { active, requested, met, symptoms, evidence, starting: Nodes::new() }, played)
+        let evidence = fault.heal(&mut self.cluster).map_err(heal_error(fault))?;
+        self.complete_heal(
+            Heal { active, requested, met, symptoms, evidence, starting: Nodes::new() },
+            played,
+        )
     }
 
-    /// Heals the postponed faults once no other built-in fault is active. Clock faults are ignored, because
+    /// Heals the postponed faults once no other generic fault is active. Clock faults are ignored, because
     /// they last a long time and don't block the heal.
     pub(super) fn heal_postponed(&mut self, played: &mut Played) -> Result<(), Error> {
-        let hinders = |active: &&ActiveFault| !matches!(active.fault, Fault::Clock { .. });
+        let hinders =
+            |active: &&ActiveFault| active.fault.kind().is_generic() && active.fault.kind() != Kind::Clock;
         if played.heals.is_empty() && played.active.iter().filter(hinders).count() == played.postponed.len() {
             for fault in std::mem::take(&mut played.postponed) {
                 self.heal(&fault, played)?;
@@ -108,11 +132,11 @@ impl Player {
             let mut heal = played.heals.remove(index);
             let fault = &heal.active.fault;
             let finished = self.cluster.finish_heal(fault, &mut heal.evidence);
-            finished.map_err(|source| failed(fault, fault.kind().heal_name(), source))?;
+            finished.map_err(heal_error(fault))?;
             self.cluster.mounted.note_ready(&fault.nodes());
             self.recorder.fault_ended();
-            heal.met.ops = ops_since(&heal.active, self.recorder.client_state(&fault.nodes()));
-            self.record_heal(heal, played)?;
+            heal.met.ops = heal.active.ops_until(self.recorder.client_state(&fault.nodes()));
+            self.complete_heal(heal, played)?;
         }
         self.finish_maintenance(played)
     }
@@ -126,12 +150,10 @@ impl Player {
         self.finish_heals(played)
     }
 
-    fn record_heal(&self, heal: Heal, played: &mut Played) -> Result<(), Error> {
+    fn complete_heal(&self, heal: Heal, played: &mut Played) -> Result<(), Error> {
         let Heal { active, requested, met, symptoms, evidence, .. } = heal;
         let fault = &active.fault;
-        let effective = self
-            .recorder
-            .nemesis(fault.kind().heal_name(), line_value(fault, active.request.as_ref(), Some(&evidence)))?;
+        let effective = self.record_heal(&active, Some(json!(evidence)))?;
         let is_on_links = matches!(fault, Fault::Partition { .. } | Fault::Packets { .. });
         let mut effect = match self.cluster.breakdown() {
             Some(why) if is_on_links => Effect::NotObserved(format!("its effect is unknown: {why}")),
@@ -145,17 +167,8 @@ impl Player {
         if effect.is_observed() && is_on_links {
             played.disturbed.push((fault.kind(), effects::disturbed_nodes(&evidence)));
         }
-        let (took_effect, because) = split_effect(effect);
         self.report(&format!("healed: {}", self.roles().describe(fault)));
-        played.faults.push(FaultReport {
-            fault: fault.clone(),
-            began: active.onset.time,
-            heal_requested: requested,
-            heal_effective: effective,
-            ops: met.ops,
-            took_effect,
-            because,
-        });
+        played.faults.push(active.report(requested, effective, met.ops, effect));
         played.aftermath.add(fault, active.onset.time, active.evidence, evidence);
         self.publish(played)
     }

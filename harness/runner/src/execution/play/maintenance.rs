@@ -8,38 +8,29 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use nemesis::{AnyFault, Effect, Nodes, Time};
+use nemesis::{Effect, Fault, Nodes, Time};
 use report::Coverage;
-use serde_json::Value;
+use serde_json::json;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Played, Player};
+use super::{ActiveFault, Played, Player};
 use crate::error::Error;
-use crate::execution::findings::{OwnFaultReport, split_effect};
-use crate::execution::own_faults;
-use crate::execution::recorder::ClientState;
-
-/// The op name (`f`) of the history lines that end a maintenance step.
-const HEAL: &str = "heal-maintenance";
 
 /// How long a command may keep running after its step's scheduled end, before it is killed.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-/// The running maintenance commands, and the results of earlier ones.
+/// The results of the maintenance commands so far.
 #[derive(Default)]
 pub(crate) struct Maintenance {
-    pub(super) active: Vec<ActiveCommand>,
     /// The number of steps that have begun.
-    pub(crate) started: usize,
+    started: usize,
     /// The results of each command that was started, by name.
     results: BTreeMap<String, Results>,
 }
 
-pub(super) struct ActiveCommand {
-    pub(super) fault: AnyFault,
+/// The command of an active `maintenance` fault.
+pub(super) struct RunningCommand {
     name: String,
-    began: Time,
-    clients: ClientState,
     /// The task that runs the command, or `None` if a fault has interrupted it.
     task: Option<AbortOnDropHandle<Result<(), String>>>,
     /// When the step reached its scheduled end, or `None` if it hasn't yet.
@@ -53,30 +44,6 @@ struct Results {
 }
 
 impl Maintenance {
-    /// True if a step has passed its scheduled end but is still waiting for its command.
-    pub(super) fn is_overdue(&self) -> bool {
-        self.active.iter().any(|command| command.due.is_some())
-    }
-
-    /// Returns the positions of the active commands that have not exited.
-    pub(super) fn running(&self) -> Vec<usize> {
-        self.active
-            .iter()
-            .positions(|command| command.task.as_ref().is_some_and(|task| !task.is_finished()))
-            .collect()
-    }
-
-    /// Kills the `running` commands whose nodes have all just been stopped by a fault. Any error would be due
-    /// to the fault, and a command that kept running could retry after the restart.
-    pub(super) fn interrupt(&mut self, running: &[usize], stopped: &Nodes) {
-        for index in running {
-            let command = &mut self.active[*index];
-            if command.fault.nodes().is_subset(stopped) {
-                command.task = None;
-            }
-        }
-    }
-
     /// Records the result of a command, which is `None` if it was interrupted, and returns the effect of its
     /// step.
     fn record(&mut self, name: &str, result: Option<Result<(), String>>) -> Effect {
@@ -117,39 +84,68 @@ impl Maintenance {
     }
 }
 
-impl ActiveCommand {
+impl RunningCommand {
     fn has_ended(&self, now: Time) -> bool {
         let Some(due) = self.due else { return false };
         now >= due.after(GRACE_PERIOD) || self.task.as_ref().is_none_or(AbortOnDropHandle::is_finished)
     }
 }
 
+impl ActiveFault {
+    /// True if this is a maintenance step that has passed its scheduled end, but is still waiting for its
+    /// command.
+    pub(super) fn is_overdue(&self) -> bool {
+        self.command.as_ref().is_some_and(|command| command.due.is_some())
+    }
+}
+
+impl Played {
+    /// Returns the positions of the active faults whose maintenance command has not exited.
+    pub(super) fn running_commands(&self) -> Vec<usize> {
+        let tasks = self.active.iter().map(|active| active.command.as_ref()?.task.as_ref());
+        tasks.positions(|task| task.is_some_and(|task| !task.is_finished())).collect()
+    }
+
+    /// Kills the `running` commands whose nodes have all just been stopped by a fault. Any error would be due
+    /// to the fault, and a command that kept running could retry after the restart.
+    pub(super) fn interrupt_commands(&mut self, running: &[usize], stopped: &Nodes) {
+        for index in running {
+            let active = &mut self.active[*index];
+            if let Some(command) = &mut active.command
+                && active.fault.nodes().is_subset(stopped)
+            {
+                command.task = None;
+            }
+        }
+    }
+
+    /// Removes a maintenance step that has ended from the active faults, and returns it with its command.
+    fn take_ended_command(&mut self, now: Time) -> Option<(ActiveFault, RunningCommand)> {
+        let has_ended =
+            |active: &ActiveFault| active.command.as_ref().is_some_and(|command| command.has_ended(now));
+        let position = self.active.iter().position(has_ended)?;
+        let mut active = self.active.remove(position);
+        let command = active.command.take()?;
+        Some((active, command))
+    }
+}
+
 impl Player {
-    pub(super) fn begin_maintenance(
-        &self,
-        fault: &AnyFault,
-        name: &str,
-        played: &mut Played,
-    ) -> Result<(), Error> {
-        let began = self.recorder.nemesis(fault.name(), line_value(fault, None))?;
-        self.recorder.fault_began();
-        let clients = self.recorder.client_state(&fault.nodes());
+    pub(super) fn start_command(&self, name: &str, nodes: &Nodes, played: &mut Played) -> RunningCommand {
         played.maintenance.started += 1;
-        let task = Some(self.cluster.start_maintenance(name, &fault.nodes(), played.maintenance.started));
-        self.recorder.nemesis(fault.name(), line_value(fault, Some("the command is starting")))?;
-        self.report(&self.describe_own(fault));
-        let command =
-            ActiveCommand { fault: fault.clone(), name: name.to_owned(), began, clients, task, due: None };
-        played.maintenance.active.push(command);
-        Ok(())
+        let task = self.cluster.start_maintenance(name, nodes, played.maintenance.started);
+        RunningCommand { name: name.to_owned(), task: Some(task), due: None }
     }
 
     /// Records that a maintenance step has reached its scheduled end. `finish_maintenance` completes it once
     /// the command exits.
-    pub(super) fn end_maintenance(&self, fault: &AnyFault, played: &mut Played) -> Result<(), Error> {
-        let due = self.recorder.nemesis(HEAL, line_value(fault, None))?;
-        for command in played.maintenance.active.iter_mut().filter(|command| command.fault == *fault) {
-            command.due.get_or_insert(due);
+    pub(super) fn end_maintenance(&self, fault: &Fault, played: &mut Played) -> Result<(), Error> {
+        // Skip an earlier step with the same command and nodes that is still waiting for its command.
+        let active = played.active.iter_mut().find(|active| active.fault == *fault && !active.is_overdue());
+        let active = active.expect("only active faults are healed");
+        let due = self.record_heal(active, None)?;
+        if let Some(command) = &mut active.command {
+            command.due = Some(due);
         }
         Ok(())
     }
@@ -157,9 +153,7 @@ impl Player {
     /// Records the result of each maintenance step that has ended, in the history and the report.
     pub(super) fn finish_maintenance(&self, played: &mut Played) -> Result<(), Error> {
         let now = self.recorder.time();
-        while let Some(index) = played.maintenance.active.iter().position(|command| command.has_ended(now)) {
-            let ActiveCommand { fault, name, began, clients, task, due } =
-                played.maintenance.active.remove(index);
+        while let Some((active, RunningCommand { name, task, due })) = played.take_ended_command(now) {
             let result = task.map(|task| {
                 if task.is_finished() {
                     self.cluster.wait_for(task).expect("running a command does not panic")
@@ -168,32 +162,16 @@ impl Player {
                     Err(format!("it was still running {} s after its step", GRACE_PERIOD.as_secs()))
                 }
             });
-            let (took_effect, because) = split_effect(played.maintenance.record(&name, result));
+            let effect = played.maintenance.record(&name, result);
             self.recorder.fault_ended();
-            let heal_effective = self.recorder.nemesis(HEAL, line_value(&fault, Some(&because)))?;
-            self.report(&format!("ended: {}", self.describe_own(&fault)));
-            played.own.reports.push(OwnFaultReport {
-                fault: fault.name().to_owned(),
-                nodes: fault.nodes(),
-                began,
-                heal_requested: due.unwrap_or(heal_effective),
-                heal_effective,
-                ops: self.recorder.client_state(&fault.nodes()).invoked - clients.invoked + clients.open,
-                took_effect,
-                because,
-            });
+            let effective = self.record_heal(&active, Some(json!(effect.reason())))?;
+            self.report(&format!("ended: {}", self.roles().describe(&active.fault)));
+            let ops = active.ops_until(self.recorder.client_state(&active.fault.nodes()));
+            played.faults.push(active.report(due.unwrap_or(effective), effective, ops, effect));
             self.publish(played)?;
         }
         Ok(())
     }
-}
-
-/// Builds the `value` of a maintenance history line. The start and the end each write two lines, and only the
-/// second has `evidence`.
-fn line_value(fault: &AnyFault, evidence: Option<&str>) -> Value {
-    let mut value = own_faults::line_value(&fault.nodes(), evidence);
-    value["command"] = fault.command().into();
-    value
 }
 
 #[cfg(test)]

@@ -7,17 +7,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use nemesis::{AnyFault, Fault, Nodes, RequestFault, RequestHit, RequestTraps, Sever, Time};
+use nemesis::{Effect, Fault, Nodes, RequestFault, RequestHit, RequestTraps, Sever, Time};
 use private_net::{Excerpt, Release};
 use report::{Coverage, RequestTable};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 
-use super::{Played, Player, ends_nodes};
+use super::{ActiveFault, Played, Player, ends_nodes};
 use crate::error::Error;
 use crate::execution::doubt::{Doubt, Reason};
-use crate::execution::findings::OwnFaultReport;
-use crate::execution::recorder::ClientState;
 
 /// The minimum interval between saves of `schedule.toml`. Request faults are too frequent to save it after
 /// each one.
@@ -28,8 +26,6 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct RequestFaults {
     /// True if the run uses request-triggered faults.
     pub(super) is_enabled: bool,
-    /// The faults that lost or delayed a message and haven't been healed yet.
-    pub(super) active: Vec<ActiveHit>,
     /// The description of each fault's request, by the fault's start time.
     pub(crate) injected: BTreeMap<Time, Value>,
     /// An excerpt of the intercepted traffic for each fault, by the ID of its `RequestHit`.
@@ -39,13 +35,6 @@ pub(crate) struct RequestFaults {
     pub(crate) missed_steps: Vec<String>,
     overflows: Vec<(String, String)>,
     next_save: Time,
-}
-
-pub(super) struct ActiveHit {
-    pub(super) fault: AnyFault,
-    hit: RequestHit,
-    began: Time,
-    clients: ClientState,
 }
 
 impl RequestFaults {
@@ -99,8 +88,14 @@ impl Player {
             let seen = self.seen();
             match self.nemesis.begin_at_request(&hit, self.recorder.schedule_time(), &seen) {
                 None => self.cluster.release(hit.id, Release::Resume)?,
-                Some(_) if hit.fault == RequestFault::Kill => self.kill_sender(&hit, played)?,
-                Some(fault) => self.begin_hit(fault, hit, played)?,
+                Some(fault) => {
+                    self.inject(&fault, Some(&hit), played)?;
+                    if hit.fault == RequestFault::Kill {
+                        self.confirm_kill(&hit, played)?;
+                    } else {
+                        self.confirm_loss_or_delay(&hit, played)?;
+                    }
+                }
             }
             played.note_overlaps();
         }
@@ -154,14 +149,13 @@ impl Player {
         }
     }
 
-    fn kill_sender(&mut self, hit: &RequestHit, played: &mut Played) -> Result<(), Error> {
-        let request = self.describe_hit(hit);
-        // `inject` returns only after the sender has exited, so the sender can't read the held response.
-        self.inject(Fault::Kill { nodes: [hit.link.from].into() }, Some(request.clone()), played)?;
+    /// Counts a kill that was just injected, and releases its connection. The sender has exited by now, so it
+    /// can't read the held response.
+    fn confirm_kill(&self, hit: &RequestHit, played: &mut Played) -> Result<(), Error> {
         let kill = played.active.last_mut().expect("the kill was just injected");
         if kill.evidence.deaths.iter().any(|exit| exit.killed) {
             kill.details.push(self.sentence(hit));
-            played.requests.injected.insert(kill.onset.time, request);
+            played.requests.injected.insert(kill.onset.time, self.describe_hit(hit));
             self.cluster.with_traps(|traps| traps.confirm(hit));
             self.report(&self.sentence(hit));
         }
@@ -169,20 +163,17 @@ impl Player {
         self.publish(played)
     }
 
-    fn begin_hit(&self, fault: AnyFault, hit: RequestHit, played: &mut Played) -> Result<(), Error> {
-        let request = self.describe_hit(&hit);
-        let began = self.record_hit(fault.name(), &hit, &request, "the switch holds the connection")?;
-        self.recorder.fault_began();
-        let clients = self.recorder.client_state(&fault.nodes());
+    /// Counts a request fault that was just injected. Its connection stays held unless the fault resets it.
+    fn confirm_loss_or_delay(&self, hit: &RequestHit, played: &mut Played) -> Result<(), Error> {
+        let began = played.active.last().expect("the fault was just injected").onset.time;
         self.cluster.note_fault();
-        self.cluster.with_traps(|traps| traps.confirm(&hit));
+        self.cluster.with_traps(|traps| traps.confirm(hit));
         if hit.sever == Some(Sever::Cut) {
             self.cluster.release(hit.id, Release::Reset)?;
         }
-        self.report(&self.sentence(&hit));
+        self.report(&self.sentence(hit));
 
-        played.requests.injected.insert(began, request);
-        played.requests.active.push(ActiveHit { fault, hit, began, clients });
+        played.requests.injected.insert(began, self.describe_hit(hit));
         if began >= played.requests.next_save {
             played.requests.next_save = began.after(SAVE_INTERVAL);
             self.save_schedule()?;
@@ -190,9 +181,9 @@ impl Player {
         Ok(())
     }
 
-    /// Heals the lost or delayed message at this index of `played.requests.active`.
-    pub(super) fn heal_hit(&self, position: usize, played: &mut Played) -> Result<(), Error> {
-        let ActiveHit { fault, hit, began, clients } = played.requests.active.remove(position);
+    /// Heals a lost or delayed message.
+    pub(super) fn heal_request(&self, active: &ActiveFault, played: &mut Played) -> Result<(), Error> {
+        let hit = active.hit.as_ref().expect("a request fault is injected at a request");
         let (how, evidence) = if hit.fault == RequestFault::DelayRequest {
             (Release::Resume, "the request was forwarded")
         } else {
@@ -200,32 +191,15 @@ impl Player {
         };
         self.cluster.release(hit.id, how)?;
         self.recorder.fault_ended();
-        let request = &played.requests.injected[&began];
-        let healed = self.record_hit(&format!("heal-{}", fault.name()), &hit, request, evidence)?;
-        played.own.reports.push(OwnFaultReport {
-            fault: fault.name().to_owned(),
-            nodes: fault.nodes(),
-            began,
-            heal_requested: healed,
-            heal_effective: healed,
-            ops: self.recorder.client_state(&fault.nodes()).invoked - clients.invoked + clients.open,
-            took_effect: true,
-            because: self.sentence(&hit),
-        });
+        let healed = self.record_heal(active, None)?;
+        self.record_heal(active, Some(json!(evidence)))?;
+        let ops = active.ops_until(self.recorder.client_state(&active.fault.nodes()));
+        played.faults.push(active.report(healed, healed, ops, Effect::Observed(self.sentence(hit))));
         Ok(())
     }
 
-    /// Writes the two history lines of an injection or a heal, and returns the time of the first.
-    fn record_hit(&self, f: &str, hit: &RequestHit, request: &Value, evidence: &str) -> Result<Time, Error> {
-        let mut value = json!({ "nodes": [hit.link.from], "request": request });
-        let time = self.recorder.nemesis(f, value.clone())?;
-        value["evidence"] = evidence.into();
-        self.recorder.nemesis(f, value)?;
-        Ok(time)
-    }
-
     /// Describes an intercepted request as JSON, for the `request` field of history lines and fault records.
-    fn describe_hit(&self, hit: &RequestHit) -> Value {
+    pub(super) fn describe_hit(&self, hit: &RequestHit) -> Value {
         let RequestHit { id, from, to, name, sever, .. } = hit;
         json!({ "id": id, "from": from, "to": to, "name": name, "sever": sever, "sentence": self.sentence(hit) })
     }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use nemesis::{AnyStep, End, Start, Time};
+use nemesis::{End, Start, Step, Time};
 use serde_json::{Value, json};
 
 use super::{Played, Player};
@@ -44,7 +44,7 @@ pub(crate) struct Retries {
 struct Candidate {
     required: RequiredFault,
     /// The steps that inject the fault. The retries use them in turn.
-    steps: Vec<AnyStep>,
+    steps: Vec<Step>,
     is_tested: bool,
     retries: usize,
     /// The number of retries in the run that is being replayed. A replay repeats them even if the fault has
@@ -57,7 +57,7 @@ impl Candidate {
         self.retries < MAX_RETRIES && (!self.is_tested || self.retries < self.saved_retries)
     }
 
-    fn next_step(&self) -> &AnyStep {
+    fn next_step(&self) -> &Step {
         &self.steps[self.retries % self.steps.len()]
     }
 }
@@ -177,7 +177,7 @@ impl Player {
 }
 
 /// Returns the duration of the step's fault, or its mean if it is random.
-fn planned_length(step: &AnyStep) -> Duration {
+fn planned_length(step: &Step) -> Duration {
     match (step.start, step.end) {
         (_, End::Lasting(wait)) => wait.mean().duration(),
         (Start::At(at), End::Until(until)) => until.since(at),

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use checker::{Why, Witness};
 use faulty_disk::model::NameModel;
-use nemesis::{Fault, Kind, Kinds, Time};
+use nemesis::{Fault, Kind, Time};
 use report::Finding;
 use serde_json::json;
 use system_file::{Files, OutputPatterns, ParseContext};
@@ -64,7 +64,7 @@ fn good_run() -> Scenario {
         fates: None,
         violated: Vec::new(),
     };
-    let plan = Plan { nemesis: Kinds::of([Kind::Kill]), ..Plan::default() };
+    let plan = Plan { nemesis: vec![Kind::Kill], ..Plan::default() };
     Scenario {
         plan,
         overrides: Overrides::default(),
@@ -359,7 +359,7 @@ fn run_without_an_effective_fault_is_unknown() {
 
 #[test]
 fn each_named_kind_of_fault_must_take_effect() {
-    let both = || Kinds::of([Kind::Kill, Kind::Pause]);
+    let both = || vec![Kind::Kill, Kind::Pause];
     assert_verdict("unknown", "the fault `pause` was never injected", |run| run.plan.nemesis = both());
     assert_verdict("unknown", "the fault `pause` had no effect (nobody noticed)", |run| {
         run.plan.nemesis = both();
@@ -373,7 +373,7 @@ fn each_named_kind_of_fault_must_take_effect() {
 #[test]
 fn each_named_target_must_be_hit() {
     let cut = |run: &mut Scenario, list: &str| {
-        run.plan.nemesis = Kinds::of([Kind::Partition]);
+        run.plan.nemesis = vec![Kind::Partition];
         run.overrides.fault_entries = list.parse::<nemesis::FaultList>().unwrap().entries;
         let grudge = nemesis::Grudge::Links(["n1->n2".parse().unwrap()].into());
         run.ending.played.faults[0].fault = Fault::Partition { grudge, sever: nemesis::Sever::Hold };
@@ -390,7 +390,7 @@ fn on_step_must_take_effect_even_if_a_timed_step_of_its_kind_did() {
         let kill = "[[step]]\nlasting = '1s'\nfault = 'kill'\nnodes = 'all'\n";
         let text = format!("{kill}at = '1s'\n{kill}at = '5s'\n{on}");
         let roles = nemesis::Roles::single(nemesis::cluster(3));
-        run.overrides.faults = Some(nemesis::AnySchedule::parse(&text, &roles).unwrap().into());
+        run.overrides.faults = Some(nemesis::Schedule::parse(&text, &roles).unwrap().into());
     };
     let fire = |run: &mut Scenario, took_effect| {
         with_step(run, "on = { output = 'snapshot' }");
@@ -409,11 +409,11 @@ fn on_step_must_take_effect_even_if_a_timed_step_of_its_kind_did() {
 #[test]
 fn optional_kind_of_fault_decides_only_if_strict() {
     let optional = |run: &mut Scenario| {
-        run.plan.nemesis = Kinds::of([Kind::Kill, Kind::Pause]);
+        run.plan.nemesis = vec![Kind::Kill, Kind::Pause];
         run.overrides.has_optional_kinds = true;
     };
     let report = results_after(optional);
-    assert_eq!((report.verdict.word(), report.details.untested[0].fault), ("valid", "pause"));
+    assert_eq!((report.verdict.word(), report.details.untested[0].fault.as_str()), ("valid", "pause"));
     assert_verdict("unknown", "requested but not tested: pause", |run| {
         optional(run);
         run.plan.strict = true;
@@ -562,7 +562,7 @@ fn frequent_op_must_succeed_once() {
 #[test]
 fn fault_that_a_finding_names_counts_as_tried() {
     let forced_restart = |scenario: &mut Scenario| {
-        scenario.plan.nemesis = Kinds::of([Kind::Restart]);
+        scenario.plan.nemesis = vec![Kind::Restart];
         scenario.ending.coverage.add_faults("restart", 0);
         let report = &mut scenario.ending.played.faults[0];
         report.fault = Fault::Restart { nodes: nemesis::cluster(1) };

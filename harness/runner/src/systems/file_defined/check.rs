@@ -30,8 +30,7 @@ pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(
     }
     let checked = references(system, roster).and_then(|()| programs(system, roster, plan));
     checked.map_err(|why| why.of(&system.file.name))?;
-    if plan.faults().as_slice().contains(&Kind::Clock) && !Capabilities::of(&system.overrides).has_own_clock()
-    {
+    if plan.faults().contains(&Kind::Clock) && !Capabilities::of(&system.overrides).has_own_clock() {
         clocks(roster)?;
     }
     for role in &roster.roles {
@@ -106,7 +105,7 @@ fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Conf
     // Include all commands of the requested custom faults, so that no fault is injected whose heal program is
     // missing.
     let requested = system.overrides.requested_faults(plan);
-    let faults = requested.own().into_iter().filter_map(|name| system.file.own_faults.get(name));
+    let faults = requested.names().into_iter().filter_map(|name| system.file.own_faults.get(name));
     let of_faults = faults.flat_map(|fault| fault.commands.with_keys());
     for (key, command) in of_roles.chain(of_file).chain(of_invariants).chain(of_faults) {
         path.find_program(command).map_err(|why| why.at(format!("`{key}`")))?;

@@ -186,7 +186,7 @@ pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Resu
     let is_proxied =
         |link: &Link| link.has_clients() && (nodes.contains(&link.from) || nodes.contains(&link.to));
     let faults = overrides.requested_faults(plan);
-    for kind in faults.kinds().as_slice() {
+    for kind in faults.kinds().iter().filter(|kind| kind.is_generic()) {
         if !kind.needs(Capability::Links) {
             if let Some(node) = faults.named_nodes(*kind).intersection(&nodes).next() {
                 return Err(Error::Plan(format!(

@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use nemesis::{Kind, Kinds};
+use nemesis::Kind;
 use sim::{AnyPlan, OptionError, Plan, ReplayFile, RunOptions, System, sweep};
 use workload::Name;
 
@@ -15,7 +15,7 @@ fn plan(workload: Name, nodes: u16) -> Plan {
         concurrency: 6,
         rate: 60.0,
         time_limit: Duration::from_secs(20),
-        kinds: Kinds::of(Kind::SIMULATED),
+        kinds: Kind::SIMULATED.to_vec(),
         ..Plan::default()
     }
 }
@@ -77,14 +77,14 @@ fn with_option(plan: Plan, name: &str, value: &str) -> AnyPlan {
 
 #[test]
 fn ring_is_valid_under_partitions_kills_and_membership_changes() {
-    let kinds = Kinds::of([Kind::Partition, Kind::Kill, Kind::Membership]);
+    let kinds = vec![Kind::Partition, Kind::Kill, Kind::Membership];
     let plan = with_option(Plan { kinds, ..plan(Name::CasRegister, 5) }, "placement", "ring");
     assert_survives(&plan, crate::simulator::seeds(24), Kind::Membership);
 }
 
 #[test]
 fn unsharded_cache_is_valid_under_partitions_kills_and_pauses() {
-    let kinds = Kinds::of([Kind::Partition, Kind::Kill, Kind::Pause]);
+    let kinds = vec![Kind::Partition, Kind::Kill, Kind::Pause];
     let plan = with_option(Plan { kinds, ..plan(Name::Register, 3) }, "unsharded", "true");
     assert_survives(&plan, crate::simulator::seeds(12), Kind::Kill);
 }
@@ -139,7 +139,7 @@ fn random_proposals_do_not_flood_a_slow_log() {
         concurrency: 10,
         rate: 100.0,
         time_limit: Duration::from_secs(1),
-        kinds: Kinds::default(),
+        kinds: Vec::new(),
         ..plan(Name::AsyncSet, 5)
     };
     let outcome = plan.run(191).outcome;

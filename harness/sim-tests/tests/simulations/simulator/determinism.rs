@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use nemesis::{Kind, Kinds};
+use nemesis::Kind;
 use sim::{Plan, ReplayFile, RunOptions};
 use workload::Name;
 
@@ -10,7 +10,7 @@ use workload::Name;
 fn plan(workload: Name, seconds: u64) -> Plan {
     Plan {
         workload,
-        kinds: Kinds::of(Kind::SIMULATED),
+        kinds: Kind::SIMULATED.to_vec(),
         time_limit: Duration::from_secs(seconds),
         ..Plan::default()
     }

@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use nemesis::{Kind, Kinds};
+use nemesis::Kind;
 use raft::{Bug, Bugs};
 use sim::{AnyPlan, Plan, RunResult, SweepResult, System, sweep};
 use workload::Name;
@@ -17,7 +17,7 @@ fn plan(workload: Name, bugs: Bugs) -> Plan {
         concurrency: 6,
         rate: 60.0,
         time_limit: Duration::from_secs(20),
-        kinds: Kinds::of(Kind::SIMULATED),
+        kinds: Kind::SIMULATED.to_vec(),
         bugs,
         ..Plan::default()
     }

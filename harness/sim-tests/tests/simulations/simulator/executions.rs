@@ -1,7 +1,7 @@
 //! Tests that the simulator's invariant checks detect a node that applies an uncommitted entry, or executes a
 //! request twice.
 
-use nemesis::{Kind, Kinds};
+use nemesis::Kind;
 use raft::{Bug, Bugs, Property};
 use sim::{Breach, Plan, RunOutcome};
 
@@ -9,7 +9,7 @@ use crate::simulator::stored_seeds::replay;
 
 /// Replays a stored failing seed with this bug and all fault kinds, and returns the violation.
 fn violation(bug: Bug) -> Breach {
-    let plan = Plan { kinds: Kinds::of(Kind::SIMULATED), bugs: Bugs::of([bug]), ..Plan::default() };
+    let plan = Plan { kinds: Kind::SIMULATED.to_vec(), bugs: Bugs::of([bug]), ..Plan::default() };
     let failure = |seed| Some(plan.run(seed).outcome).filter(RunOutcome::is_failure);
     match replay(&format!("execution, {bug}"), failure) {
         RunOutcome::Broken(breach) => breach,

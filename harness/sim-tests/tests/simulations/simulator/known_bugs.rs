@@ -106,7 +106,7 @@ nodes = ["n1"]
 
 #[test]
 fn write_that_a_new_cache_member_missed_is_detected() {
-    let schedule = Schedule::parse(FAILOVER_AFTER_COPY, &nemesis::cluster(3)).unwrap();
+    let schedule = Schedule::parse_simulated(FAILOVER_AFTER_COPY, &nemesis::cluster(3)).unwrap();
     let plan = Plan {
         system: Some(System::Cache),
         nodes: 3,

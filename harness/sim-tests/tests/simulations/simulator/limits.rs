@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use nemesis::{Kind, Kinds};
+use nemesis::Kind;
 use sim::{Limits, Plan, RunOptions};
 
 /// Runs six seeds with these limits, and counts the trace lines that contain `text`. Panics if a run fails.
 fn outcomes(limits: Option<Limits>, text: &str) -> usize {
     let plan = Plan {
-        kinds: Kinds::of([Kind::Kill, Kind::Partition]),
+        kinds: vec![Kind::Kill, Kind::Partition],
         time_limit: Duration::from_secs(20),
         ..Plan::default()
     };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use nemesis::{Kind, Kinds, Span};
+use nemesis::{Kind, Span};
 use sim::{Coverage, Plan, RunOptions, RunOutcome, RunResult, Settings};
 
 fn run(plan: &Plan, seed: u64, adjust: impl FnOnce(&mut Settings)) -> RunResult {
@@ -22,7 +22,7 @@ fn membership_changes_are_safe_under_all_faults() {
     let mut met = Coverage::default();
     let mut replaced = 0;
     for nodes in [3, 5] {
-        let plan = Plan { kinds: Kinds::of(Kind::SIMULATED), nodes, ..Plan::default() };
+        let plan = Plan { kinds: Kind::SIMULATED.to_vec(), nodes, ..Plan::default() };
         for seed in 0..seeds {
             let run = run(&plan, seed, often);
             assert!(!run.outcome.is_failure(), "{nodes} nodes, seed {seed}: {}", run.outcome);
@@ -47,7 +47,7 @@ fn membership_changes_are_safe_under_all_faults() {
 /// member.
 #[test]
 fn node_with_damaged_disk_returns_as_new_member() {
-    let plan = Plan { kinds: Kinds::of([Kind::BitFlip]), nodes: 3, ..Plan::default() };
+    let plan = Plan { kinds: vec![Kind::BitFlip], nodes: 3, ..Plan::default() };
     let seeds = crate::simulator::seeds(40);
     let damaged = (0..seeds).filter(|seed| {
         let calm = |settings: &mut Settings| settings.operator_interval = Some(Span::seconds(1_000));
@@ -64,8 +64,7 @@ fn node_with_damaged_disk_returns_as_new_member() {
 
 #[test]
 fn orderly_restart_loses_nothing() {
-    let plan =
-        Plan { kinds: Kinds::of([Kind::Restart]), time_limit: Duration::from_secs(30), ..Plan::default() };
+    let plan = Plan { kinds: vec![Kind::Restart], time_limit: Duration::from_secs(30), ..Plan::default() };
     let seeds = crate::simulator::seeds(16);
     let mut restarts = 0;
     for seed in 0..seeds {
@@ -84,7 +83,7 @@ fn orderly_restart_loses_nothing() {
 fn members_and_leaders_change_only_on_request() {
     let seeds = crate::simulator::seeds(12);
     let met = |kind| {
-        let plan = Plan { kinds: Kinds::of([kind]), nodes: 3, ..Plan::default() };
+        let plan = Plan { kinds: vec![kind], nodes: 3, ..Plan::default() };
         let mut met = (0, 0);
         for seed in 0..seeds {
             let run = plan.run(seed);

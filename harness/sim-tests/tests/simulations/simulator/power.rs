@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use nemesis::{Kind, Kinds};
+use nemesis::Kind;
 use raft::Bugs;
 use sim::{Plan, PowerCut, RunOptions, RunOutcome, RunResult, Settings};
 
@@ -61,7 +61,7 @@ fn power_cut_during_disk_call_is_survived() {
 /// A node must survive a second power cut while it is recovering from the first.
 #[test]
 fn power_cut_during_recovery_is_survived() {
-    let plan = Plan { kinds: Kinds::of([Kind::Power, Kind::SlowDisk]), nodes: 3, ..Plan::default() };
+    let plan = Plan { kinds: vec![Kind::Power, Kind::SlowDisk], nodes: 3, ..Plan::default() };
     let seeds = crate::simulator::seeds(16);
     let runs = (0..seeds).map(|seed| {
         let mut config = plan.config(seed);

@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use nemesis::{Kind, Kinds};
+use nemesis::Kind;
 use raft::script::play;
 use raft::{Bug, Bugs};
 use sim::{Breach, NoScript, Plan, RunOutcome, Shrunk};
@@ -11,7 +11,7 @@ use sim::{Breach, NoScript, Plan, RunOutcome, Shrunk};
 use crate::simulator::stored_seeds::replay;
 
 /// Finds failures with this bug, and reduces them.
-fn minimized(bug: Bug, kinds: Kinds) -> impl Iterator<Item = Shrunk> {
+fn minimized(bug: Bug, kinds: Vec<Kind>) -> impl Iterator<Item = Shrunk> {
     let time_limit = Duration::from_secs(10);
     let plan = Plan { nodes: 3, kinds, time_limit, bugs: Bugs::of([bug]), ..Plan::default() };
     (0..500).filter_map(move |seed| {
@@ -47,7 +47,7 @@ fn bugs_of_the_core_are_reproduced_by_scripts() {
         (Bug::KeepConflict, Kind::Partition),
     ] {
         let mut found = 0;
-        for small in minimized(bug, Kinds::of([kind, Kind::Kill])).take(3) {
+        for small in minimized(bug, vec![kind, Kind::Kill]).take(3) {
             let RunOutcome::Broken(Breach::Invariant(violation)) = &small.recorded.result.outcome else {
                 panic!("{bug}: {}", small.recorded.result.outcome);
             };
@@ -69,7 +69,7 @@ fn bugs_of_the_core_are_reproduced_by_scripts() {
 #[test]
 #[ignore = "night: a search"]
 fn failure_of_a_disk_has_no_script() {
-    let mut runs = minimized(Bug::IgnoreFailedSync, Kinds::of([Kind::FailedSync, Kind::Kill]));
+    let mut runs = minimized(Bug::IgnoreFailedSync, vec![Kind::FailedSync, Kind::Kill]);
     let small = runs.next().expect("some run fails");
     let script = small.script(&AtomicBool::new(false));
     assert!(matches!(script, Err(NoScript::NothingBroken | NoScript::NotInCore)), "{script:?}");

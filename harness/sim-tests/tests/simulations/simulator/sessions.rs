@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use nemesis::{Kind, Kinds};
+use nemesis::Kind;
 use raft::{Bug, Bugs};
 use sim::{Plan, RunOptions, RunResult};
 use workload::Name;
@@ -11,7 +11,7 @@ use workload::Name;
 fn run(seed: u64, sessions: bool, bugs: Bugs) -> RunResult {
     let plan = Plan {
         workload: Name::Counter,
-        kinds: Kinds::of(Kind::SIMULATED),
+        kinds: Kind::SIMULATED.to_vec(),
         time_limit: Duration::from_secs(20),
         bugs,
         ..Plan::default()

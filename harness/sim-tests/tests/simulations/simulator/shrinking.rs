@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use nemesis::Kinds;
+use nemesis::Kind;
 use raft::{Bug, Bugs};
 use sim::{Plan, ReplayFile, RunOptions, Shrunk};
 
@@ -11,7 +11,7 @@ use crate::simulator::stored_seeds::replay;
 
 /// Returns a 30-second plan with this bug, and with every fault kind except disk wipes.
 fn all_faults(bug: Bug) -> Plan {
-    let kinds = Kinds::of(nemesis::Kind::ALL.into_iter().filter(|kind| *kind != nemesis::Kind::Wipe));
+    let kinds = Kind::SIMULATED.to_vec();
     let time_limit = Duration::from_secs(30);
     Plan { nodes: 3, concurrency: 6, kinds, time_limit, bugs: Bugs::of([bug]), ..Plan::default() }
 }

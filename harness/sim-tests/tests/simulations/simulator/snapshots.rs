@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use nemesis::{Kind, Kinds};
+use nemesis::Kind;
 use sim::{Coverage, Plan, PowerCut, RunOptions, RunOutcome, RunResult, Settings};
 
 use crate::simulator::stored_seeds::replay;
@@ -36,7 +36,7 @@ fn snapshots_are_safe_under_faults() {
     let seeds = crate::simulator::seeds(16);
     let mut met = Coverage::default();
     for nodes in [3, 5] {
-        let plan = Plan { kinds: Kinds::of(KINDS), nodes, ..Plan::default() };
+        let plan = Plan { kinds: KINDS.to_vec(), nodes, ..Plan::default() };
         for seed in 0..seeds {
             let run = run(&plan, seed, |_| {}, None);
             assert!(!run.outcome.is_failure(), "{nodes} nodes, seed {seed}: {}", run.outcome);
@@ -52,7 +52,7 @@ fn snapshots_are_safe_under_faults() {
 /// only has an older snapshot. n5 must accept the older snapshot instead of waiting for n2 forever.
 #[test]
 fn older_snapshot_replaces_fetch_from_lost_node() {
-    let plan = Plan { kinds: Kinds::of(KINDS), ..Plan::default() };
+    let plan = Plan { kinds: KINDS.to_vec(), ..Plan::default() };
     assert_eq!(run(&plan, 115, |_| {}, None).outcome, RunOutcome::Passed);
 }
 
@@ -77,7 +77,7 @@ fn power_cut_during_disk_call_is_survived_with_snapshots() {
 
 #[test]
 fn trace_says_why_fetched_snapshot_is_discarded() {
-    let plan = Plan { kinds: Kinds::of(KINDS), ..Plan::default() };
+    let plan = Plan { kinds: KINDS.to_vec(), ..Plan::default() };
     replay("a fetched snapshot is discarded", |seed| {
         let mut config = plan.config(seed);
         config.settings.snapshots = OFTEN;

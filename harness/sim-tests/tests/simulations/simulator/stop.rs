@@ -33,11 +33,11 @@ fn run_in_progress_is_stopped() {
 #[test]
 #[ignore = "night: takes long"]
 fn stopped_shrink_returns_smallest_case_so_far() {
-    use nemesis::{Kind, Kinds};
+    use nemesis::Kind;
     use sim::{NotShrunk, RunOptions};
 
     let plan = Plan {
-        kinds: Kinds::of([Kind::Kill, Kind::FailedSync]),
+        kinds: vec![Kind::Kill, Kind::FailedSync],
         time_limit: Duration::from_secs(10),
         bugs: raft::Bugs::of([raft::Bug::IgnoreFailedSync]),
         ..Plan::default()

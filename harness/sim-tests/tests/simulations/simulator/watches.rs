@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kv::bug::{AddedBug, Bug};
-use nemesis::{Kind, Kinds};
+use nemesis::Kind;
 use raft::Bugs;
 use sim::bug_search::Visibility;
 use sim::{Plan, RunOptions, RunOutcome};
@@ -59,7 +59,7 @@ fn each_situation_shows_its_bug() {
 
 /// Asserts that the stored seed for `bug` fails with a message that contains `expected`.
 fn assert_found(bug: &str, workload: Name, visibility: Visibility, expected: &str) {
-    let kinds = Kinds::of(Kind::SIMULATED);
+    let kinds = Kind::SIMULATED.to_vec();
     let time_limit = Duration::from_secs(30);
     let bugs = kv::bug::named([bug]).expect("the bug is known");
     let plan = Plan { workload, nodes: 3, concurrency: 6, kinds, time_limit, bugs, ..Plan::default() };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use nemesis::{Kind, Kinds};
+use nemesis::Kind;
 use sim::{Plan, RunOptions, RunOutcome, System};
 use workload::Name;
 
@@ -14,7 +14,7 @@ fn assert_detected(system: System, workload: Name, bug: &str, faults: &[Kind]) {
         system: Some(system),
         workload,
         bugs: system.bugs(&[bug.to_owned()]).expect("the system has this bug"),
-        kinds: Kinds::of(faults.iter().copied()),
+        kinds: faults.to_vec(),
         rate: 100.0,
         time_limit: Duration::from_secs(20),
         ..Plan::default()

@@ -66,13 +66,13 @@ impl System for Cache {
 
     fn check(&self, plan: &Plan) -> Result<(), Error> {
         let faults = plan.faults();
-        let ends = faults.as_slice().iter().find(|kind| matches!(kind, Kind::Kill | Kind::Restart));
+        let ends = faults.iter().find(|kind| matches!(kind, Kind::Kill | Kind::Restart));
         if let (1, Some(kind)) = (plan.nodes, ends) {
             let why = format!("a single cache node has the only copy of the data: `{kind}` needs --nodes 3");
             return Err(Error::Plan(why));
         }
         let of_disks = |kind: &&Kind| matches!(kind, Kind::SlowDisk | Kind::FullDisk | Kind::FailedSync);
-        if let (1, Some(kind)) = (plan.nodes, faults.as_slice().iter().find(of_disks)) {
+        if let (1, Some(kind)) = (plan.nodes, faults.iter().find(of_disks)) {
             let why = format!("a single cache node writes no files: `{kind}` needs --nodes 3");
             return Err(Error::Plan(why));
         }

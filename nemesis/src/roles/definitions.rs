@@ -1,47 +1,52 @@
-//! Faults that a user defines, such as a switchover or a firewall rule.
+//! The faults whose meaning depends on the system: custom faults, `maintenance` and request faults.
 //!
-//! The runner receives such a fault as an [`AnyFault`](crate::AnyFault), identified by name. Like a built-in
-//! fault, it can rotate through targets and wait for a trigger event, and it is recorded for replay.
+//! Each has a default target, so a step or a `--nemesis` entry may omit the role or the node selector. A
+//! custom fault takes precedence over a built-in fault with the same name.
 
 use super::targets::{Target, nodes_of_role};
 use super::{BadTarget, Roles};
-use crate::aim::Who;
-use crate::fault::spec::{KindSpec, MAINTENANCE};
-use crate::schedule::turn::{Aimed, AnyAim, Name};
+use crate::aim::{Aim, Who};
+use crate::fault::Harm;
+use crate::fault::kind::Kind;
 
-/// A fault without a `Kind` variant, such as a user-defined fault or `maintenance`, and its target.
+/// The meaning of a fault's name in one system, and the fault's default target.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct OwnFault {
-    pub(crate) name: String,
+pub(crate) struct Definition {
+    pub(crate) harm: Harm,
     pub(crate) role: String,
     pub(crate) who: Who,
 }
 
-impl OwnFault {
+impl Definition {
+    /// Returns the aim of a new step. [`Target::apply`] then sets its nodes.
+    pub(crate) fn default_aim(&self) -> Aim {
+        Aim::Harm { who: Who::Leader, harm: self.harm.clone() }
+    }
+
     pub(crate) fn target(&self) -> Target {
         Target::Role(self.role.clone(), Some(self.who.clone()))
     }
 
     /// Returns this fault with a new target, such as `leader`, `db` or `db.majority`. If the target omits the
     /// role or the node selector, the current value is kept.
-    pub(crate) fn aimed_at(&self, text: &str, roles: &Roles) -> Result<OwnFault, BadTarget> {
+    pub(crate) fn aimed_at(&self, text: &str, roles: &Roles) -> Result<Definition, BadTarget> {
         let is_bare = Who::ROLES.iter().any(|who| who.to_string() == text);
         let text = if is_bare { format!("{}.{text}", self.role) } else { text.to_owned() };
-        let (role, who) = nodes_of_role(&text, None, roles)?;
-        if roles.is_maintenance(&self.name) {
+        let (role, who) = nodes_of_role(&text, self.harm.kind(), roles)?;
+        if self.harm.kind() == Kind::Maintenance {
             roles.check_maintenance(&role.nodes, None)?;
         }
         // For a single-node role, select all nodes, so that the fault doesn't have to wait for a leader to be
         // detected.
         let who = if role.nodes.len() == 1 { Who::All } else { who.unwrap_or(self.who.clone()) };
-        Ok(OwnFault { name: self.name.clone(), role: role.name.clone(), who })
+        Ok(Definition { harm: self.harm.clone(), role: role.name.clone(), who })
     }
 }
 
 impl Roles {
     /// Adds a user-defined fault. It targets `nodes`, such as `db.one`, or the leader by default.
     pub fn add_own_fault(&mut self, name: &str, nodes: Option<&str>) -> Result<(), BadTarget> {
-        let at_leader = self.at_leader(name);
+        let at_leader = self.at_leader(Harm::Custom(name.to_owned()));
         self.own.push(at_leader.aimed_at(nodes.unwrap_or(&at_leader.role), self)?);
         Ok(())
     }
@@ -49,48 +54,44 @@ impl Roles {
     /// Returns the names of the faults that the system file defines: the user-defined faults, plus
     /// `maintenance` if any role has maintenance commands.
     pub fn own_faults(&self) -> impl Iterator<Item = &str> {
-        let has_maintenance = !self.maintenance.is_empty() && self.is_maintenance(MAINTENANCE);
-        self.own.iter().map(|fault| fault.name.as_str()).chain(has_maintenance.then_some(MAINTENANCE))
+        let maintenance: &str = Kind::Maintenance.name();
+        let has_maintenance = !self.maintenance.is_empty() && !self.is_user_defined(maintenance);
+        self.own.iter().map(|fault| fault.harm.name()).chain(has_maintenance.then_some(maintenance))
+    }
+
+    /// True if the system file defines any custom fault.
+    pub fn has_custom_faults(&self) -> bool {
+        !self.own.is_empty()
     }
 
     pub(crate) fn is_user_defined(&self, name: &str) -> bool {
-        self.own.iter().any(|fault| fault.name == name)
+        self.own.iter().any(|fault| fault.harm.name() == name)
     }
 
-    /// Looks up a fault that has no `Kind` variant, and returns it with its default target. This covers
-    /// user-defined faults, and built-in faults such as `maintenance`.
-    pub(crate) fn named_fault(&self, name: &str) -> Option<OwnFault> {
-        if self.is_maintenance(name) {
-            let default = self.default_role();
-            let role = self.maintained().max_by_key(|role| *role == default).unwrap_or(default);
-            return Some(OwnFault { name: name.to_owned(), role: role.name.clone(), who: Who::One });
-        }
-        if let Some(fault) = self.own.iter().find(|fault| fault.name == name) {
+    /// Looks up a fault by name. Returns `None` if the fault is generic or unknown.
+    pub(crate) fn definition(&self, name: &str) -> Option<Definition> {
+        if let Some(fault) = self.own.iter().find(|fault| fault.harm.name() == name) {
             return Some(fault.clone());
         }
-        KindSpec::find_table_only(name)?;
-        self.at_leader(name).aimed_at(self.default_role().name(), self).ok()
-    }
-
-    /// Builds the aim for a fault that has no `Kind` variant. A user-defined fault takes precedence over a
-    /// built-in fault with the same name.
-    pub(crate) fn named_aim(&self, name: &str, who: Who) -> AnyAim {
-        if self.is_user_defined(name) {
-            AnyAim(Aimed::Named { name: Name::User(name.to_owned()), who })
-        } else {
-            AnyAim::named(name, who)
+        let kind = Kind::find(name).filter(|kind| !kind.is_generic())?;
+        let harm = Harm::default_for(kind);
+        let default = self.default_role();
+        if kind == Kind::Maintenance {
+            let role = self.maintained().max_by_key(|role| *role == default).unwrap_or(default);
+            return Some(Definition { harm, role: role.name.clone(), who: Who::One });
         }
+        self.at_leader(harm).aimed_at(default.name(), self).ok()
     }
 
-    fn at_leader(&self, name: &str) -> OwnFault {
-        OwnFault { name: name.to_owned(), role: self.default_role().name.clone(), who: Who::Leader }
+    fn at_leader(&self, harm: Harm) -> Definition {
+        Definition { harm, role: self.default_role().name.clone(), who: Who::Leader }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{AnySchedule, Faults, Kind, Kinds, Nemesis, NodeId, Rhythm, Role, Seen, Time, Turn, cluster};
+    use crate::{Faults, Nemesis, NodeId, Rhythm, Role, Schedule, Seen, Time, Turn, cluster};
 
     const LIMIT: Time = Time(60_000_000_000);
     const SEEN: Seen = Seen { leader: Some(NodeId(2)), ops: 0, leader_changes: 0 };
@@ -106,7 +107,7 @@ mod tests {
 
     /// Plays the schedule with n2 as the leader. Returns the injected faults and the schedule that replays
     /// them.
-    fn play(schedule: AnySchedule) -> (Vec<String>, String) {
+    fn play(schedule: Schedule) -> (Vec<String>, String) {
         let mut nemesis = Nemesis::playing(schedule, roles(), 1, LIMIT);
         let (mut now, mut faults) = (Time(0), Vec::new());
         loop {
@@ -124,15 +125,15 @@ mod tests {
     fn own_faults_take_turns_and_are_repeated_by_name() {
         let faults = Faults::parse("isolate,kill,drain,isolate:all", &roles(), &Kind::REAL).unwrap();
         assert_eq!((faults.to_string().as_str(), faults.rounds()), ("isolate,drain,kill", 2));
-        assert_eq!(faults.kinds(), Kinds::of([Kind::Kill]));
+        assert_eq!(faults.kinds(), [Kind::Custom, Kind::Kill]);
 
-        let mut schedule = AnySchedule::draw(1, &faults.own(), &faults.kinds(), 3, Rhythm::default(), LIMIT);
+        let mut schedule = Schedule::draw(1, &faults, 3, Rhythm::default(), LIMIT);
         faults.aim(&mut schedule.steps);
         let (faults, record) = play(schedule);
         assert_eq!(faults[..3], ["isolate n2", "drain n4", "kill n2"]);
         assert!(faults[3..].contains(&"isolate n1 n2 n3".to_owned()), "{faults:?}");
 
-        assert_eq!(play(AnySchedule::parse(&record, &roles()).unwrap()).0, faults, "{record}");
+        assert_eq!(play(Schedule::parse(&record, &roles()).unwrap()).0, faults, "{record}");
     }
 
     #[test]
@@ -141,7 +142,7 @@ mod tests {
             format!("[[step]]\nat = '{at}'\nuntil = '5s'\nfault = '{fault}'\nnodes = {nodes}\n")
         };
         let text = step("isolate", "1s", "['n1']") + &step("drain", "2s", "'db.all'");
-        let mut nemesis = Nemesis::playing(AnySchedule::parse(&text, &roles()).unwrap(), roles(), 1, LIMIT);
+        let mut nemesis = Nemesis::playing(Schedule::parse(&text, &roles()).unwrap(), roles(), 1, LIMIT);
         let mut now = Time(0);
         let line = loop {
             match nemesis.next_turn(now, &Seen::default(), &mut |_| true) {
@@ -162,7 +163,7 @@ mod tests {
     fn errors_in_schedules_name_own_faults() {
         let error = |step: &str| {
             let text = format!("[[step]]\nat = '1s'\nlasting = '1s'\n{step}");
-            AnySchedule::parse(&text, &roles()).unwrap_err().problem
+            Schedule::parse(&text, &roles()).unwrap_err().problem
         };
         assert!(error("fault = 'drain'\npace = 'stuck'").starts_with("fault `drain` has no field `pace`"));
         assert!(error("fault = 'isolat'").ends_with(", isolate, drain"));
