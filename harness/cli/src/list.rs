@@ -126,7 +126,7 @@ impl Topic {
             }
             Topic::Bugs => bugs(),
             Topic::Examples => crate::init::examples().map(|(name, about)| row(name, about)).collect(),
-            Topic::Suites => bugs::suites().into_iter().map(|(name, about)| row(name, about)).collect(),
+            Topic::Suites => bugs::SUITES.into_iter().map(|(name, about)| row(name, about)).collect(),
         }
     }
 

@@ -51,17 +51,6 @@ pub struct Found {
     pub end: Failure,
 }
 
-#[cfg(feature = "bugs")]
-fn only(bug: Bug) -> Bugs {
-    Bugs::of([bug])
-}
-
-/// Enables nothing, because this build lacks the `bugs` feature.
-#[cfg(not(feature = "bugs"))]
-fn only(_bug: Bug) -> Bugs {
-    Bugs::none()
-}
-
 /// The state limit per profile, for each round of the search.
 const ROUNDS: [Option<u64>; 3] = [Some(20_000), Some(200_000), None];
 
@@ -73,7 +62,7 @@ pub fn detect(bug: Bug, profiles: &[Profile], limits: Limits<'_>) -> Row {
             if limits.stop.load(Ordering::Relaxed) {
                 return row;
             }
-            let report = check(*profile, only(bug), Limits { states, ..limits }, &|_| {});
+            let report = check(*profile, Bugs::of([bug]), Limits { states, ..limits }, &|_| {});
             row.states += report.figures.unique;
             row.took += report.took;
             if let Verdict::Invalid { failure: end, path } = report.verdict {

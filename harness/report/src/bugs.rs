@@ -4,7 +4,7 @@
 //! so it needs the typed values that [`of_raft`] returns.
 
 pub use hooks::bugs::KnownBug;
-use hooks::bugs::{cache, cache_added, event_store, event_store_added, kv, kv_added, raft};
+use hooks::bugs::{cache, event_store, kv, raft};
 
 use crate::exit::Refusal;
 use crate::flags::unknown;
@@ -20,15 +20,8 @@ pub const CACHE_SUITE: &str = "bugs-cache";
 /// The name of the suite that searches for the key-value store's watch and lease bugs.
 pub const STORE_SUITE: &str = "bugs-kv";
 
-/// Returns the name and description of each suite that tests whether the harness detects the deliberate bugs.
-pub fn suites() -> Vec<(&'static str, &'static str)> {
-    let store =
-        "search for each known bug of watches and leases in the simulator; then test with no bug enabled";
-    SUITES.into_iter().chain([(STORE_SUITE, store)]).collect()
-}
-
-/// The name and description of each suite except [`STORE_SUITE`]. Use [`suites`] for the full list.
-pub(crate) const SUITES: [(&str, &str); 3] = [
+/// The name and description of each suite that tests whether the harness detects the deliberate bugs.
+pub const SUITES: [(&str, &str); 4] = [
     (
         "bugs-raft",
         "search for each known Raft bug with the model checker, the simulator or real processes; then test \
@@ -39,6 +32,10 @@ pub(crate) const SUITES: [(&str, &str); 3] = [
         "search for each known event store bug in the simulator; then test with no bug enabled",
     ),
     (CACHE_SUITE, "search for each known cache bug in the simulator; then test with no bug enabled"),
+    (
+        STORE_SUITE,
+        "search for each known bug of watches and leases in the simulator; then test with no bug enabled",
+    ),
 ];
 
 /// Returns a system's switchable bugs. Empty for a system that isn't in [`SYSTEMS`], or without the `bugs`
@@ -47,13 +44,8 @@ pub fn of(system: &str) -> Vec<KnownBug> {
     match system {
         _ if !cfg!(feature = "bugs") => Vec::new(),
         "raft" => of_protocol().into_iter().chain(of_store()).collect(),
-        // The event store is built on our Raft, so it has the Raft bugs too.
-        "event-store" => of_events().chain(of_protocol()).collect(),
-        "cache" => cache::Bug::ALL
-            .iter()
-            .map(|bug| *bug.known())
-            .chain(cache_added::Bug::ALL.iter().map(|bug| *bug.known()))
-            .collect(),
+        "event-store" => event_store::supported(),
+        "cache" => cache::supported(),
         _ => Vec::new(),
     }
 }
@@ -65,18 +57,17 @@ fn of_protocol() -> Vec<KnownBug> {
 
 /// The key-value store's own bugs, excluding the Raft bugs.
 pub fn of_store() -> impl Iterator<Item = KnownBug> {
-    let added = kv_added::Bug::ALL.iter().map(|bug| *bug.known());
-    kv::Bug::ALL.into_iter().map(|bug| *bug.known()).chain(added)
+    kv::Bug::ALL.into_iter().map(|bug| *bug.known())
 }
 
 /// The event store's own bugs, excluding the Raft bugs.
 pub fn of_events() -> impl Iterator<Item = KnownBug> {
-    event_store::Bug::ALL.into_iter().map(|bug| *bug.known()).chain(of_groups())
+    event_store::Bug::ALL.into_iter().map(|bug| *bug.known())
 }
 
 /// Returns the event store's consumer group bugs, which only the `queue` workload detects.
 pub fn of_groups() -> impl Iterator<Item = KnownBug> {
-    event_store_added::Bug::ALL.iter().map(|bug| *bug.known())
+    event_store::Bug::QUEUE.into_iter().map(|bug| *bug.known())
 }
 
 /// Looks up bugs of `system` by name or number, and returns their canonical names.
@@ -103,11 +94,7 @@ pub fn named(flag: &str, system: &str, asked: &[String]) -> Result<Vec<String>, 
 /// Looks up bugs in `known` by name or number, and returns their canonical names.
 pub fn among(flag: &str, known: &[KnownBug], asked: &[String]) -> Result<Vec<&'static str>, Refusal> {
     let find = |asked: &String| {
-        let is_meant = |bug: &&KnownBug| {
-            bug.name.eq_ignore_ascii_case(asked)
-                || bug.number.is_some_and(|number| number.eq_ignore_ascii_case(asked))
-        };
-        known.iter().find(is_meant).map(|bug| bug.name).ok_or_else(|| {
+        KnownBug::find(known, asked).map(|bug| bug.name).map_err(|_| {
             let names: Vec<&str> = known.iter().map(|bug| bug.name).collect();
             unknown(flag, "bug", asked, &names)
         })

@@ -53,7 +53,7 @@ pub use run::variant::OptionError;
 pub use run::{CheckedRun, MOST_OPS, PowerCut, RunConfig, RunResult};
 pub use shrink::NotShrunk;
 pub use shrink::recorded_ops::ReplayOp;
-pub use shrink::replay_file::{RecordedRun, ReplayError, ReplayFile, Shrunk, bugs_of};
+pub use shrink::replay_file::{RecordedRun, ReplayError, ReplayFile, Shrunk};
 pub use shrink::script::NoScript;
 pub use sweep::{NoVerdict, SweepResult, sweep};
 pub use system::System;

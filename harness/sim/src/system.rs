@@ -13,7 +13,7 @@ use strum::{IntoStaticStr, VariantArray};
 use checker::Checker;
 use history::{Key, Line, Outcome, Process};
 use nemesis::{Kind, Time};
-use raft::{Bugs, Now, StateMachine, UnknownBug};
+use raft::{Bugs, KnownBug, Now, StateMachine, UnknownBug};
 use rand::Rng as _;
 use replica::{Call, Replica, Sessions};
 use workload::store::InvalidResponse;
@@ -270,63 +270,17 @@ impl System {
     /// # Errors
     /// Fails if the system has no bug with one of these names.
     pub fn bugs(self, names: &[String]) -> Result<Bugs, UnknownBug> {
-        match self {
-            System::Raft => kv::bug::named(names.iter().map(String::as_str)),
-            System::EventStore => Ok(events::Bugs::named(names.iter().map(String::as_str))?.0),
-            System::Cache => {
-                let bit = |name: &String| {
-                    let position = cache_bug_names().position(|known| known.eq_ignore_ascii_case(name));
-                    position.map(|position| 1_u64 << position).ok_or_else(|| UnknownBug::new(name))
-                };
-                let bits = names.iter().map(bit).collect::<Result<Vec<u64>, UnknownBug>>()?;
-                Ok(machine_bugs(bits.into_iter().fold(0, |all, bit| all | bit)))
-            }
-        }
+        Bugs::from_names(&self.known_bugs(), names)
     }
 
-    /// The names of these bugs.
-    pub(crate) fn names_of(self, bugs: Bugs) -> Vec<&'static str> {
+    /// Returns the bugs that this system can enable.
+    pub(crate) fn known_bugs(self) -> Vec<KnownBug> {
         match self {
-            System::Raft => kv::bug::names(bugs).collect(),
-            System::EventStore => events::Bugs(bugs).names().collect(),
-            System::Cache => enabled_cache_bugs(bugs).collect(),
+            System::Raft => kv::bug::supported(),
+            System::EventStore => events::bug::supported(),
+            System::Cache => cache::bug::supported(),
         }
     }
-}
-
-#[cfg(feature = "bugs")]
-fn machine_bugs(bits: u64) -> Bugs {
-    Bugs::none().with_machine_bugs(bits)
-}
-
-#[cfg(not(feature = "bugs"))]
-fn machine_bugs(_: u64) -> Bugs {
-    Bugs::none()
-}
-
-/// Returns the names of all bugs of the cache, in the order of their bits.
-fn cache_bug_names() -> impl Iterator<Item = &'static str> {
-    let added = cache::bug::AddedBug::ALL.iter().map(|bug| bug.name());
-    cache::Bug::ALL.into_iter().map(cache::Bug::name).chain(added)
-}
-
-fn enabled_cache_bugs(bugs: Bugs) -> impl Iterator<Item = &'static str> {
-    (0..)
-        .zip(cache_bug_names())
-        .filter(move |(bit, _)| bugs.machine_bugs() >> bit & 1 == 1)
-        .map(|(_, name)| name)
-}
-
-/// Converts the simulator's generic bug set to the cache's own type.
-pub(crate) fn cache_bugs(bugs: Bugs) -> cache::Bugs {
-    #[cfg(feature = "bugs")]
-    return cache::Bugs::of(enabled_cache_bugs(bugs).filter_map(|name| name.parse().ok()))
-        .with_added(enabled_cache_bugs(bugs).filter_map(|name| name.parse().ok()));
-    #[cfg(not(feature = "bugs"))]
-    return {
-        let _ = bugs;
-        cache::Bugs::none()
-    };
 }
 
 /// The source of the ops of a run.

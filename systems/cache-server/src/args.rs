@@ -6,7 +6,6 @@ use std::num::NonZero;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use cache::Bugs;
 use cache::map::Traits;
 use cache::placement::Strategy;
 use cache::store::{Limit, Policy};
@@ -17,6 +16,7 @@ use node::credentials::{PasswordFileError, read_password};
 use node::local::ClusterCommand;
 use node::tls::{BadTls, Tls};
 use node::{Password, Security};
+use raft::Bugs;
 
 use crate::protected_mode::is_remote;
 use crate::strategy::Demands;
@@ -516,14 +516,7 @@ fn bytes(text: &str) -> Result<usize, &'static str> {
 
 #[cfg(feature = "bugs")]
 fn bugs(names: &[String]) -> Result<Bugs, BadFlags> {
-    let (mut bugs, mut added) = (Vec::new(), Vec::new());
-    for name in names {
-        match name.parse::<cache::Bug>() {
-            Ok(bug) => bugs.push(bug),
-            Err(unknown) => added.push(name.parse().map_err(|_| BadFlags::Bug(unknown.to_string()))?),
-        }
-    }
-    Ok(Bugs::of(bugs).with_added(added))
+    Bugs::from_names(&cache::bug::supported(), names).map_err(|why| BadFlags::Bug(why.to_string()))
 }
 
 #[cfg(not(feature = "bugs"))]

@@ -16,12 +16,12 @@ use cache::policy::{Policy, REPLY_TIMEOUT, ShutdownStatus};
 use cache::replication::{Fault, Frame, Hello, Node, Refusal, Refused};
 use cache::reply::Counts;
 use cache::timers::Timers;
-use cache::{Bugs, Millis, Store};
+use cache::{Millis, Store};
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 use node::tls::Stream;
 use node::{Clock, Security};
-use raft::{Mono, NodeId};
+use raft::{Bugs, Mono, NodeId};
 
 use crate::args::ClusterPlan;
 use crate::control::{Asker, Control, Event, Request};

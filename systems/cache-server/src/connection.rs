@@ -454,10 +454,9 @@ mod tests {
     use std::net::TcpListener;
     use std::sync::Arc;
 
-    use cache::Bugs;
     use cache::map::{Incarnation, Map, Proposal};
     use cache::replication::{Node, Outcome};
-    use raft::{Index, NodeId};
+    use raft::{Bugs, Index, NodeId};
 
     use super::*;
 

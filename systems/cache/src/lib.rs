@@ -17,7 +17,6 @@
 //! * [`placement`] assigns shards to nodes after nodes join or leave.
 #![forbid(unsafe_code)]
 
-pub mod bug;
 pub mod command;
 mod decode_error;
 pub mod effect;
@@ -37,7 +36,7 @@ pub mod timers;
 pub mod tracking;
 pub mod watches;
 
-pub use bug::{Bug, Bugs};
 pub use command::Command;
 pub use decode_error::DecodeError;
+pub use hooks::bugs::cache::{self as bug, Bug};
 pub use store::{Millis, Store};

@@ -40,10 +40,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use raft::{Index, Membership, NodeId};
+use raft::{Bugs, Index, Membership, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::bug::{Bug, Bugs};
+use crate::bug::Bug;
 use crate::placement::{self, NodeSpec, Rebalance, Strategy};
 
 pub use async_mode::{AsyncMode, Replaced, TermCount};

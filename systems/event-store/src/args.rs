@@ -6,12 +6,12 @@ use std::path::PathBuf;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Parser, Subcommand, ValueEnum};
-use events::Bugs;
 use node::cluster::{Cluster, ClusterFlags};
 use node::credentials::{CredentialsError, hash_password};
 use node::local::ClusterCommand;
 use node::tls::{BadTls, Tls};
 use node::{DiskKind, OpenPeerPortError, Password, Security};
+use raft::Bugs;
 
 use crate::auth::{AdminSetup, Secret};
 use crate::client;
@@ -294,7 +294,7 @@ fn default_max_projection_state() -> u64 {
 
 #[cfg(feature = "bugs")]
 fn bugs(names: &[String]) -> Result<Bugs, BadFlags> {
-    Bugs::named(names.iter().map(String::as_str)).map_err(|why| BadFlags::Bug(why.to_string()))
+    Bugs::from_names(&events::bug::supported(), names).map_err(|why| BadFlags::Bug(why.to_string()))
 }
 
 #[cfg(not(feature = "bugs"))]

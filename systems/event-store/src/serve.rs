@@ -95,7 +95,7 @@ impl Failure {
 /// Applies the event store's settings to the node configuration.
 fn tune(config: &mut node::Config, plan: &Plan) {
     config.replica.snapshots.entries = plan.snapshot_count;
-    config.replica.bugs = plan.bugs.0;
+    config.replica.bugs = plan.bugs;
     config.replica.leads_alone = true;
     config.disk = plan.disk;
     config.ignores_jumps = true;

@@ -13,10 +13,11 @@ use events::access::{AuthStore, Caller};
 use events::append::check_name;
 use events::group::STREAM_PREFIX;
 use events::{
-    Append, Archive, Bug, Bugs, Command, Damaged, Delete, EventId, Expected, Files, Limits, MultiAppend,
-    NewEvent, Refusal, Reply, State, View, Write,
+    Append, Archive, Bug, Command, Damaged, Delete, EventId, Expected, Files, Limits, MultiAppend, NewEvent,
+    Refusal, Reply, State, View, Write,
 };
 use node::Handle;
+use raft::Bugs;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wire::event_store::client::AllStreamPosition;
 

@@ -8,10 +8,10 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use raft::Wall;
+use raft::{Bugs, Wall};
 
 use crate::access::Caller;
-use crate::bug::{Bug, Bugs};
+use crate::bug::Bug;
 use crate::event::Event;
 use crate::expected::State;
 use crate::file::{Archive, Damaged, Files};

@@ -22,7 +22,7 @@
 pub mod access;
 pub mod append;
 pub mod audit;
-mod bug;
+pub mod bug;
 mod codec;
 mod command;
 pub mod cursor;
@@ -45,7 +45,7 @@ mod tail;
 mod view;
 
 pub use append::{Append, Write};
-pub use bug::{Bug, Bugs};
+pub use bug::Bug;
 pub use codec::Malformed;
 pub use command::{Command, Delete};
 pub use cursor::Cursor;

@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
+use raft::Bugs;
 
 use crate::append::{Invalid, check_event, check_name};
-use crate::bug::{AddedBug, Bugs};
+use crate::bug::Bug;
 use crate::codec::{Malformed, get_list, get_short, put_list, put_short};
 use crate::command::{MULTI_APPEND, begin, get_event, put_event};
 use crate::event::NewEvent;
@@ -119,7 +120,7 @@ impl MultiAppend {
     /// Splits the append into Raft log entries. Normally there is a single entry, which makes the append
     /// atomic. The switchable bug `entry-per-stream` uses one entry per stream.
     pub fn entries(&self, bugs: Bugs) -> Vec<MultiAppend> {
-        if !bugs.has_added(AddedBug::EntryPerStream) {
+        if !bugs.has(Bug::EntryPerStream) {
             return vec![self.clone()];
         }
         let only = |wanted: &Bytes| {

@@ -16,11 +16,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft::machine::{Attachment, Content, Unreadable};
-use raft::{Entry, Membership, StateMachine, Wall};
+use raft::{Bugs, Entry, Membership, StateMachine, Wall};
 
 use crate::access::{self, AccessControl};
 use crate::append::{Append, Write};
-use crate::bug::{Bug, Bugs, Local};
+use crate::bug::{Bug, Local};
 use crate::codec::Malformed;
 use crate::command::{AnyCommand, Command, Delete, Logged};
 use crate::delete_guard;

@@ -5,13 +5,13 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raft::Wall;
 use raft::chunks::{List, Map};
 use raft::machine::Attachment;
+use raft::{Bugs, Wall};
 
 use crate::access::AccessControl;
 use crate::append::Write;
-use crate::bug::{Bug, Bugs};
+use crate::bug::Bug;
 use crate::delete_guard;
 use crate::event::Event;
 use crate::expected::{Expected, State};

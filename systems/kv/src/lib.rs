@@ -36,7 +36,6 @@
 
 mod alarm;
 pub mod auth;
-pub mod bug;
 pub mod check;
 pub mod codec;
 mod command;
@@ -55,6 +54,7 @@ pub use command::{
     Command, Comparison, Condition, DeleteRange, Keys, LeaseId, Operand, Order, Put, Query, Range, ReadOnly,
     Revision, Sort, SortBy, Step, Txn,
 };
+pub use hooks::bugs::kv::{self as bug, Bug};
 pub use lease::{Leadership, Lease, LeaseCommand, LeaseTimers, Renewal};
 pub use reply::{Answer, Deleted, Image, KeyValue, Kvs, Refusal, Replaced, Reply, TxnAnswer};
 pub use retention::{Compactor, Retention};

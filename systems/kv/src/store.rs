@@ -10,7 +10,7 @@ use raft::machine::Unreadable;
 use raft::{Bugs, Entry, Membership, StateMachine, Term};
 
 use crate::alarm::Alarm;
-use crate::bug::{AddedBug, Bug, StoreBug};
+use crate::bug::Bug;
 use crate::codec;
 use crate::command::{Command, DeleteRange, Keys, LeaseId, Put, Query, Revision};
 use crate::history::{KeyHistory, Live, Version};
@@ -92,8 +92,8 @@ impl Store {
         self
     }
 
-    pub(crate) fn has(&self, bug: impl StoreBug) -> bool {
-        bug.is_in(self.local.bugs)
+    pub(crate) fn has(&self, bug: Bug) -> bool {
+        self.local.bugs.has(bug)
     }
 
     /// Adds a version of a key from a snapshot. Versions come in order.
@@ -204,7 +204,7 @@ impl Store {
     pub(crate) fn apply_command(&mut self, entry: &Entry, command: &Command) -> Reply {
         match command {
             Command::Lease(LeaseCommand::Expire(term, _))
-                if *term != entry.id.term && !self.has(AddedBug::ExpireInLaterTerm) =>
+                if *term != entry.id.term && !self.has(Bug::ExpireInLaterTerm) =>
             {
                 Reply { revision: self.revision, result: Ok(Answer::Leases(Vec::new())) }
             }
@@ -330,7 +330,7 @@ impl Write<'_> {
             history.put(at, value, put.lease.unwrap_or(kept))
         });
         let lease = put.lease.unwrap_or(kept);
-        let stays = lease != LeaseId::NONE && self.store.has(AddedBug::KeepKeyInOldLease);
+        let stays = lease != LeaseId::NONE && self.store.has(Bug::KeepKeyInOldLease);
         self.store.leases.attach(&put.key, if stays { LeaseId::NONE } else { kept }, lease);
         Replaced { previous: shown }
     }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use events::{Bugs, Event};
+use events::Event;
+use raft::Bugs;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use toml::Spanned;

@@ -3,8 +3,8 @@
 
 use std::borrow::Cow;
 
-use events::{Append, Bug, Bugs, Event, EventId, Expected, NewEvent};
-use raft::{Mono, Wall};
+use events::{Append, Bug, Event, EventId, Expected, NewEvent};
+use raft::{Bugs, Mono, Wall};
 
 use crate::fold::Fold;
 

@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use events::{Append, Archive, Bug, Bugs, Damaged, Event, Expected, Files, NewEvent, View, Write};
-use raft::Mono;
+use events::{Append, Archive, Bug, Damaged, Event, Expected, Files, NewEvent, View, Write};
+use raft::{Bugs, Mono};
 
 use crate::mutants;
 use crate::version::Version;

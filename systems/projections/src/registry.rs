@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use events::{Append, Archive, Bug, Bugs, Damaged, Event, EventId, Expected, Files, NewEvent, View, Write};
+use events::{Append, Archive, Bug, Damaged, Event, EventId, Expected, Files, NewEvent, View, Write};
+use raft::Bugs;
 use serde::{Deserialize, Serialize};
 
 use crate::code::Codes;

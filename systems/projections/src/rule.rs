@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use events::{Bug, Bugs, Event};
+use events::{Bug, Event};
+use raft::Bugs;
 use serde::Deserialize;
 use toml::Spanned;
 

@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use events::{Append, Archive, Bug, Bugs, Damaged, Event, Expected, Files, View};
-use raft::{Mono, Wall};
+use events::{Append, Archive, Bug, Damaged, Event, Expected, Files, View};
+use raft::{Bugs, Mono, Wall};
 
 use crate::code::Codes;
 use crate::fold::Fold;

@@ -589,7 +589,7 @@ fn listen(flag: &'static str, url: &str) -> Result<Listen, BadArgs> {
 
 #[cfg(feature = "bugs")]
 fn bugs(names: &[String]) -> Result<Bugs, BadArgs> {
-    kv::bug::named(names.iter().map(String::as_str)).map_err(|why| BadArgs::Bug(why.to_string()))
+    Bugs::from_names(&kv::bug::supported(), names).map_err(|why| BadArgs::Bug(why.to_string()))
 }
 
 #[cfg(not(feature = "bugs"))]

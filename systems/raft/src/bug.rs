@@ -7,14 +7,15 @@
 //! A bug must have exactly the effect of the real mistake. If a node wouldn't notice the real mistake, no
 //! assertion should reveal the bug either, because the aim is to measure whether the tests detect the damage.
 
-pub use hooks::bugs::UnknownBug;
+use hooks::bugs::BugId;
 pub use hooks::bugs::raft::Bug;
+pub use hooks::bugs::{KnownBug, UnknownBug};
 
-/// The first bit that is reserved for state machine bugs.
-#[cfg(feature = "bugs")]
-const MACHINE: u32 = 64;
-
-/// The set of bugs that are switched on.
+/// The set of bugs that are switched on in a process: Raft bugs, and bugs of the server that is built on Raft.
+/// A server passes the same set to all of its layers.
+///
+/// In a build without the `bugs` feature, the set has no size and is always empty, so the compiler removes the
+/// code of every bug.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Bugs(#[cfg(feature = "bugs")] u128);
 
@@ -28,56 +29,75 @@ impl Bugs {
     }
 
     /// Creates a set that contains `bugs`.
-    #[cfg(feature = "bugs")]
-    pub fn of(bugs: impl IntoIterator<Item = Bug>) -> Bugs {
-        Bugs(bugs.into_iter().fold(0, |set, bug| set | Bugs::bit(bug)))
+    pub fn of(bugs: impl IntoIterator<Item = impl Into<BugId>>) -> Bugs {
+        bugs.into_iter().fold(Bugs::none(), |set, bug| set.with(bug.into()))
     }
 
-    /// Adds bugs of the state machine, one bit each. The state machine defines their meaning.
-    #[cfg(feature = "bugs")]
-    #[must_use]
-    pub fn with_machine_bugs(self, bits: u64) -> Bugs {
-        Bugs(self.0 | u128::from(bits) << MACHINE)
+    /// Creates a set of the bugs in `known` that have these names or numbers.
+    ///
+    /// # Errors
+    /// A name is unknown.
+    pub fn from_names(known: &[KnownBug], names: &[impl AsRef<str>]) -> Result<Bugs, UnknownBug> {
+        let mut set = Bugs::none();
+        for name in names {
+            set = set.with(KnownBug::find(known, name.as_ref())?.id);
+        }
+        Ok(set)
     }
 
-    /// Returns the bits that enable bugs in the state machine.
-    pub fn machine_bugs(self) -> u64 {
-        #[cfg(feature = "bugs")]
-        return (self.0 >> MACHINE) as u64;
-        #[cfg(not(feature = "bugs"))]
-        0
+    /// Returns the names of the bugs in `known` that are on.
+    pub fn names(self, known: &[KnownBug]) -> Vec<&'static str> {
+        known.iter().filter(|bug| self.has(bug.id)).map(|bug| bug.name).collect()
     }
 
-    /// Whether this bug is on.
-    #[cfg(feature = "bugs")]
-    pub fn has(self, bug: Bug) -> bool {
-        self.0 & Bugs::bit(bug) != 0
-    }
-
-    /// Always returns false, because this build lacks the `bugs` feature.
-    #[cfg(not(feature = "bugs"))]
-    pub fn has(self, _bug: Bug) -> bool {
-        false
-    }
-
-    /// The bugs that are on, except those of the state machine.
+    /// Returns the Raft bugs that are on.
     pub fn iter(self) -> impl Iterator<Item = Bug> {
         Bug::ALL.into_iter().chain(Bug::ATTACHMENTS).filter(move |bug| self.has(*bug))
     }
+}
 
-    #[cfg(feature = "bugs")]
-    fn bit(bug: Bug) -> u128 {
-        1 << (bug as u128)
+#[cfg(feature = "bugs")]
+impl Bugs {
+    /// Whether this bug is on.
+    #[inline]
+    pub fn has(self, bug: impl Into<BugId>) -> bool {
+        self.0 & Bugs::bit(bug.into()) != 0
+    }
+
+    fn with(self, bug: BugId) -> Bugs {
+        Bugs(self.0 | Bugs::bit(bug))
+    }
+
+    #[inline]
+    fn bit(bug: BugId) -> u128 {
+        match bug {
+            BugId::Raft(position) => 1 << position,
+            BugId::Server(position) => 1 << u64::BITS << position,
+        }
+    }
+}
+
+#[cfg(not(feature = "bugs"))]
+impl Bugs {
+    /// Always returns false, because this build lacks the `bugs` feature.
+    pub fn has(self, _bug: impl Into<BugId>) -> bool {
+        false
+    }
+
+    fn with(self, _bug: BugId) -> Bugs {
+        self
     }
 }
 
 #[cfg(all(test, feature = "bugs"))]
 mod tests {
+    use hooks::bugs::{cache, event_store, kv};
+
     use super::*;
 
     #[test]
     fn set_has_only_its_bugs() {
-        for bug in Bug::ALL {
+        for bug in Bug::ALL.into_iter().chain(Bug::ATTACHMENTS) {
             assert!(Bugs::of([bug]).iter().eq([bug]), "{bug}");
         }
         assert_eq!(Bugs::of(Bug::ALL).iter().count(), Bug::ALL.len());
@@ -85,11 +105,33 @@ mod tests {
     }
 
     #[test]
-    fn set_separates_machine_bugs() {
-        for bug in Bug::ATTACHMENTS {
-            assert!(Bugs::of([bug]).iter().eq([bug]) && Bugs::of([bug]).machine_bugs() == 0, "{bug}");
+    fn name_enables_only_its_bug() {
+        for known in [kv::supported(), event_store::supported(), cache::supported()] {
+            for bug in &known {
+                let bugs = Bugs::from_names(&known, &[bug.name]).unwrap();
+                assert_eq!(bugs.names(&known), [bug.name]);
+            }
         }
-        let machine = Bugs::none().with_machine_bugs(u64::MAX);
-        assert_eq!((machine.machine_bugs(), machine.iter().count()), (u64::MAX, 0));
+    }
+
+    #[test]
+    fn names_list_the_bugs_of_the_server_first() {
+        let known = event_store::supported();
+        let bugs = Bugs::from_names(&known, &["Seal-Drops-Last", "r2", "skip-file-name-sync"]).unwrap();
+        assert_eq!(bugs.names(&known), ["seal-drops-last", "skip-file-name-sync", "forget-vote"]);
+    }
+
+    #[test]
+    fn bug_of_another_server_is_unknown() {
+        let error = Bugs::from_names(&cache::supported(), &["vote-twice"]).unwrap_err();
+        assert_eq!(error.to_string(), "unknown bug `vote-twice`");
+    }
+
+    #[test]
+    fn event_file_bugs_are_enabled_in_the_lower_layers() {
+        for bug in Bug::ATTACHMENTS {
+            let bugs = Bugs::from_names(&event_store::supported(), &[bug.name()]).unwrap();
+            assert!(bugs.has(bug), "{bug}");
+        }
     }
 }

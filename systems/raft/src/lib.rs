@@ -58,7 +58,7 @@ mod rules;
 mod transfer;
 mod uncompared;
 
-pub use bug::{Bug, Bugs, UnknownBug};
+pub use bug::{Bug, Bugs, KnownBug, UnknownBug};
 pub use checkpoint::Checkpoint;
 pub use entry::{Command, Entry, Payload, Proposal, Request, Suffix, Wanted};
 pub use ids::{EntryId, Index, Mono, NodeId, Now, RequestId, SessionId, Term, Wall};

@@ -49,7 +49,7 @@ impl Core for Request {
 
     fn search(&self, index: usize, limits: Limits<'_>, progress: &(dyn Fn(Figures) + Sync)) -> Searched {
         let profile = self.profiles[index];
-        let model = CacheModel::new(profile, bugs_of(&self.bugs));
+        let model = CacheModel::new(profile, raft::Bugs::of(self.bugs.iter().copied()));
         let (verdict, figures, took) = model::check_model(&model, limits, progress);
         let counterexample = match &verdict {
             Verdict::Invalid { failure, path } => {
@@ -123,17 +123,6 @@ fn meaning(step: cache_model::Step) -> String {
         S::Rest => "everything in flight arrives".to_owned(),
         S::RestExcept(from, to) => format!("everything in flight arrives, except from {from} to {to}"),
     }
-}
-
-#[cfg(feature = "bugs")]
-fn bugs_of(bugs: &[cache::Bug]) -> cache::Bugs {
-    cache::Bugs::of(bugs.iter().copied())
-}
-
-/// Returns no bugs, because this build lacks the `bugs` feature.
-#[cfg(not(feature = "bugs"))]
-fn bugs_of(_: &[cache::Bug]) -> cache::Bugs {
-    cache::Bugs::none()
 }
 
 /// Looks up a profile by name, regardless of `--bounds`.

@@ -47,7 +47,7 @@ impl Request {
             .map_err(|error| Refusal::wrong(format_args!("--explore {address}: {error}")))?;
         let profile = self.profiles[0];
         render::text(&format!("{}: {}\nhttp://{address}/\n", profile.name, profile.description))?;
-        Explorer(RaftModel::new(profile, sim::bugs_of(&self.bugs))).serve(address);
+        Explorer(RaftModel::new(profile, raft::Bugs::of(self.bugs.iter().copied()))).serve(address);
         Ok(Exit::Valid)
     }
 }
@@ -66,7 +66,8 @@ impl Core for Request {
     }
 
     fn search(&self, index: usize, limits: Limits<'_>, progress: &(dyn Fn(Figures) + Sync)) -> Searched {
-        let report = model::check(self.profiles[index], sim::bugs_of(&self.bugs), limits, progress);
+        let report =
+            model::check(self.profiles[index], raft::Bugs::of(self.bugs.iter().copied()), limits, progress);
         let counterexample = match &report.verdict {
             Verdict::Invalid { failure, path } => Some(table::Counterexample {
                 profile: report.profile.name,

@@ -145,7 +145,7 @@ const MAX_BUDGET: Duration = Duration::from_hours(30 * 365 * 24);
 
 /// Runs the suite, and prints the results.
 pub(crate) fn suite(args: &SuiteArgs) -> Result<Exit, Refusal> {
-    let known: Vec<&str> = bugs::suites().into_iter().map(|(name, _)| name).collect();
+    let known: Vec<&str> = bugs::SUITES.into_iter().map(|(name, _)| name).collect();
     if !known.contains(&args.name.as_str()) {
         let known = known.join(", ");
         return Err(Refusal::wrong(format_args!("unknown suite `{}`; known: {known}", args.name)));

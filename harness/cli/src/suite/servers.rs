@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use raft::Bugs;
 use report::bugs::{
     self, CACHE_SUITE as CACHE, EVENT_STORE_SUITE as EVENT_STORE, KnownBug, STORE_SUITE as STORE,
 };
@@ -77,7 +78,7 @@ pub(super) fn suite(args: &SuiteArgs, budget: Option<Duration>) -> Result<Option
         match why_undetectable(system, bug.name) {
             // `--only` searches for a bug even if the search is unlikely to find it.
             Some(why) if only.is_empty() => suite.undetectable.push(Undetectable::new(&bug, why)),
-            _ => suite.bugs.push((bug, system.bugs(&[bug.name.to_owned()]).map_err(Refusal::broken)?)),
+            _ => suite.bugs.push((bug, Bugs::of([bug.id]))),
         }
     }
     Ok(Some(suite))

@@ -48,7 +48,7 @@ impl Suite {
         Suite {
             visibility,
             plans: bug_search::plans(visibility),
-            bugs: bugs.iter().map(|bug| (*bug.known(), sim::bugs_of(&[*bug]))).collect(),
+            bugs: bugs.iter().map(|bug| (*bug.known(), Bugs::of([*bug]))).collect(),
             undetectable: bug_search::UNDETECTABLE
                 .map(|(bug, why)| Undetectable::new(bug.known(), why))
                 .into(),

@@ -240,17 +240,6 @@ fn list(json: bool) -> Result<Exit, Refusal> {
 /// Runs `harness maelstrom example-node`.
 pub(crate) fn example_node(args: &ExampleArgs) -> Result<Exit, Refusal> {
     let bugs = bugs::of_raft("--bug", &args.bug)?;
-    raft_node::run(enabled(bugs)).map_err(Refusal::broken)?;
+    raft_node::run(raft::Bugs::of(bugs)).map_err(Refusal::broken)?;
     Ok(Exit::Valid)
-}
-
-#[cfg(feature = "bugs")]
-fn enabled(bugs: Vec<raft::Bug>) -> raft::Bugs {
-    raft::Bugs::of(bugs)
-}
-
-/// Enables nothing, because this build lacks the `bugs` feature.
-#[cfg(not(feature = "bugs"))]
-fn enabled(_: Vec<raft::Bug>) -> raft::Bugs {
-    raft::Bugs::none()
 }

@@ -28,8 +28,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cache::map::{Incarnation, Map, Proposal};
 use cache::replication::{Fault, Node, Outcome, Progress};
-use cache::{Bugs, Command, Millis};
-use raft::{Index, NodeId};
+use cache::{Command, Millis};
+use raft::{Bugs, Index, NodeId};
 
 use crate::check::Checked;
 use crate::ops::{Ops, Value};

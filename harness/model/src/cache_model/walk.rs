@@ -8,7 +8,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use cache::Bugs;
+use raft::Bugs;
 use stateright::Model as _;
 
 use super::profile::{Budget, Profile};

@@ -73,7 +73,7 @@ impl Plan {
 
     /// The names of the bugs that are switched on.
     pub fn bug_names(&self) -> Vec<&'static str> {
-        self.simulated().names_of(self.bugs)
+        self.bugs.names(&self.simulated().known_bugs())
     }
 
     /// Generates the settings and the fault schedule for this seed.

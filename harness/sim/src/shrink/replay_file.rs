@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use history::Unreadable;
 use nemesis::{Schedule, Span, Time, cluster};
-use raft::{Bug, Bugs};
 use serde::{Deserialize, Serialize};
 use workload::registry::{Definition, Visitor};
 use workload::{Name, Workload};
@@ -153,7 +152,7 @@ impl ReplayFile {
             concurrency,
             time_limit: limit,
             settings,
-            bugs: case.variant.system.names_of(bugs).into_iter().map(str::to_owned).collect(),
+            bugs: bugs.names(&case.variant.system.known_bugs()).into_iter().map(str::to_owned).collect(),
             schedule: schedule.to_toml().lines().map(str::to_owned).collect(),
             ops: case.ops.iter().filter(|op| op.is_final_read || op.time < limit).cloned().collect(),
         }
@@ -323,18 +322,6 @@ fn check_settings(settings: &Settings) -> Result<(), &'static str> {
         return Err("`settings`: `append`, `window` and `crowd` are at least 1");
     }
     Ok(())
-}
-
-/// Converts a list of deliberate bugs to the set that enables them.
-#[cfg(feature = "bugs")]
-pub fn bugs_of(bugs: &[Bug]) -> Bugs {
-    Bugs::of(bugs.iter().copied())
-}
-
-/// Returns the empty set, because this build has no switchable bugs.
-#[cfg(not(feature = "bugs"))]
-pub fn bugs_of(_: &[Bug]) -> Bugs {
-    Bugs::none()
 }
 
 impl Plan {

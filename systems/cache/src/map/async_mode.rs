@@ -14,11 +14,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use raft::{Index, NodeId};
+use raft::{Bugs, Index, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::{Incarnation, Map, Proposal};
-use crate::bug::{Bug, Bugs};
+use crate::bug::Bug;
 
 /// The state of async mode. All fields stay empty in a synchronous cluster.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]

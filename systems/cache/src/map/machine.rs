@@ -19,14 +19,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft::machine::Unreadable;
-use raft::{Entry, Membership, StateMachine};
+use raft::{Bugs, Entry, Membership, StateMachine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::ring::RingEntry;
 use super::{Feature, Map, Proposal, stored};
 use crate::DecodeError;
-use crate::bug::Bugs;
 use crate::placement::{Rebalance, Strategy};
 
 /// The version of log entries that hold a [`Proposal`].

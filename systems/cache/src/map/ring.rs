@@ -12,11 +12,10 @@
 //! writes [`RingEntry::Register`] once its map uses the ring, which never happens in an unsharded cluster.
 //! Any other cluster has neither entry in its log.
 
-use raft::Index;
+use raft::{Bugs, Index};
 use serde::{Deserialize, Serialize};
 
 use super::{Map, Proposal};
-use crate::bug::Bugs;
 use crate::placement::Strategy;
 
 /// A log entry in format version 2, which releases without the hash ring can't read or write.

@@ -10,9 +10,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use raft::Bugs;
 
 use super::*;
-use crate::bug::Bugs;
 use crate::map::{Incarnation, Map, Shard};
 use crate::replication::{Frame, Outcome, Progress, Refused, Wait};
 use crate::slots::{SLOTS, slot};

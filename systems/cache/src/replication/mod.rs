@@ -63,7 +63,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft::{Index, NodeId};
+use raft::{Bugs, Index, NodeId};
 
 pub use early::Asked;
 pub use message::{Action, Frame, Hello, Parcel, Update};
@@ -72,7 +72,7 @@ pub use replica::Refused;
 pub use router::Refusal;
 pub use window::transfer_allowance;
 
-use crate::bug::{Bug, Bugs};
+use crate::bug::Bug;
 use crate::effect::Changes;
 use crate::events::{Classes, Event};
 use crate::map::{Change, Incarnation, Map};

@@ -5,7 +5,7 @@
 //! a transaction or script, are therefore replicated atomically.
 
 use super::{Joining, Node, Outcome, Wait};
-use crate::bug::{AddedBug, Bug};
+use crate::bug::Bug;
 use crate::command::table::{self, Combine, Spec};
 use crate::command::{Command, options};
 use crate::effect::Effect;
@@ -94,7 +94,7 @@ impl Node {
             }
             let shard = self.shard_of_slot(slot);
             let has_changed = self.execute_on_shard(shard, spec, words, context);
-            if spec.has(table::BLOCKS) && has_changed && self.bugs.has_added(AddedBug::UnblockEarly) {
+            if spec.has(table::BLOCKS) && has_changed && self.bugs.has(Bug::UnblockEarly) {
                 return Ok(None);
             }
             return Ok(self.wait(shard, spec.writes(), has_changed));
@@ -167,7 +167,7 @@ impl Node {
         let (Some(data), Some(lead)) = (&mut holding.data, &mut holding.lead) else { return false };
         let before = lead.effects.len();
         let mut effects = Some(&mut lead.effects);
-        if self.bugs.has_added(AddedBug::RepeatSpop) && spec.name == "spop" {
+        if self.bugs.has(Bug::RepeatSpop) && spec.name == "spop" {
             // Deliberate bug: replicate a second execution of `SPOP`, which may remove different members than
             // the primary does.
             let mut replica = data.store.clone();

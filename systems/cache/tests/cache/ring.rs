@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use cache::Bugs;
 use cache::map::{Incarnation, Machine, Map, Proposal, Reply, Traits};
 use cache::placement::Strategy;
 use proptest::prelude::*;
-use raft::{Entry, EntryId, NodeId, Payload, StateMachine as _, Wall};
+use raft::{Bugs, Entry, EntryId, NodeId, Payload, StateMachine as _, Wall};
 
 /// Computes the nodes of each shard with a naive hash ring, which sorts all points and walks along them. It
 /// follows the manual, and shares no code with the cache.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft::{Mono, Now, Wall};
+use raft::{Bugs, Mono, Now, Wall};
 use serde::Deserialize;
 
 use super::change::{Command, Parked, ParkingNote, Progress};
@@ -13,7 +13,7 @@ use super::statistics::Statistics;
 use super::window::{Action, ConsumerId, Key, Parking, Unfinished, Window};
 use super::{Group, delivery, is_of_a_group, visible_revisions};
 use crate::access::{AccessError, Caller};
-use crate::bug::{AddedBug, Bugs};
+use crate::bug::Bug;
 use crate::cursor::{Begin, Cursor, PAGE, Source};
 use crate::event::{Event, EventId};
 use crate::file::{Archive, Damaged, Files};
@@ -29,7 +29,7 @@ const RESEND_AFTER: Duration = Duration::from_secs(1);
 /// The maximum number of events that one log entry parks. Names and reasons have bounded lengths, so this
 /// also bounds the entry's size.
 const MAX_PARKED: usize = 100;
-/// With the planted bug [`AddedBug::CheckpointBeforeParking`], the delay before parked events are written to
+/// With the planted bug [`Bug::CheckpointBeforeParking`], the delay before parked events are written to
 /// the log.
 const PARKING_DELAY: Duration = Duration::from_secs(2);
 
@@ -400,7 +400,7 @@ impl Dispatcher {
     fn first_unfinished(&self, from: Key) -> Option<Key> {
         let open = self.window.first_open(from);
         let parking = self.window.parking.range(from..).next().map(|(key, _)| *key);
-        let parking = parking.filter(|_| !self.bugs.has_added(AddedBug::CheckpointBeforeParking));
+        let parking = parking.filter(|_| !self.bugs.has(Bug::CheckpointBeforeParking));
         open.into_iter().chain(parking).min()
     }
 
@@ -411,7 +411,7 @@ impl Dispatcher {
             Some(Key::Source(place)) => place,
             _ => self.cursor.next(),
         };
-        if self.bugs.has_added(AddedBug::CheckpointAtLastAck)
+        if self.bugs.has(Bug::CheckpointAtLastAck)
             && let Some(Key::Source(place)) = self.window.last_finished
         {
             next = next.max(place + 1);
@@ -426,7 +426,7 @@ impl Dispatcher {
     /// Returns the time at which to write a parked event to the log. There is no delay unless the planted bug
     /// is enabled.
     fn parking_due(&self, parking: &Parking) -> Mono {
-        let is_delayed = self.bugs.has_added(AddedBug::CheckpointBeforeParking);
+        let is_delayed = self.bugs.has(Bug::CheckpointBeforeParking);
         if is_delayed { parking.since.after(PARKING_DELAY) } else { parking.since }
     }
 

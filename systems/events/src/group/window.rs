@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
-use raft::Mono;
+use raft::{Bugs, Mono};
 
 use super::consumer::Consumer;
 use super::settings::{Settings, Strategy};
 use super::statistics::{Frontier, Statistics};
-use crate::bug::{AddedBug, Bugs};
+use crate::bug::Bug;
 use crate::event::EventId;
 
 /// The maximum number of events that all consumers of a group can hold.
@@ -169,7 +169,7 @@ impl Window {
         for key in consumer.held() {
             if !consumer.was_sent(key) {
                 self.release(key);
-            } else if self.bugs.has_added(AddedBug::ParkOnDisconnect) {
+            } else if self.bugs.has(Bug::ParkOnDisconnect) {
                 self.fail(key, now);
             } else {
                 self.retry(key);

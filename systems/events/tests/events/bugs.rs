@@ -6,11 +6,11 @@
 use bytes::Bytes;
 use events::cursor::{Begin, Page, Source};
 use events::{
-    Append, Archive, Bug, Bugs, Command, Cursor, Damaged, EventId, Expected, Files, Limits, NewEvent,
-    NoFiles, Refusal, Reply, Store, View, Write,
+    Append, Archive, Bug, Command, Cursor, Damaged, EventId, Expected, Files, Limits, NewEvent, NoFiles,
+    Refusal, Reply, Store, View, Write,
 };
 use raft::machine::Attachment;
-use raft::{Entry, EntryId, Payload, StateMachine as _, Wall};
+use raft::{Bugs, Entry, EntryId, Payload, StateMachine as _, Wall};
 
 /// Creates a store that starts a new event file after every four events.
 fn store(bug: Option<Bug>) -> Store {

@@ -3,6 +3,8 @@
 //! Labels such as C2 and D3 name the rule that a bug breaks. The rules are documented in `cache::map` and
 //! `cache::replication`.
 
+use crate::bugs::{BugId, KnownBug};
+
 crate::bugs::bugs! {
     /// A deliberate bug that can be enabled in the cache.
     pub enum Bug;
@@ -101,9 +103,25 @@ crate::bugs::bugs! {
     RepeatScript "repeat-script":
         "replicas run a script again instead of receiving its effects"
         => "copies with different data";
+    RepeatSpop "repeat-spop":
+        "replicas pick their own member for SPOP instead of receiving the primary's choice"
+        => "copies with different data";
+    /// (breaks rule D3 in `cache::replication`)
+    UnblockEarly "unblock-early":
+        "a blocking pop responds before the replicas have acknowledged it"
+        => "an element that is popped twice";
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 26] = BUGS;
+    pub const ALL: [Bug; 28] = BUGS;
+
+    const fn id(self) -> BugId {
+        BugId::Server(self as u8)
+    }
+}
+
+/// Returns the bugs that `cache-server` can enable.
+pub fn supported() -> Vec<KnownBug> {
+    KNOWN.into()
 }

@@ -3,6 +3,8 @@
 //! Three of the bugs affect event files on disk. They are implemented in lower-level crates, which check for
 //! the variants with the same names in [`raft`](crate::bugs::raft).
 
+use crate::bugs::{BugId, KnownBug, raft};
+
 crate::bugs::bugs! {
     /// A deliberate bug that can be enabled in the event store.
     pub enum Bug;
@@ -81,9 +83,39 @@ crate::bugs::bugs! {
     ReplacedTooEarly "replaced-too-early":
         "a new version of a projection starts to emit events before it has replaced the old version"
         => "an event that is emitted twice";
+    CheckpointAtLastAck "checkpoint-at-last-ack":
+        "a group's checkpoint moves to the last acknowledged event, although an earlier one is unacknowledged"
+        => "an event that is lost in a failover";
+    CheckpointBeforeParking "checkpoint-before-parking":
+        "a group's checkpoint passes a parked event that is still only in the leader's memory"
+        => "a parked event that is lost in a failover";
+    EntryPerStream "entry-per-stream":
+        "an append to several streams is written as one log entry for each stream"
+        => "an append that is visible in only one of its streams";
+    ParkOnDisconnect "park-on-disconnect":
+        "a consumer's disconnect uses up a retry of each event in its buffer"
+        => "an event that is parked although no consumer failed to process it";
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 24] = BUGS;
+    pub const ALL: [Bug; 28] = BUGS;
+
+    /// The bugs in consumer groups and multi-stream appends, which only the `queue` workload finds.
+    pub const QUEUE: [Bug; 4] =
+        [Bug::CheckpointAtLastAck, Bug::CheckpointBeforeParking, Bug::EntryPerStream, Bug::ParkOnDisconnect];
+
+    const fn id(self) -> BugId {
+        match self {
+            Bug::SnapshotBeforeFiles => raft::Bug::SnapshotBeforeFiles.id(),
+            Bug::InstallBeforeFiles => raft::Bug::InstallBeforeFiles.id(),
+            Bug::SkipFileNameSync => raft::Bug::SkipFileNameSync.id(),
+            _ => BugId::Server(self as u8),
+        }
+    }
+}
+
+/// Returns the bugs that `event-store` can enable: its own bugs, and then the Raft bugs.
+pub fn supported() -> Vec<KnownBug> {
+    KNOWN.into_iter().chain(raft::Bug::ALL.map(|bug| *bug.known())).collect()
 }

@@ -3,6 +3,8 @@
 //! Each bug has shipped in a real system, or is common in student implementations. Section numbers refer to
 //! the extended Raft paper, and "dissertation" means Ongaro's dissertation.
 
+use crate::bugs::BugId;
+
 crate::bugs::bugs! {
     /// A deliberate Raft bug. Most bugs have a short alias, such as `R7`, which also works on the command
     /// line.
@@ -219,6 +221,10 @@ impl Bug {
             | Bug::InstallBeforeFiles => "replica",
             _ => "raft",
         }
+    }
+
+    pub(super) const fn id(self) -> BugId {
+        BugId::Raft(self as u8)
     }
 }
 

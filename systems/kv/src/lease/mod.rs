@@ -21,7 +21,7 @@ use raft::Term;
 use raft::chunks::Map;
 pub use timers::{Leadership, LeaseTimers};
 
-use crate::bug::AddedBug;
+use crate::bug::Bug;
 use crate::command::{DeleteRange, Keys, LeaseId};
 use crate::reply::{Answer, Refusal};
 use crate::store::Store;
@@ -139,7 +139,7 @@ impl Store {
             LeaseCommand::Expire(_, ref leases) => {
                 let expire = |(id, renewal): &(LeaseId, Renewal)| {
                     let lease = self.leases.get(*id).ok()?;
-                    let is_over = lease.renewal == *renewal || self.has(AddedBug::ExpireRenewedLease);
+                    let is_over = lease.renewal == *renewal || self.has(Bug::ExpireRenewedLease);
                     is_over.then(|| self.revoke(lease))
                 };
                 Ok(Answer::Leases(leases.iter().filter_map(expire).collect()))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use raft::{Mono, NodeId, Term};
 
 use super::{Lease, LeaseCommand, Renewal};
-use crate::bug::{AddedBug, Bug};
+use crate::bug::Bug;
 use crate::command::{Command, LeaseId};
 use crate::store::Store;
 
@@ -45,13 +45,13 @@ impl LeaseTimers {
         let is_new = self.leadership != Some(leadership);
         if is_new {
             *self = LeaseTimers { leadership: Some(leadership), ..LeaseTimers::default() };
-            if store.has(AddedBug::SkipInheritedLeases) {
+            if store.has(Bug::SkipInheritedLeases) {
                 self.seen = store.leases.last;
             }
         }
         let gives_time = !(is_new && store.has(Bug::ExpireAtFailover));
         for Lease { id, seconds, renewal } in store.leases.renewed_after(self.seen) {
-            if store.has(AddedBug::IgnoreRenewal) && self.timers.contains_key(&id) {
+            if store.has(Bug::IgnoreRenewal) && self.timers.contains_key(&id) {
                 continue;
             }
             self.set(id, renewal, now.after(Duration::from_secs(if gives_time { seconds } else { 0 })));

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use crate::bug::AddedBug;
+use crate::bug::Bug;
 use crate::command::{LeaseId, Revision};
 use crate::history::Live;
 use crate::reply::KeyValue;
@@ -88,7 +88,7 @@ impl Store {
             return revision;
         }
         let versions = self.keys.get(key).map_or(&[][..], |history| history.versions());
-        let first = if self.has(AddedBug::SkipChangeOfOneKey) { revision.next() } else { revision };
+        let first = if self.has(Bug::SkipChangeOfOneKey) { revision.next() } else { revision };
         let next = versions.get(versions.partition_point(|version| version.at < first));
         next.map_or(revision.max(self.revision().next()), |version| version.at)
     }
@@ -120,7 +120,7 @@ impl Store {
         let events = self.events_from(too_old.map_or(Revision(0), |change| change.revision.next()));
         let events = events.take_while(|stored| stored.place().0 <= revision);
         let mut events: VecDeque<Event> = events.map(|stored| self.event(stored)).collect();
-        if self.has(AddedBug::DropCompactedDeletion) {
+        if self.has(Bug::DropCompactedDeletion) {
             events.retain(|event| !(event.is_deletion() && event.kv.modified == revision));
         }
         let mut size: usize = events.iter().map(Event::size).sum();

@@ -17,7 +17,7 @@ use std::mem;
 
 use raft::{Bugs, Term};
 
-use crate::bug::{AddedBug, Bug, StoreBug as _};
+use crate::bug::Bug;
 use crate::command::{Keys, Revision};
 use crate::store::Store;
 pub use events::Event;
@@ -249,7 +249,7 @@ impl Watchers {
         let cursors = self.streams.get_mut(&stream).into_iter().flat_map(|stream| &mut stream.cursors);
         let note = |(id, cursor): (&WatchId, &mut Cursor)| {
             let is_wanted = !mem::take(&mut cursor.was_active) && cursor.watch.progress;
-            let is_complete = cursor.is_at(self.seen) || AddedBug::EarlyPeriodicProgress.is_in(self.bugs);
+            let is_complete = cursor.is_at(self.seen) || self.bugs.has(Bug::EarlyPeriodicProgress);
             (is_wanted && is_complete).then_some(Notice::Progress(Some(*id), self.seen))
         };
         cursors.filter_map(note).collect()
@@ -264,10 +264,10 @@ impl Watchers {
 /// Returns the requested keys unchanged, unless a deliberate bug alters the range.
 fn watched_keys(store: &Store, asked: Keys) -> Keys {
     match asked {
-        Keys::Between(from, _) | Keys::From(from) if store.has(AddedBug::WatchRangeAsPrefix) => {
+        Keys::Between(from, _) | Keys::From(from) if store.has(Bug::WatchRangeAsPrefix) => {
             Keys::with_prefix(from)
         }
-        Keys::Between(from, to) if store.has(AddedBug::WatchRangeEnd) => {
+        Keys::Between(from, to) if store.has(Bug::WatchRangeEnd) => {
             Keys::Between(from, [&to[..], &[0]].concat().into())
         }
         _ => asked,

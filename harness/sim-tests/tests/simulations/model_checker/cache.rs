@@ -6,9 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use cache::{Bug, Bugs};
+use cache::Bug;
 use model::cache_model::{CI, CacheModel, Profile, Step, replay, walk};
 use model::{Limits, Verdict, check_model};
+use raft::Bugs;
 
 fn recorded() -> Vec<(Bug, Profile, Vec<Step>)> {
     let text = include_str!("../../cache_bugs.txt");
@@ -44,7 +45,7 @@ fn recorded_steps_show_each_bug() {
 fn bug_list_is_complete() {
     let found: BTreeSet<Bug> = recorded().into_iter().map(|(bug, ..)| bug).collect();
     // Exclude the bugs in features that the model lacks: async replication (which needs time), client-side
-    // caching, transactions, scripts, and copying a shard with several keys.
+    // caching, transactions, scripts, lists, sets, and copying a shard with several keys.
     let others = [
         Bug::IgnoreWindow,
         Bug::ReportAgain,
@@ -53,6 +54,8 @@ fn bug_list_is_complete() {
         Bug::ApplyDuringCopy,
         Bug::SplitTransaction,
         Bug::RepeatScript,
+        Bug::RepeatSpop,
+        Bug::UnblockEarly,
     ];
     let detectable = Bug::ALL.into_iter().filter(|bug| !others.contains(bug));
     assert_eq!(found, detectable.collect());

@@ -75,7 +75,7 @@ fn is_valid(swept: &SweepResult, seeds: u64) {
 #[test]
 fn clients_detect_lost_events_and_stale_reads() {
     for bug in [Bug::AckBeforeQuorum, Bug::SkipReadQuorum] {
-        let failure = |seed| swept(Name::Events, sim::bugs_of(&[bug]), seed..seed + 1).failed;
+        let failure = |seed| swept(Name::Events, Bugs::of([bug]), seed..seed + 1).failed;
         replay(&format!("events, {bug}"), failure);
     }
 }

@@ -24,7 +24,8 @@ const NOT_FOUND_IN_RAFT: [&str; 4] =
 /// - `split-transaction` is covered by a recorded history.
 /// - `repeat-script` is covered by a run with real processes.
 /// - `report-again` is covered by a test of the cluster map.
-const NOT_FOUND_IN_CACHE: [&str; 7] = [
+/// - `repeat-spop` and `unblock-early` are covered by runs of the queue workloads.
+const NOT_FOUND_IN_CACHE: [&str; 9] = [
     "ignore-since",
     "skip-takeover",
     "reuse-copy",
@@ -32,6 +33,8 @@ const NOT_FOUND_IN_CACHE: [&str; 7] = [
     "split-transaction",
     "repeat-script",
     "report-again",
+    "repeat-spop",
+    "unblock-early",
 ];
 
 fn assert_detected<'a>(system: System, plans: &[Plan], names: impl Iterator<Item = &'a str>) {
@@ -60,7 +63,9 @@ fn bugs_of_raft_are_detected() {
 
 #[test]
 fn bugs_of_the_event_store_are_detected() {
-    let names = events::Bug::ALL.into_iter().map(events::Bug::name);
+    // The tests of the `queue` workload cover the bugs that need it.
+    let bugs = events::Bug::ALL.into_iter().filter(|bug| !events::Bug::QUEUE.contains(bug));
+    let names = bugs.map(events::Bug::name);
     assert_detected(System::EventStore, &bug_search::event_store_plans(), names);
 }
 

@@ -3,12 +3,12 @@
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use raft::Bug;
+use raft::{Bug, Bugs};
 use sim::OutcomeKind;
 use sim::bug_search::{Found, Visibility, control, false_alarm, plans, search};
 
 fn find(bug: Bug, visibility: Visibility) -> Option<Found> {
-    let (bugs, budget) = (sim::bugs_of(&[bug]), Duration::from_mins(5));
+    let (bugs, budget) = (Bugs::of([bug]), Duration::from_mins(5));
     search(bugs, &plans(visibility), visibility, budget, &mut |_| {}, &AtomicBool::new(false)).found
 }
 

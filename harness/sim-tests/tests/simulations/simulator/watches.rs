@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kv::bug::{AddedBug, Bug};
+use kv::Bug;
 use nemesis::Kind;
 use raft::Bugs;
 use sim::bug_search::Visibility;
@@ -28,40 +28,33 @@ fn watches_and_leases_are_valid_under_all_faults() {
 }
 
 #[test]
-fn clients_detect_the_bugs_of_watches_and_leases() {
-    for bug in Bug::ALL {
-        let (workload, expected) = match bug {
-            Bug::SkipEventsAtFailover | Bug::StartWatchLate => (Name::Watch, "but not revision"),
-            Bug::IgnoreFutureStart => (Name::Watch, "and then got a progress note"),
-            Bug::ExpireAtFailover => (Name::Lock, "still held lock"),
-            Bug::ForgetLeasedKeys => (Name::Lock, "outlived its lease"),
-        };
-        assert_found(bug.name(), workload, Visibility::BlackBox, expected);
-    }
-}
+fn bugs_of_watches_and_leases_are_detected() {
+    use Visibility::{BlackBox, WhiteBox};
 
-#[test]
-fn each_situation_shows_its_bug() {
-    for &bug in AddedBug::ALL {
-        let (workload, expected) = match bug {
-            AddedBug::ExpireRenewedLease => (Name::Lock, "after its last grant or renewal"),
-            AddedBug::IgnoreRenewal | AddedBug::KeepKeyInOldLease => (Name::Lock, "still held lock"),
-            AddedBug::ExpireInLaterTerm => (Name::Lock, "after the start of term"),
-            AddedBug::SkipInheritedLeases => (Name::Lock, "does not expire"),
-            AddedBug::WatchRangeAsPrefix | AddedBug::SkipChangeOfOneKey => (Name::Watch, "but not revision"),
-            AddedBug::WatchRangeEnd => (Name::Watch, "which is not watched"),
-            AddedBug::EarlyPeriodicProgress => (Name::Watch, "got a progress note"),
-            AddedBug::DropCompactedDeletion => (Name::Watch, "without a deletion"),
+    for bug in Bug::ALL {
+        let (workload, visibility, expected) = match bug {
+            Bug::SkipEventsAtFailover | Bug::StartWatchLate => (Name::Watch, BlackBox, "but not revision"),
+            Bug::IgnoreFutureStart => (Name::Watch, BlackBox, "and then got a progress note"),
+            Bug::ExpireAtFailover => (Name::Lock, BlackBox, "still held lock"),
+            Bug::ForgetLeasedKeys => (Name::Lock, BlackBox, "outlived its lease"),
+            Bug::ExpireRenewedLease => (Name::Lock, WhiteBox, "after its last grant or renewal"),
+            Bug::IgnoreRenewal | Bug::KeepKeyInOldLease => (Name::Lock, WhiteBox, "still held lock"),
+            Bug::ExpireInLaterTerm => (Name::Lock, WhiteBox, "after the start of term"),
+            Bug::SkipInheritedLeases => (Name::Lock, WhiteBox, "does not expire"),
+            Bug::WatchRangeAsPrefix | Bug::SkipChangeOfOneKey => (Name::Watch, WhiteBox, "but not revision"),
+            Bug::WatchRangeEnd => (Name::Watch, WhiteBox, "which is not watched"),
+            Bug::EarlyPeriodicProgress => (Name::Watch, WhiteBox, "got a progress note"),
+            Bug::DropCompactedDeletion => (Name::Watch, WhiteBox, "without a deletion"),
         };
-        assert_found(bug.name(), workload, Visibility::WhiteBox, expected);
+        assert_found(bug, workload, visibility, expected);
     }
 }
 
 /// Asserts that the stored seed for `bug` fails with a message that contains `expected`.
-fn assert_found(bug: &str, workload: Name, visibility: Visibility, expected: &str) {
+fn assert_found(bug: Bug, workload: Name, visibility: Visibility, expected: &str) {
     let kinds = Kind::SIMULATED.to_vec();
     let time_limit = Duration::from_secs(30);
-    let bugs = kv::bug::named([bug]).expect("the bug is known");
+    let bugs = Bugs::of([bug]);
     let plan = Plan { workload, nodes: 3, concurrency: 6, kinds, time_limit, bugs, ..Plan::default() };
     let outcome = replay(&format!("bug of kv, {bug}"), |seed| {
         let options = RunOptions::none();

@@ -120,7 +120,7 @@ impl Machine for Cluster {
     }
 
     fn initial(_: &Settings, bugs: raft::Bugs) -> Cluster {
-        Cluster { machine: map::Machine::new(SHARDS, crate::system::cache_bugs(bugs)), violation: None }
+        Cluster { machine: map::Machine::new(SHARDS, bugs), violation: None }
     }
 
     fn state(&self, sessions: &Sessions<Reply>) -> u64 {

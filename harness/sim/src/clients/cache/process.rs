@@ -437,7 +437,6 @@ impl SecondCore<Cluster> for CacheProcess {
 
     fn begin(process: &Process<'_>) -> CacheProcess {
         let Process { node: id, nodes, random, boot, bugs, is_calm, settings, placement } = *process;
-        let bugs = crate::system::cache_bugs(bugs);
         let CacheSettings { piece, late_proposals, keeps_values, window } =
             settings.cache.unwrap_or(CacheSettings::DEFAULT);
         let window = window.map(|window| Duration::from_nanos(window.0));

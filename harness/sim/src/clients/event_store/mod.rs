@@ -18,10 +18,11 @@ use checker::events::{ALL, Expected, Op, Ret, Seen};
 use events::cursor::{Begin, Source};
 use events::filter::Field;
 use events::{
-    Append, Archive, Bug, Bugs, Command, Cursor, Event, EventId, Filter, Limits, NewEvent, Refusal, Reply,
-    Store, View, Write,
+    Append, Archive, Bug, Command, Cursor, Event, EventId, Filter, Limits, NewEvent, Refusal, Reply, Store,
+    View, Write,
 };
 use history::{Key, Line, Outcome};
+use raft::Bugs;
 use replica::{Call, Sessions};
 use workload::Events;
 use workload::store::{InvalidResponse, unanswered};
@@ -52,9 +53,9 @@ impl Machine for Store {
     }
 
     /// Creates an empty store. If the run takes frequent snapshots, the store also uses small event files.
-    fn initial(settings: &Settings, bugs: raft::Bugs) -> Store {
+    fn initial(settings: &Settings, bugs: Bugs) -> Store {
         let limits = settings.snapshots.map(|(events, ..)| Limits { events, bytes: settings.segment_size });
-        limits.map_or_else(Store::new, Store::with).with_bugs(Bugs(bugs))
+        limits.map_or_else(Store::new, Store::with).with_bugs(bugs)
     }
 
     fn state(&self, sessions: &Sessions<Reply>) -> u64 {
@@ -226,11 +227,9 @@ impl Simulated for Events {
     type Machine = Store;
     type Open = Open;
 
-    fn begin(&self, op: &Op, key: Option<&Key>, bugs: raft::Bugs) -> (Call<()>, Open) {
+    fn begin(&self, op: &Op, key: Option<&Key>, bugs: Bugs) -> (Call<()>, Open) {
         match op {
-            Op::Append { .. } if Bugs(bugs).has(Bug::ExpectationBeforeLog) => {
-                (Call::Stale(()), Open::Checking)
-            }
+            Op::Append { .. } if bugs.has(Bug::ExpectationBeforeLog) => (Call::Stale(()), Open::Checking),
             Op::Append { expected, events } => (to_log(appended(key, *expected, events)), Open::Asked),
             Op::Delete { event, expected, is_final } => {
                 (deletions::delete(key, *event, *expected, *is_final), Open::Asked)

@@ -6,8 +6,9 @@
 
 use checker::Checker;
 use events::group::{Change, Definition, GroupId, Settings, Start, Strategy};
-use events::{Bugs, Condition, Expected, MultiAppend, NewEvent, Reply, State, Store, View};
+use events::{Condition, Expected, MultiAppend, NewEvent, Reply, State, Store, View};
 use history::{Answered, Asked, Key, Operation as _, Outcome};
+use raft::Bugs;
 use rand::RngExt;
 use rand::seq::IndexedRandom as _;
 use replica::Call;
@@ -89,10 +90,10 @@ impl<W: Workload + Clone> Simulated for OnGroup<W> {
     const HAS_BACKGROUND: bool = true;
     const ENDS_WITH_DRAIN: bool = true;
 
-    fn begin(&self, op: &W::Op, _: Option<&Key>, bugs: raft::Bugs) -> (Call<()>, Open) {
+    fn begin(&self, op: &W::Op, _: Option<&Key>, bugs: Bugs) -> (Call<()>, Open) {
         let Asked { f, value } = op.ask();
         match value.as_u64().filter(|_| f == "enqueue") {
-            Some(message) => enqueue(order_with_payment(message).entries(Bugs(bugs)), false),
+            Some(message) => enqueue(order_with_payment(message).entries(bugs), false),
             None => (Call::Stale(()), Open::Consuming { is_redirected: false }),
         }
     }
