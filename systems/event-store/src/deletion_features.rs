@@ -18,7 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use events::access::AuthStore;
 use events::links::deletions;
-use events::{Reply, View, delete_guard};
+use events::{Command, Reply, View, delete_guard};
 use node::Handle;
 use tokio::time::{Instant, sleep};
 
@@ -40,12 +40,12 @@ pub(crate) struct DeletionFeatures {
 impl DeletionFeatures {
     pub(crate) fn new(handle: Handle<AuthStore>) -> DeletionFeatures {
         let links = Switch::new(
-            deletions::enable_command(),
+            Command::EnableDeletionLinks.encode(None),
             deletions::are_enabled,
             "deletions don't appear in $ce- streams and $et-$deleted",
         );
         let guard = Switch::new(
-            delete_guard::enable_command(),
+            Command::EnableDeleteGuard.encode(None),
             delete_guard::is_enabled,
             "writing a deleted stream's metadata can make its events visible again",
         );

@@ -88,7 +88,7 @@ mod tests {
             assert_eq!(change.is_none(), before == Some(bytes));
             store.apply(
                 &entry,
-                &change.map_or_else(|| command.encode(), |limits| command.encode_with(limits)),
+                &command.encode(change),
             );
             assert_eq!(store.limits().unwrap().bytes, bytes);
             small.update(&store);
@@ -99,7 +99,7 @@ mod tests {
     async fn store_of_an_older_version_keeps_its_size() {
         let (command, entry) = append();
         let mut store = Store::new();
-        store.apply(&entry, &command.encode());
+        store.apply(&entry, &command.encode(None));
         let latest = async { Ok::<_, Infallible>(store.view()) };
         assert_eq!(FileSize::new(None).change(latest).await, Ok(Some(Limits::default())));
     }

@@ -131,7 +131,7 @@ impl Writer {
 
     async fn encode(&self, command: &Command) -> Result<Bytes, Error> {
         let limits = self.new_limits().await?;
-        Ok(limits.map_or_else(|| command.encode(), |limits| command.encode_with(limits)))
+        Ok(command.encode(limits))
     }
 
     /// Returns the event file size limits to attach to the next command, or `None` if the store already uses
@@ -244,7 +244,7 @@ impl Writer {
                 }
                 other => other,
             };
-            reply = Some(self.propose(caller, entry.encode(limits)).await.map_err(in_doubt)?);
+            reply = Some(self.propose(caller, Command::MultiAppend(entry).encode(limits)).await.map_err(in_doubt)?);
         }
         match reply {
             Some(Reply::Done { .. }) => self.figures.add(Metric::Appended, append.events.len()),
@@ -435,7 +435,7 @@ mod tests {
         let mut apply = |command: &Command| {
             let entry =
                 Entry { id: EntryId::new(1, 1), stamp: Wall(1), request: None, payload: Payload::Noop };
-            (store.apply(&entry, &command.encode()), store.view())
+            (store.apply(&entry, &command.encode(None)), store.view())
         };
         let append = |stream: &'static str, id: u8, checks| {
             let event = NewEvent {

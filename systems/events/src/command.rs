@@ -44,6 +44,16 @@ pub enum Command {
     Append(Append),
     /// Deletes a stream.
     Delete(Delete),
+    /// Appends events to several streams, in any order.
+    MultiAppend(MultiAppend),
+    /// Changes a consumer group, or stores its progress.
+    Group(Box<group::Command>),
+    /// Enables [links](crate::links::deletions) for all later deletions. Applying it again has no effect.
+    EnableDeletionLinks,
+    /// Changes a user, or turns authentication on or off.
+    Access(Box<access::Change>),
+    /// Enables the [`delete_guard`]. Applying it again has no effect.
+    EnableDeleteGuard,
 }
 
 /// A request to delete a stream.
@@ -59,31 +69,9 @@ pub struct Delete {
     pub id: EventId,
 }
 
-/// Any command in the log, including the kinds that were added after the original [`Command`].
-pub(crate) enum AnyCommand {
-    Level0(Command),
-    MultiAppend(MultiAppend),
-    Group(Box<group::Command>),
-    EnableDeletionLinks,
-    Access(Box<access::Change>),
-    EnableDeleteGuard,
-}
-
-impl AnyCommand {
-    fn level(&self) -> u32 {
-        match self {
-            AnyCommand::Level0(_) => 0,
-            AnyCommand::MultiAppend(_) | AnyCommand::Group(_) => 1,
-            AnyCommand::EnableDeletionLinks => 2,
-            AnyCommand::Access(change) => change.level(),
-            AnyCommand::EnableDeleteGuard => delete_guard::LEVEL,
-        }
-    }
-}
-
 /// A decoded command, with its version-dependent fields.
 pub(crate) struct Logged {
-    pub(crate) command: AnyCommand,
+    pub(crate) command: Command,
     pub(crate) caller: Caller,
     /// New limits on the size of event files, which apply from this command on.
     pub(crate) limits: Option<Limits>,
@@ -101,14 +89,14 @@ impl Logged {
 
 const APPEND: u8 = 0;
 const DELETE: u8 = 1;
-pub(crate) const MULTI_APPEND: u8 = 2;
-pub(crate) const GROUP: u8 = 3;
-pub(crate) const ENABLE_DELETION_LINKS: u8 = 4;
-pub(crate) const ACCESS: u8 = 5;
-pub(crate) const ENABLE_DELETE_GUARD: u8 = 6;
+const MULTI_APPEND: u8 = 2;
+const GROUP: u8 = 3;
+const ENABLE_DELETION_LINKS: u8 = 4;
+const ACCESS: u8 = 5;
+const ENABLE_DELETE_GUARD: u8 = 6;
 
 /// Encodes the header that precedes a command's kind, and reserves about `size` bytes for the rest.
-pub(crate) fn begin(limits: Option<Limits>, size: usize) -> Vec<u8> {
+fn begin(limits: Option<Limits>, size: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(32 + size);
     match limits {
         None => out.put_u8(PLAIN),
@@ -166,25 +154,34 @@ fn get_flag(from: &mut impl Buf) -> Result<bool, Malformed> {
 }
 
 impl Command {
-    /// The approximate size of the encoded command in bytes, without the names of streams.
+    /// The feature level that a node needs to apply the command without a caller.
+    fn level(&self) -> u32 {
+        match self {
+            Command::Append(_) | Command::Delete(_) => 0,
+            Command::MultiAppend(_) | Command::Group(_) => 1,
+            Command::EnableDeletionLinks => 2,
+            Command::Access(change) => change.level(),
+            Command::EnableDeleteGuard => delete_guard::LEVEL,
+        }
+    }
+
+    /// Estimates the size of the encoded command in bytes, to reserve memory for it.
     fn size(&self) -> usize {
-        let Command::Append(append) = self else { return 64 };
-        let events = append.writes.iter().flat_map(|write| &write.events);
-        64 + events
-            .map(|event| 64 + event.kind.len() + event.metadata.len() + event.data.len())
-            .sum::<usize>()
+        match self {
+            Command::Append(append) => {
+                let events = append.writes.iter().flat_map(|write| &write.events);
+                let sizes = events.map(|event| 64 + event.kind.len() + event.metadata.len() + event.data.len());
+                64 + sizes.sum::<usize>()
+            }
+            Command::MultiAppend(append) => append.size(),
+            _ => 64,
+        }
     }
 
-    /// Encodes the command for the log, without changing the limits on event files.
-    pub fn encode(&self) -> Bytes {
-        let mut out = begin(None, self.size());
-        self.put(&mut out);
-        out.into()
-    }
-
-    /// Encodes the command for the log, together with new limits on event files.
-    pub fn encode_with(&self, limits: Limits) -> Bytes {
-        let mut out = begin(Some(limits), self.size());
+    /// Encodes the command for the log. If `limits` is given, the command also sets the size limits of event
+    /// files on all nodes.
+    pub fn encode(&self, limits: Option<Limits>) -> Bytes {
+        let mut out = begin(limits, self.size());
         self.put(&mut out);
         out.into()
     }
@@ -210,18 +207,29 @@ impl Command {
                 out.put_u8(delete.is_final.into());
                 out.put_slice(&delete.id.0);
             }
+            Command::MultiAppend(append) => {
+                out.put_u8(MULTI_APPEND);
+                append.put(out);
+            }
+            Command::Group(command) => {
+                out.put_u8(GROUP);
+                command.put(out);
+            }
+            Command::EnableDeletionLinks => out.put_u8(ENABLE_DELETION_LINKS),
+            Command::Access(change) => {
+                out.put_u8(ACCESS);
+                change.put(out);
+            }
+            Command::EnableDeleteGuard => out.put_u8(ENABLE_DELETE_GUARD),
         }
     }
 
     /// Decodes a command, which must take up all of these bytes.
     ///
     /// # Errors
-    /// The bytes are not an append or a deletion.
+    /// The bytes are not a command that this build knows.
     pub fn decode(from: Bytes) -> Result<Command, Malformed> {
-        match Command::read(from)?.command {
-            AnyCommand::Level0(command) => Ok(command),
-            _ => Err(Malformed::Unknown("kind")),
-        }
+        Ok(Command::read(from)?.command)
     }
 
     /// Returns the feature level that an encoded command requires. Fails if it has a version, a kind or a
@@ -238,7 +246,7 @@ impl Command {
         }
     }
 
-    /// Decodes a command of any level, with its version-dependent fields.
+    /// Decodes a command together with its version-dependent fields.
     pub(crate) fn read(from: Bytes) -> Result<Logged, Malformed> {
         Command::read_with(from, |from| get_list(from, get_event))
     }
@@ -264,18 +272,18 @@ impl Command {
                     Ok(Write { stream, expected, events: get_events(from)? })
                 })?;
                 let checks = get_list(from, |from| Ok((get_short(from)?, Expected::decode(from)?)))?;
-                AnyCommand::Level0(Command::Append(Append { writes, checks }))
+                Command::Append(Append { writes, checks })
             }
             DELETE => {
                 let (stream, expected) = (get_short(from)?, Expected::decode(from)?);
                 let delete = Delete { stream, expected, is_final: get_flag(from)?, id: get_id(from)? };
-                AnyCommand::Level0(Command::Delete(delete))
+                Command::Delete(delete)
             }
-            MULTI_APPEND => AnyCommand::MultiAppend(MultiAppend::decode(from)?),
-            GROUP => AnyCommand::Group(Box::new(group::Command::decode(from)?)),
-            ENABLE_DELETION_LINKS => AnyCommand::EnableDeletionLinks,
-            ENABLE_DELETE_GUARD => AnyCommand::EnableDeleteGuard,
-            ACCESS => AnyCommand::Access(Box::new(access::Change::decode(from)?)),
+            MULTI_APPEND => Command::MultiAppend(MultiAppend::decode(from)?),
+            GROUP => Command::Group(Box::new(group::Command::decode(from)?)),
+            ENABLE_DELETION_LINKS => Command::EnableDeletionLinks,
+            ENABLE_DELETE_GUARD => Command::EnableDeleteGuard,
+            ACCESS => Command::Access(Box::new(access::Change::decode(from)?)),
             _ => return Err(Malformed::Unknown("kind")),
         };
         at_end(Logged { command, caller, limits, renews_deleted: version == OLD_WITH_LIMITS }, from)
@@ -291,7 +299,7 @@ mod tests {
         let event =
             NewEvent { kind: "k".into(), metadata: "me".into(), data: "dat".into(), ..NewEvent::default() };
         let write = Write { stream: "s".into(), expected: Expected::Any, events: vec![event; 2] };
-        let valid = Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode();
+        let valid = Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode(None);
         for at in 0..valid.len() {
             for byte in [0, 1, 2, 255] {
                 let mut changed = valid.to_vec();

@@ -11,9 +11,8 @@
 //! doesn't hide events that had already become visible again, because an application may rely on them, and
 //! the next scavenge would erase them.
 
-use bytes::{BufMut as _, Bytes};
+use bytes::Bytes;
 
-use crate::command::{ENABLE_DELETE_GUARD, begin};
 use crate::event::Event;
 use crate::expected::State;
 use crate::metadata::Rules;
@@ -22,13 +21,6 @@ use crate::view::View;
 
 /// The guard is on once the store has applied a command of this feature level.
 pub(crate) const LEVEL: u32 = 4;
-
-/// Encodes the command that enables the guard. Applying it again has no effect.
-pub fn enable_command() -> Bytes {
-    let mut out = begin(None, 0);
-    out.put_u8(ENABLE_DELETE_GUARD);
-    out.into()
-}
 
 /// True if the delete guard is enabled, so that metadata writes can't undo a soft delete.
 pub fn is_enabled(view: &View) -> bool {

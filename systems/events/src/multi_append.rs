@@ -9,11 +9,10 @@ use raft::Bugs;
 use crate::append::{Invalid, check_event, check_name};
 use crate::bug::Bug;
 use crate::codec::{Malformed, get_list, get_short, put_list, put_short};
-use crate::command::{MULTI_APPEND, begin, get_event, put_event};
+use crate::command::{get_event, put_event};
 use crate::event::NewEvent;
 use crate::expected::{Expected, State};
 use crate::metadata::describing;
-use crate::tail::Limits;
 use crate::view::View;
 
 /// Events for several streams. Either all of them are appended, in this order, or none.
@@ -132,20 +131,16 @@ impl MultiAppend {
         self.streams().iter().map(only).collect()
     }
 
-    /// Encodes the append as a Raft command. If `limits` is given, the command also sets the size limits of
-    /// event files on all nodes.
-    pub fn encode(&self, limits: Option<Limits>) -> Bytes {
-        let mut out = begin(limits, self.size());
-        out.put_u8(MULTI_APPEND);
-        put_list(&self.events, &mut out, |(stream, event), out| {
+    /// Encodes the append as the body of a [`Command`](crate::Command).
+    pub(crate) fn put(&self, out: &mut Vec<u8>) {
+        put_list(&self.events, out, |(stream, event), out| {
             put_short(stream, out);
             put_event(event, out);
         });
-        put_list(&self.conditions, &mut out, |(stream, condition), out| {
+        put_list(&self.conditions, out, |(stream, condition), out| {
             put_short(stream, out);
             condition.encode(out);
         });
-        out.into()
     }
 
     pub(crate) fn decode(from: &mut Bytes) -> Result<MultiAppend, Malformed> {

@@ -22,7 +22,7 @@ use crate::access::{self, AccessControl};
 use crate::append::{Append, Write};
 use crate::bug::{Bug, Local};
 use crate::codec::Malformed;
-use crate::command::{AnyCommand, Command, Delete, Logged};
+use crate::command::{Command, Delete, Logged};
 use crate::delete_guard;
 use crate::event::{Event, EventId, NewEvent};
 use crate::expected::{Expected, State};
@@ -166,18 +166,18 @@ impl Store {
     /// Executes a command without checking the client's permissions.
     pub(crate) fn execute(&mut self, entry: &Entry, logged: Logged) -> Reply {
         let result = match logged.command {
-            AnyCommand::Level0(Command::Append(append)) => self.append(entry, append, logged.renews_deleted),
-            AnyCommand::Level0(Command::Delete(delete)) => self.delete(entry, delete),
-            AnyCommand::MultiAppend(append) => self.append_to_several(entry, append),
-            AnyCommand::Group(command) => self.change_group(entry, *command),
-            AnyCommand::EnableDeletionLinks => Ok(self.enable_deletion_links()),
+            Command::Append(append) => self.append(entry, append, logged.renews_deleted),
+            Command::Delete(delete) => self.delete(entry, delete),
+            Command::MultiAppend(append) => self.append_to_several(entry, append),
+            Command::Group(command) => self.change_group(entry, *command),
+            Command::EnableDeletionLinks => Ok(self.enable_deletion_links()),
             // Nothing is left to do: the delete guard is on from feature level 4, and `prepare` has already
             // raised the level.
-            AnyCommand::EnableDeleteGuard => {
+            Command::EnableDeleteGuard => {
                 Ok(Reply::Done { revisions: Vec::new(), position: self.view.position() })
             }
             // User management commands are handled by `AuthStore`. A plain `Store` rejects them.
-            AnyCommand::Access(_) => Err(Refusal::Malformed(Malformed::Unknown("kind"))),
+            Command::Access(_) => Err(Refusal::Malformed(Malformed::Unknown("kind"))),
         };
         result.unwrap_or_else(|refusal| self.refuse(entry, refusal))
     }

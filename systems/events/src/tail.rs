@@ -13,7 +13,7 @@ const BLOCK: usize = 64 << 10;
 const LARGE: usize = 8 << 10;
 
 /// The size at which the tail (the latest events, held in memory) is full, and is written to an event file.
-/// The limits are part of the replicated state, and [commands](crate::Command::encode_with) can change them.
+/// The limits are part of the replicated state, and [commands](crate::Command::encode) can change them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
     /// A tail with this many bytes of records is full.

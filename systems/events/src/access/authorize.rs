@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::acl::{DefaultAcls, Operation, SETTINGS};
 use super::{AccessControl, AccessError, Caller, Role, User};
 use crate::append::Append;
-use crate::command::{AnyCommand, Command};
+use crate::command::{Command};
 use crate::cursor::Source;
 use crate::event::{Event, NewEvent};
 use crate::links::deletions::deleted_stream;
@@ -64,19 +64,19 @@ impl View {
 
     /// Checks that a caller may execute a command. This runs before any other check, so that a rejection
     /// reveals nothing about a stream.
-    pub(crate) fn authorize_command(&self, caller: &Caller, command: &AnyCommand) -> Result<(), AccessError> {
+    pub(crate) fn authorize_command(&self, caller: &Caller, command: &Command) -> Result<(), AccessError> {
         match command {
-            AnyCommand::Access(change) => change.authorize(&self.access, caller),
+            Command::Access(change) => change.authorize(&self.access, caller),
             // Enabling these features needs no permission. Nodes propose them automatically before a
             // deletion, and they neither reveal nor change an event.
-            AnyCommand::EnableDeletionLinks | AnyCommand::EnableDeleteGuard => Ok(()),
+            Command::EnableDeletionLinks | Command::EnableDeleteGuard => Ok(()),
             _ if !self.access.is_enabled => Ok(()),
-            AnyCommand::Level0(Command::Append(append)) => self.authorize_append(caller, append),
-            AnyCommand::Level0(Command::Delete(delete)) => {
+            Command::Append(append) => self.authorize_append(caller, append),
+            Command::Delete(delete) => {
                 self.authorize_stream(caller, Operation::Delete, &delete.stream)
             }
-            AnyCommand::MultiAppend(append) => self.authorize_multi_append(caller, append),
-            AnyCommand::Group(_) => self.access.require(caller, Role::Ops),
+            Command::MultiAppend(append) => self.authorize_multi_append(caller, append),
+            Command::Group(_) => self.access.require(caller, Role::Ops),
         }
     }
 

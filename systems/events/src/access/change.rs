@@ -1,8 +1,9 @@
 //! The commands that manage users and switch authentication on or off. In the log, they are JSON.
 
+use std::fmt;
 use std::sync::Arc;
 
-use bytes::{BufMut as _, Bytes};
+use bytes::Bytes;
 use raft::Wall;
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,7 @@ use super::acl::DefaultAcls;
 use super::users::{ADMINS, MAX_GROUPS, MAX_NAME_LENGTH, MAX_USERS};
 use super::{AccessControl, AccessError, Caller, LEVEL, RESETS_LEVEL, Role, StoredSettings, User};
 use crate::codec::{Malformed, get_long, put_long};
-use crate::command::{ACCESS, begin};
+use crate::command::Command;
 use crate::reply::Reply;
 use crate::store::Store;
 use crate::view::View;
@@ -20,7 +21,7 @@ const FIRST_ADMIN: &str = "admin";
 
 /// A command that changes a user account, or turns authentication on or off. The server hashes passwords
 /// before it builds a change.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Change {
     /// Adds a user.
@@ -88,6 +89,13 @@ pub enum Change {
     },
 }
 
+/// Omits the fields, because they can hold password hashes.
+impl fmt::Debug for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Change").finish_non_exhaustive()
+    }
+}
+
 impl Change {
     /// Encodes the change for the log.
     ///
@@ -95,11 +103,13 @@ impl Change {
     /// A name is invalid, or there are too many groups.
     pub fn encode(&self) -> Result<Bytes, AccessError> {
         self.check()?;
+        Ok(Command::Access(Box::new(self.clone())).encode(None))
+    }
+
+    /// Encodes the change as the body of a [`Command`].
+    pub(crate) fn put(&self, out: &mut Vec<u8>) {
         let json = serde_json::to_vec(self).expect("changes consist of strings and numbers");
-        let mut out = begin(None, json.len());
-        out.put_u8(ACCESS);
-        put_long(&json, &mut out);
-        Ok(out.into())
+        put_long(&json, out);
     }
 
     pub(crate) fn decode(from: &mut Bytes) -> Result<Change, Malformed> {

@@ -7,7 +7,7 @@ use raft::machine::{Attachment, Content, Unreadable};
 use raft::{Entry, Membership, StateMachine};
 
 use super::{AccessError, LEVEL, RESETS_LEVEL};
-use crate::command::{AnyCommand, Command};
+use crate::command::{Command};
 use crate::reply::{Refusal, Reply};
 use crate::snapshot::Frozen;
 use crate::store::{Store, required_level};
@@ -73,7 +73,7 @@ impl StateMachine for AuthStore {
         // authoritative.
         store.view.authorize_command(&logged.caller, &logged.command)?;
         match logged.command {
-            AnyCommand::Access(change) => store.change_access(entry.stamp, *change),
+            Command::Access(change) => store.change_access(entry.stamp, *change),
             _ => Ok(store.execute(entry, logged)),
         }
     }

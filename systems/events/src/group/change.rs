@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use bytes::{BufMut as _, Bytes};
+use bytes::Bytes;
 use raft::Entry;
 use serde::{Deserialize, Serialize};
 
 use super::{Definition, Group, GroupId, MAX_GROUPS, Settings, visible_revisions};
 use crate::append::{Append, Write};
 use crate::codec::{Malformed, get_long, put_long};
-use crate::command::{GROUP, begin};
 use crate::event::EventId;
 use crate::expected::Expected;
 use crate::links::{is_computed, link};
@@ -60,8 +59,10 @@ pub enum Change {
 /// A replicated command for a consumer group: a client's change, or a checkpoint of the group's progress.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) enum Command {
+pub enum Command {
+    /// Creates, updates or deletes a group, or replays its parked events.
     Change(Change),
+    /// Stores a group's checkpoint and newly parked events.
     Progress(Progress),
 }
 
@@ -69,7 +70,7 @@ pub(crate) enum Command {
 /// out of order.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Progress {
+pub struct Progress {
     pub(super) id: GroupId,
     /// The version of the group that the dispatcher serves.
     pub(super) version: u64,
@@ -125,12 +126,14 @@ fn json(value: &impl Serialize) -> Vec<u8> {
 }
 
 impl Command {
-    pub(crate) fn encode(&self) -> Bytes {
-        let text = json(self);
-        let mut out = begin(None, text.len());
-        out.put_u8(GROUP);
-        put_long(&text, &mut out);
-        out.into()
+    /// Encodes the command for the log.
+    pub(crate) fn encode(self) -> Bytes {
+        crate::Command::Group(Box::new(self)).encode(None)
+    }
+
+    /// Encodes the command as the body of a [`crate::Command`].
+    pub(crate) fn put(&self, out: &mut Vec<u8>) {
+        put_long(&json(self), out);
     }
 
     pub(crate) fn decode(from: &mut Bytes) -> Result<Command, Malformed> {

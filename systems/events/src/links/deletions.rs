@@ -8,9 +8,6 @@
 //! The entry is in the log and its position is in every later snapshot, so all nodes number links in the same
 //! way. A level 1 node can read neither, and halts before it can serve different revisions.
 
-use bytes::{BufMut as _, Bytes};
-
-use crate::command::{ENABLE_DELETION_LINKS, begin};
 use crate::event::{Event, NewEvent};
 use crate::metadata::{Rules, described};
 use crate::reply::Reply;
@@ -19,13 +16,6 @@ use crate::view::View;
 
 /// The event type under which deletions are indexed, as in `$et-$deleted`.
 pub(super) const DELETED_TYPE: &[u8] = b"$deleted";
-
-/// Encodes the command that enables links for all later deletions. Applying it again has no effect.
-pub fn enable_command() -> Bytes {
-    let mut out = begin(None, 0);
-    out.put_u8(ENABLE_DELETION_LINKS);
-    out.into()
-}
 
 /// True if stream deletions from now on appear as links in `$ce-CATEGORY` and `$et-$deleted`.
 pub fn are_enabled(view: &View) -> bool {

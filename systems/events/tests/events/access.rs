@@ -4,7 +4,6 @@ use bytes::Bytes;
 use events::access::{AccessError, AuthStore, Caller, Change, StoredSettings};
 use events::cursor::Source;
 use events::group::{self, Definition, Dispatcher, GroupId, Settings};
-use events::links::deletions;
 use events::{Command, Delete, EventId, Expected, Reply, Store};
 use raft::{Now, StateMachine as _};
 
@@ -40,14 +39,14 @@ impl Node {
     }
 
     fn write(&mut self, caller: &Caller, stream: &str, data: &str) -> Result<(), AccessError> {
-        let command = self.events(&[(stream, "t", data)]).encode(None);
+        let command = Command::MultiAppend(self.events(&[(stream, "t", data)])).encode(None);
         self.apply_as(caller, command)
     }
 
     fn delete_as(&mut self, caller: &Caller, stream: &'static str) -> Result<(), AccessError> {
         let id = EventId(u128::from(self.store.position()).to_le_bytes());
         let delete = Delete { stream: stream.into(), expected: Expected::Any, is_final: false, id };
-        self.apply_as(caller, Command::Delete(delete).encode())
+        self.apply_as(caller, Command::Delete(delete).encode(None))
     }
 
     fn may_read(&self, user: &str, stream: &'static str) -> bool {
@@ -184,7 +183,7 @@ fn switch_is_rejected_if_the_settings_have_changed() {
 #[test]
 fn only_callers_and_users_need_level_3() {
     let mut node = Node::new(100);
-    let append = node.events(&[("$settings", "t", "{}"), ("$$a", "t", r#"{"$acl": 7}"#)]).encode(None);
+    let append = Command::MultiAppend(node.events(&[("$settings", "t", "{}"), ("$$a", "t", r#"{"$acl": 7}"#)])).encode(None);
     let level = |command: Bytes| AuthStore::from(Store::new()).level_of(&command);
     assert_eq!(level(Caller::Anonymous.attach(append.clone())), 1);
     assert_eq!(level(Caller::System.attach(append.clone())), 3);
@@ -200,7 +199,7 @@ fn only_callers_and_users_need_level_3() {
 #[test]
 fn stored_reply_keeps_its_access_error() {
     let mut node = Node::with_users();
-    let command = node.events(&[("a", "t", "")]).encode(None);
+    let command = Command::MultiAppend(node.events(&[("a", "t", "")])).encode(None);
     let entry = node.next_entry();
     let reply = AuthStore::from(node.store).apply(&entry, &command);
     assert_eq!(reply, Err(AccessError::NotLoggedIn));
@@ -213,7 +212,7 @@ fn stored_reply_keeps_its_access_error() {
 #[test]
 fn store_without_access_control_halts_instead_of_ignoring_permissions() {
     let mut node = Node::with_users();
-    let anonymous = node.events(&[("a", "t", "")]).encode(None);
+    let anonymous = Command::MultiAppend(node.events(&[("a", "t", "")])).encode(None);
     Store::new().check(&anonymous).unwrap();
     Store::new().check(&Caller::System.attach(anonymous.clone())).unwrap_err();
     node.store.check(&anonymous).unwrap_err();
@@ -238,7 +237,7 @@ fn scavenge_keeps_users_and_acls() {
 /// Creates a node on which `app` may read every stream except `job-secret`, which has one event.
 fn with_forbidden_stream() -> Node {
     let mut node = Node::with_users();
-    node.apply(&deletions::enable_command());
+    node.apply(&Command::EnableDeletionLinks.encode(None));
     node.append(&[
         ("$settings", "t", r#"{"$userStreamAcl": {"$r": "app"}, "$systemStreamAcl": {"$r": "app"}}"#),
         ("$$job-secret", "$metadata", r#"{"$acl": {"$r": "hr"}}"#),

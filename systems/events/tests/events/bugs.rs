@@ -25,7 +25,7 @@ fn append(expected: Expected, ids: &[u8]) -> Append {
 
 /// Applies an append as a log entry whose timestamp, in seconds, is `second`.
 fn apply(store: &mut Store, second: u64, append: Append) -> Reply {
-    let payload = Payload::Command(Command::Append(append).encode());
+    let payload = Payload::Command(Command::Append(append).encode(None));
     let stamp = Wall(second * 1_000_000_000);
     let entry = Entry { id: EntryId::new(second, 1), stamp, request: None, payload };
     let Payload::Command(command) = &entry.payload else { unreachable!() };

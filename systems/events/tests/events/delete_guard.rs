@@ -109,7 +109,7 @@ impl Model {
             Op::AppendAfterMarker => {
                 let data = payload(self.appended);
                 let append = node.events(&[("$$user-1", "$metadata", DELETED), ("user-1", "noted", &data)]);
-                if let Reply::Done { .. } = node.apply(&append.encode(None)) {
+                if let Reply::Done { .. } = node.apply(&Command::MultiAppend(append).encode(None)) {
                     self.appended += 1;
                     self.set_metadata(Metadata::Deleted);
                 }
@@ -169,11 +169,11 @@ fn write_metadata(node: &mut Node, versions: &[Metadata], is_multi_append: bool)
     let events: Vec<_> = versions.iter().map(|json| ("$$user-1", "$metadata", &json[..])).collect();
     let append = node.events(&events);
     if is_multi_append {
-        return node.apply(&append.encode(None));
+        return node.apply(&Command::MultiAppend(append).encode(None));
     }
     let events = append.events.into_iter().map(|(_, event)| event).collect();
     let write = Write { stream: "$$user-1".into(), expected: Expected::Any, events };
-    node.apply(&Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode())
+    node.apply(&Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode(None))
 }
 
 proptest! {
@@ -190,7 +190,7 @@ proptest! {
         for op in [Op::Append].iter().chain(&before_upgrade) {
             model.execute(&mut node, op);
         }
-        node.apply(&delete_guard::enable_command());
+        node.apply(&Command::EnableDeleteGuard.encode(None));
         for op in after_upgrade.iter().chain(&[Op::Scavenge]) {
             model.execute(&mut node, op);
             model.check(&node);
@@ -205,7 +205,7 @@ fn marker_that_precedes_the_stream_deletes_its_events_only_with_the_guard() {
         node.append(&[("$$a", "$metadata", DELETED)]);
         node.append(&[("a", "t", "1"), ("a", "t", "2")]);
         if has_guard {
-            node.apply(&delete_guard::enable_command());
+            node.apply(&Command::EnableDeleteGuard.encode(None));
         }
         node.append(&[("$$a", "$metadata", "{}"), ("$$a", "$metadata", "{}")]);
         assert_eq!(node.payloads(stream("a")).len(), if has_guard { 0 } else { 2 });
@@ -213,7 +213,7 @@ fn marker_that_precedes_the_stream_deletes_its_events_only_with_the_guard() {
         // Provoke a rejection to read `since`, the first revision after the deletion. Without the guard it
         // must stay 0, so that old logs replay to the same state.
         let append = Append { writes: Vec::new(), checks: vec![("a".into(), Expected::NoStream)] };
-        let reply = node.apply(&Command::Append(append).encode());
+        let reply = node.apply(&Command::Append(append).encode(None));
         let Reply::Refused(Refusal::Unexpected { since, .. }) = reply else { panic!("{reply:?}") };
         assert_eq!(since, if has_guard { 2 } else { 0 });
     }
@@ -222,7 +222,7 @@ fn marker_that_precedes_the_stream_deletes_its_events_only_with_the_guard() {
 #[test]
 fn guard_changes_only_the_truncation() {
     let mut node = Node::new(100);
-    node.apply(&delete_guard::enable_command());
+    node.apply(&Command::EnableDeleteGuard.encode(None));
     node.append(&[("a", "t", "1"), ("$$a", "$metadata", DELETED)]);
     node.append(&[("$$a", "$metadata", r#"{"$acl":{"$r":"hr"},"price":1.10}"#)]);
     assert_eq!(node.payloads(stream("$$a")), [r#"{"$acl":{"$r":"hr"},"$tb":1,"price":1.10}"#]);
@@ -237,7 +237,7 @@ fn events_that_an_old_log_undeleted_stay_visible() {
         ("$$a", "$metadata", "{}"),
         ("a", "t", "2"),
     ]);
-    node.apply(&delete_guard::enable_command());
+    node.apply(&Command::EnableDeleteGuard.encode(None));
     node.append(&[("$$a", "$metadata", "{}")]);
     assert_eq!(node.scavenged().payloads(stream("a")), ["1", "2"]);
 
@@ -250,7 +250,7 @@ fn events_that_an_old_log_undeleted_stay_visible() {
 #[test]
 fn deleted_settings_are_erased_after_a_metadata_write() {
     let mut node = Node::new(100);
-    node.apply(&delete_guard::enable_command());
+    node.apply(&Command::EnableDeleteGuard.encode(None));
     node.append(&[("$settings", "t", "secret")]);
     node.remove_stream("$settings", false);
     node.append(&[("$$$settings", "$metadata", "{}")]);
@@ -259,7 +259,7 @@ fn deleted_settings_are_erased_after_a_metadata_write() {
 
 #[test]
 fn guard_needs_level_4_and_a_snapshot_that_older_releases_reject() {
-    let command = delete_guard::enable_command();
+    let command = Command::EnableDeleteGuard.encode(None);
     assert_eq!(command, Bytes::from_static(&[1, 6]));
     // Start from a scavenged store, which is already at feature level 3. The command must still require
     // level 4.

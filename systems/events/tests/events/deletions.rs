@@ -4,7 +4,7 @@ use bytes::Bytes;
 use events::cursor::{Begin, Request, Source};
 use events::filter::Field;
 use events::group::{Change, Definition, Dispatcher, FilterText, GroupId, Settings, Strategy};
-use events::links::{Item, deletions};
+use events::links::Item;
 use events::{Command, Delete, EventId, Expected, Reply, Store};
 use raft::{Now, StateMachine as _};
 use serde_json::Value;
@@ -14,7 +14,7 @@ use crate::testing::Node;
 fn delete(node: &mut Node, stream: &str, is_final: bool) {
     let id = EventId(u128::from(u64::MAX - node.store.position()).to_be_bytes());
     let delete = Delete { stream: stream.to_owned().into(), expected: Expected::Any, is_final, id };
-    assert!(matches!(node.apply(&Command::Delete(delete).encode()), Reply::Done { .. }));
+    assert!(matches!(node.apply(&Command::Delete(delete).encode(None)), Reply::Done { .. }));
 }
 
 fn read(node: &Node, stream: &str) -> Vec<Item> {
@@ -43,7 +43,7 @@ fn links(node: &Node, stream: &str) -> Vec<String> {
 #[test]
 fn deletions_are_linked_as_in_kurrentdb() {
     let mut node = Node::new(2);
-    node.apply(&deletions::enable_command());
+    node.apply(&Command::EnableDeletionLinks.encode(None));
     node.append(&[
         ("person-1", "born", ""),
         ("person-2", "born", ""),
@@ -97,10 +97,10 @@ fn deletions_before_the_switch_never_get_links() {
         let before = read(&node, "$ce-person");
         assert_eq!(node.store.freeze().next().unwrap()[0], 4, "level 1 releases can still read the snapshot");
 
-        node.apply(&deletions::enable_command());
+        node.apply(&Command::EnableDeletionLinks.encode(None));
         assert_eq!(read(&node, "$ce-person"), before);
         delete(&mut node, "person-2", true);
-        node.apply(&deletions::enable_command());
+        node.apply(&Command::EnableDeletionLinks.encode(None));
         let expected = links(&node, "$ce-person");
         assert_eq!(expected[..2], ["0@person-1 {} -", "0@person-2 {} -"]);
         assert!(expected.len() == 3 && expected[2].contains("@person-2 {\"$deleted"), "{expected:?}");
@@ -116,14 +116,14 @@ fn deletions_before_the_switch_never_get_links() {
 
 #[test]
 fn switch_needs_level_2() {
-    assert_eq!(Store::new().level_of(&deletions::enable_command()), 2);
-    assert_eq!(deletions::enable_command(), [1, 4][..]);
+    assert_eq!(Store::new().level_of(&Command::EnableDeletionLinks.encode(None)), 2);
+    assert_eq!(Command::EnableDeletionLinks.encode(None), [1, 4][..]);
 }
 
 #[test]
 fn group_receives_deletions_with_their_events() {
     let mut node = Node::new(100);
-    node.apply(&deletions::enable_command());
+    node.apply(&Command::EnableDeletionLinks.encode(None));
     node.append(&[("person-1", "born", "")]);
     delete(&mut node, "person-1", true);
     let id = GroupId::new("$ce-person", "workers");
@@ -157,7 +157,7 @@ fn category_links_directly_to_the_original_event() {
 #[test]
 fn pinned_group_sends_a_deletion_to_the_consumer_of_its_stream() {
     let mut node = Node::new(100);
-    node.apply(&deletions::enable_command());
+    node.apply(&Command::EnableDeletionLinks.encode(None));
     for number in 0..20 {
         let stream = format!("person-{number}-profile");
         node.append(&[(&stream, "born", "")]);

@@ -22,7 +22,7 @@ fn store(limits: Limits) -> Store {
             ..NewEvent::default()
         };
         let write = Write { stream: stream.into(), expected: Expected::Any, events: vec![event] };
-        let command = Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode();
+        let command = Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode(None);
         let stamp = Wall(100 + index);
         let entry = Entry { id: EntryId::new(index, 1), stamp, request: None, payload: Payload::Noop };
         store.apply(&entry, &command);
@@ -112,13 +112,13 @@ fn limits_come_with_the_commands() {
     };
     let mut store = Store::with(Limits::default());
     for (index, most) in (1..).zip([9, 9, 9, 2, 2, 9, 9]) {
-        let command = append(index).encode_with(Limits { bytes: 1 << 20, events: most });
+        let command = append(index).encode(Some(Limits { bytes: 1 << 20, events: most }));
         assert_eq!(Command::decode(command.clone()), Ok(append(index)));
         let entry =
             Entry { id: EntryId::new(index, 1), stamp: Wall(index), request: None, payload: Payload::Noop };
         store.apply(&entry, &command);
     }
-    assert_eq!(hex(&append(1).encode_with(SMALL))[..36], *"030000100000000000020000000000000000");
+    assert_eq!(hex(&append(1).encode(Some(SMALL)))[..36], *"030000100000000000020000000000000000");
     let mut ends = Vec::new();
     while let Some(file) = store.unstored() {
         let file = file.collect::<Vec<Bytes>>().concat();

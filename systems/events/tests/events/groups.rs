@@ -287,7 +287,7 @@ fn repeated_ack_does_not_finish_another_event_with_its_id() {
     let mut leader = Leader::new(definition("$all", |_| {}));
     let mut append = leader.node.events(&[("p", "x", "a"), ("q", "x", "b")]);
     append.events[1].1.id = append.events[0].1.id;
-    leader.node.apply(&append.encode(None));
+    leader.node.apply(&Command::MultiAppend(append).encode(None));
     let first = leader.connect(1);
     let second = leader.connect(1);
     let got = leader.receive(first);
@@ -390,7 +390,7 @@ fn correlated_events_go_to_one_consumer() {
     let consumers = [leader.connect(10), leader.connect(10)];
     let mut append = leader.node.events(&[("a", "x", "a"), ("b", "x", "b"), ("c", "x", "c")]);
     append.events.iter_mut().for_each(|(_, event)| event.metadata = r#"{"$correlationId":"7"}"#.into());
-    leader.node.apply(&append.encode(None));
+    leader.node.apply(&Command::MultiAppend(append).encode(None));
     assert!(consumers.map(|consumer| data(&leader.receive(consumer))).contains(&"abc".to_owned()));
 }
 
@@ -453,7 +453,7 @@ fn deleting_the_parked_stream_discards_its_events() {
     let id = EventId([9; 16]);
     leader
         .node
-        .apply(&Command::Delete(Delete { stream, expected: Expected::Any, is_final: false, id }).encode());
+        .apply(&Command::Delete(Delete { stream, expected: Expected::Any, is_final: false, id }).encode(None));
 
     leader.node.append(&[("jobs", "job", "b")]);
     let got = leader.receive(consumer);

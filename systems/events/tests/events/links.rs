@@ -143,7 +143,7 @@ fn links_show_only_visible_targets() {
     node.append(&[("$$order-1", "$metadata", r#"{"$maxCount":1}"#)]);
     let delete =
         Delete { stream: "order-2".into(), expected: Expected::Any, is_final: true, id: EventId([9; 16]) };
-    node.apply(&Command::Delete(delete).encode());
+    node.apply(&Command::Delete(delete).encode(None));
     node.store_files();
 
     let resolved = |stream| -> Vec<_> {
@@ -164,7 +164,7 @@ fn written_stream_takes_precedence_until_it_is_deleted() {
     assert_eq!(targets(node.read(of_stream("$ce-order", Begin::Start))), [(0, 2)]);
     let delete =
         Delete { stream: "$ce-order".into(), expected: Expected::Any, is_final: false, id: EventId([9; 16]) };
-    node.apply(&Command::Delete(delete).encode());
+    node.apply(&Command::Delete(delete).encode(None));
     assert_eq!(targets(node.read(of_stream("$ce-order", Begin::Start))), [(0, 1)]);
 }
 

@@ -16,8 +16,8 @@ fn events_of_several_streams_keep_their_order() {
     let mut node = Node::new(2);
     let mut append = node.events(&[("b", "x", "1"), ("a", "x", "2"), ("b", "x", "3")]);
     append.conditions.push(("b".into(), Condition::Expected(Expected::NoStream)));
-    let (command, done) =
-        (append.encode(None), Reply::Done { revisions: vec![Some(1), Some(0)], position: 3 });
+    let command = Command::MultiAppend(append.clone()).encode(None);
+    let done = Reply::Done { revisions: vec![Some(1), Some(0)], position: 3 };
     assert_eq!((node.store.level_of(&command), node.apply(&command)), (1, done.clone()));
 
     // A retry gets the same reply, although its condition no longer holds.
@@ -25,7 +25,7 @@ fn events_of_several_streams_keep_their_order() {
     node.restart();
     assert_eq!(node.apply(&command), done);
     append.events.extend(node.events(&[("c", "x", "5")]).events);
-    assert!(matches!(node.apply(&append.encode(None)), Reply::Refused(Refusal::Unexpected { .. })));
+    assert!(matches!(node.apply(&Command::MultiAppend(append).encode(None)), Reply::Refused(Refusal::Unexpected { .. })));
     assert_eq!(all_data(&node), b"1234");
 }
 
@@ -36,7 +36,7 @@ fn each_condition_holds_in_its_states_only() {
     for (stream, is_final) in [("deleted", false), ("tombstoned", true)] {
         let delete =
             Delete { stream: stream.into(), expected: Expected::Any, is_final, id: EventId([9; 16]) };
-        node.apply(&Command::Delete(delete).encode());
+        node.apply(&Command::Delete(delete).encode(None));
     }
     for (condition, expected) in [
         (Condition::Expected(Expected::NoStream), &["missing", "described", "deleted", "tombstoned"][..]),
@@ -49,14 +49,14 @@ fn each_condition_holds_in_its_states_only() {
             let mut append = node.events(&[("a", "x", "1"), ("b", "x", "2")]);
             append.conditions.push((stream.into(), condition));
             let before = node.store.position();
-            node.apply(&append.encode(None));
+            node.apply(&Command::MultiAppend(append).encode(None));
             let appended = if expected.contains(&stream) { 2 } else { 0 };
             assert_eq!(node.store.position() - before, appended, "{condition:?} of {stream}");
         }
     }
 
     let before = node.store.position();
-    let command = node.events(&[("a", "x", "1"), ("tombstoned", "x", "2")]).encode(None);
+    let command = Command::MultiAppend(node.events(&[("a", "x", "1"), ("tombstoned", "x", "2")])).encode(None);
     assert_eq!(node.apply(&command), Reply::Refused(Refusal::Deleted("tombstoned".into())));
     assert_eq!(node.store.position(), before);
 }

@@ -113,7 +113,7 @@ proptest! {
             let stamp = Wall(1000 + index);
             let entry = Entry { id: EntryId::new(index, 1), stamp, request: None, payload: Payload::Noop };
             let command = Command::Append(Append { writes: writes.clone(), checks: Vec::new() });
-            let reply = store.apply(&entry, &command.encode());
+            let reply = store.apply(&entry, &command.encode(None));
             prop_assert!(matches!(reply, Reply::Done { .. }), "{:?}", reply);
             compare(&old, &folder, &all);
             for Write { stream, events, .. } in writes {
@@ -150,7 +150,7 @@ fn long_streams_are_followed_without_a_gap() {
         let write = Write { stream, expected: Expected::Any, events: vec![event(index, 0)] };
         let id = EntryId::new(index, 1);
         let entry = Entry { id, stamp: Wall(index), request: None, payload: Payload::Noop };
-        store.apply(&entry, &Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode());
+        store.apply(&entry, &Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode(None));
         if index % 700 == 50 {
             let view = store.view();
             let cursor: &mut Cursor = follower
@@ -198,8 +198,8 @@ fn event_files_do_not_depend_on_snapshots() {
         let entry = Entry { id, stamp: Wall(index), request: None, payload: Payload::Noop };
         let command = Command::Append(Append { writes: vec![write(7)], checks: Vec::new() });
         let command = match index % 12 {
-            1 | 6 => command.encode_with(Limits { events: 5 + index % 32, ..limits }),
-            _ => command.encode(),
+            1 | 6 => command.encode(Some(Limits { events: 5 + index % 32, ..limits })),
+            _ => command.encode(None),
         };
         assert_eq!(one.apply(&entry, &command), other.apply(&entry, &command));
         store_files(&mut other, &mut others);

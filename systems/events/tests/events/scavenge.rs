@@ -4,7 +4,7 @@ use bytes::Bytes;
 use events::cursor::{Begin, Request, Source};
 use events::filter::Field;
 use events::group::FilterText;
-use events::links::{Item, deletions};
+use events::links::Item;
 use events::{Append, Command, Delete, EventId, Expected, NewEvent, Reply, Write};
 use itertools::iproduct;
 use proptest::prelude::*;
@@ -58,7 +58,7 @@ fn op() -> impl Strategy<Value = Op> {
 }
 
 fn encode(write: &Write) -> Bytes {
-    Command::Append(Append { writes: vec![write.clone()], checks: Vec::new() }).encode()
+    Command::Append(Append { writes: vec![write.clone()], checks: Vec::new() }).encode(None)
 }
 
 pub(crate) fn request(source: Source) -> Request {
@@ -84,7 +84,7 @@ impl Node {
     pub(crate) fn remove_stream(&mut self, stream: &'static str, is_final: bool) -> Reply {
         let delete =
             Delete { stream: stream.into(), expected: Expected::Any, is_final, id: self.unique_id() };
-        self.apply(&Command::Delete(delete).encode())
+        self.apply(&Command::Delete(delete).encode(None))
     }
 
     /// Executes an operation, and returns its reply if it has one. Appends are also added to `writes`.
@@ -100,11 +100,11 @@ impl Node {
             Op::SetLimit(stream, key, value) => {
                 let append =
                     self.events(&[(&format!("$${stream}"), "$metadata", &format!(r#"{{"{key}":{value}}}"#))]);
-                return Some(self.apply(&append.encode(None)));
+                return Some(self.apply(&Command::MultiAppend(append).encode(None)));
             }
             Op::Delete(stream) => return Some(self.remove_stream(stream, false)),
             Op::Tombstone(stream) => return Some(self.remove_stream(stream, true)),
-            Op::EnableDeletionLinks => return Some(self.apply(&deletions::enable_command())),
+            Op::EnableDeletionLinks => return Some(self.apply(&Command::EnableDeletionLinks.encode(None))),
             Op::Link(stream, revision) => self.append(&[("links", "$>", &format!("{revision}@{stream}"))]),
             Op::Wait => self.now.0 += 1_000_000_000,
             Op::SkipPositions => drop(self.store.skip_positions(10, self.now).unwrap()),

@@ -25,7 +25,7 @@ fn write(stream: &'static str, expected: Expected, events: &[u8]) -> Write {
 
 fn append_all(store: &mut Store, writes: Vec<Write>) -> Reply {
     let command = Command::Append(Append { writes, checks: Vec::new() });
-    store.apply(&entry(store.view().position()), &command.encode())
+    store.apply(&entry(store.view().position()), &command.encode(None))
 }
 
 fn append(store: &mut Store, stream: &'static str, expected: Expected, events: &[u8]) -> Reply {
@@ -35,7 +35,7 @@ fn append(store: &mut Store, stream: &'static str, expected: Expected, events: &
 fn delete(store: &mut Store, stream: &'static str, expected: Expected, is_final: bool) -> Reply {
     let id = EventId([200 + u8::from(is_final); 16]);
     let command = Command::Delete(Delete { stream: stream.into(), expected, is_final, id });
-    store.apply(&entry(store.view().position()), &command.encode())
+    store.apply(&entry(store.view().position()), &command.encode(None))
 }
 
 fn done(revision: u64, position: u64) -> Reply {
@@ -96,7 +96,7 @@ fn append_to_several_streams_is_atomic() {
     assert_eq!(last, [false, false, true]);
     let checks = vec![(Bytes::from_static(b"a"), Expected::Exactly(7))];
     let checked = Append { writes: vec![write("b", Expected::Any, &[4])], checks };
-    assert_eq!(store.apply(&entry(3), &Command::Append(checked).encode()), unexpected(Some(0), 0));
+    assert_eq!(store.apply(&entry(3), &Command::Append(checked).encode(None)), unexpected(Some(0), 0));
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn commands_of_version_2_keep_their_effect() {
     append(&mut store, "a", Expected::NoStream, &[1, 2]);
     delete(&mut store, "a", Expected::Any, false);
     let append = Append { writes: vec![write("a", Expected::Any, &[1, 2])], checks: Vec::new() };
-    let mut command = Command::Append(append).encode_with(Limits::default()).to_vec();
+    let mut command = Command::Append(append).encode(Some(Limits::default())).to_vec();
     assert_eq!(std::mem::replace(&mut command[0], 2), 3);
     assert_eq!(store.apply(&entry(9), &command.into()), done(3, 6));
     assert_eq!(seen(&store, "a", 0), Ok(vec![1, 2]));
@@ -249,10 +249,10 @@ fn events_older_than_max_age_are_hidden() {
 #[test]
 fn malformed_command_changes_nothing() {
     let writes = vec![write("a", Expected::Exactly(3), &[1])];
-    let append = Command::Append(Append { writes, checks: Vec::new() }).encode();
+    let append = Command::Append(Append { writes, checks: Vec::new() }).encode(None);
     let id = EventId::default();
     let delete = Delete { stream: "a".into(), expected: Expected::Any, is_final: true, id };
-    for whole in [append, Command::Delete(delete).encode()] {
+    for whole in [append, Command::Delete(delete).encode(None)] {
         for length in 0..whole.len() {
             let mut store = Store::new();
             let reply = store.apply(&entry(1), &whole.slice(..length));
@@ -271,14 +271,14 @@ fn command_and_event_formats_stay_the_same() {
     bytes.extend([9; 16]);
     bytes.extend([0, 1, 0, 9, 4, 0, 0, 0, b'm', b'e', b't', b'a', 3, 0, 0, 0, 9, 9, 9]);
     bytes.extend([1, 0, 0, 0, 1, 0, b's', 2, 0, 0, 0, 0, 0, 0, 0, 0]);
-    assert_eq!(append.encode(), bytes);
+    assert_eq!(append.encode(None), bytes);
     assert_eq!(Command::decode(bytes.into()), Ok(append));
 
     let delete =
         Delete { stream: "a".into(), expected: Expected::NoStream, is_final: true, id: EventId([7; 16]) };
     let mut bytes = vec![1, 1, 1, 0, b'a', 1, 0, 0, 0, 0, 0, 0, 0, 0, 1];
     bytes.extend([7; 16]);
-    assert_eq!(Command::Delete(delete.clone()).encode(), bytes);
+    assert_eq!(Command::Delete(delete.clone()).encode(None), bytes);
     assert_eq!(Command::decode(bytes.into()), Ok(Command::Delete(delete)));
 
     let stored = Event {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use events::audit::Audit;
 use events::cursor::Request;
 use events::links::Item;
-use events::{
+use events::{Command, 
     Archive, Cursor, Damaged, EventId, Files, Limits, MultiAppend, NewEvent, Reply, Scavenge, Store,
 };
 use raft::machine::{Attachment, Content};
@@ -92,7 +92,7 @@ impl Node {
     }
 
     pub(crate) fn append(&mut self, events: &[(&str, &str, &str)]) {
-        let command = self.events(events).encode(None);
+        let command = Command::MultiAppend(self.events(events)).encode(None);
         assert!(matches!(self.apply(&command), Reply::Done { .. }));
     }
 

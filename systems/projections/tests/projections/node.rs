@@ -129,7 +129,7 @@ impl Node {
 
     pub(crate) fn apply(&mut self, append: Append) {
         let entry = Entry { id: EntryId::new(1, 1), stamp: Wall(1), request: None, payload: Payload::Noop };
-        self.store.apply(&entry, &Command::Append(append).encode());
+        self.store.apply(&entry, &Command::Append(append).encode(None));
     }
 
     pub(crate) fn append(&mut self, stream: &'static str, events: Vec<NewEvent>) {

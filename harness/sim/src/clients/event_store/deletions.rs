@@ -29,7 +29,7 @@ fn name(key: Option<&Key>) -> &str {
 pub(super) fn delete(key: Option<&Key>, event: u64, expected: Expected, is_final: bool) -> Call<()> {
     let stream = name(key).to_owned().into();
     let delete = events::Delete { stream, expected: condition(expected), is_final, id: id(event) };
-    Call::Write { request: None, command: Command::Delete(delete).encode() }
+    Call::Write { request: None, command: Command::Delete(delete).encode(None) }
 }
 
 /// The append that sets the metadata of a stream.

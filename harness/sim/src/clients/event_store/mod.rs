@@ -86,15 +86,12 @@ impl Machine for Store {
 
 fn to_log(append: Append) -> Call<()> {
     let number = append.writes[0].events.first().map_or(0, |event| u128::from_be_bytes(event.id.0));
-    let command = Command::Append(append);
     // Occasionally change the size limit of event files.
-    let command = match u64::try_from(number) {
-        Ok(number) if number % 16 == 3 => {
-            command.encode_with(Limits { events: 8 + number % 64, ..Limits::default() })
-        }
-        _ => command.encode(),
+    let limits = match u64::try_from(number) {
+        Ok(number) if number % 16 == 3 => Some(Limits { events: 8 + number % 64, ..Limits::default() }),
+        _ => None,
     };
-    Call::Write { request: None, command }
+    Call::Write { request: None, command: Command::Append(append).encode(limits) }
 }
 
 /// The client's state while a call is in flight.

@@ -109,7 +109,7 @@ pub(crate) enum Open {
 }
 
 fn to_log(append: Append) -> Call<()> {
-    Call::Write { request: None, command: Command::Append(append).encode() }
+    Call::Write { request: None, command: Command::Append(append).encode(None) }
 }
 
 /// Builds the append for a change to the projection registry. The append only succeeds if `registry` is still

@@ -6,7 +6,7 @@
 
 use checker::Checker;
 use events::group::{Change, Definition, GroupId, Settings, Start, Strategy};
-use events::{Condition, Expected, MultiAppend, NewEvent, Reply, State, Store, View};
+use events::{Command, Condition, Expected, MultiAppend, NewEvent, Reply, State, Store, View};
 use history::{Answered, Asked, Key, Operation as _, Outcome};
 use raft::Bugs;
 use rand::RngExt;
@@ -80,7 +80,7 @@ fn order_with_payment(message: u64) -> MultiAppend {
 
 /// Returns the call that writes the first of `entries`, and the client state that holds the rest.
 fn enqueue(mut entries: Vec<MultiAppend>, is_begun: bool) -> (Call<()>, Open) {
-    let command = entries.remove(0).encode(None);
+    let command = Command::MultiAppend(entries.remove(0)).encode(None);
     (Call::Write { request: None, command }, Open::Enqueuing { rest: entries, is_begun })
 }
 

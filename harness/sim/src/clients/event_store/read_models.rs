@@ -141,7 +141,7 @@ impl Background<Store> for ReadModels {
     fn work(&mut self, replica: &Replica<Store, SimDisk>, disk: &SimDisk, now: Now) -> Vec<Call<()>> {
         self.advance(&replica.machine().view(), disk, now.wall);
         let appends = self.runner.appends(now.mono, replica.raft().role() == Role::Leader, APPENDS);
-        let write = |append| Call::Write { request: None, command: Command::Append(append).encode() };
+        let write = |append| Call::Write { request: None, command: Command::Append(append).encode(None) };
         appends.into_iter().map(write).collect()
     }
 

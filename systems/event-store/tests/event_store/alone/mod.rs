@@ -87,7 +87,7 @@ impl DrivenNode {
             let event = NewEvent { id: EventId([number; 16]), kind: "x".into(), ..NewEvent::default() };
             let stream = STREAMS[usize::from(number % 3)].into();
             let write = Write { stream, expected: Expected::Any, events: vec![event] };
-            let command = Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode();
+            let command = Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode(None);
             self.step(Event::Call(CallId(number.into()), Call::Write { request: None, command }));
         }
     }

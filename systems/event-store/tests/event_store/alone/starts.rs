@@ -87,7 +87,7 @@ fn with_files(files: u64) -> MemoryDisk {
         let event = |event| NewEvent { id: id(event), kind: "x".into(), ..NewEvent::default() };
         let events = (0..10).map(event).collect();
         let write = Write { stream: "a".into(), expected: Expected::Any, events };
-        let command = Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode();
+        let command = Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode(None);
         driven.step(Event::Call(CallId(append), Call::Write { request: None, command }));
     }
     assert!(driven.answers.iter().all(|(_, outcome)| matches!(outcome, Outcome::Done(_))));

@@ -136,7 +136,7 @@ fn gaps_in_positions_and_skipped_deletions_are_not_lag() {
     for source in [filtered(Field::Type, "job"), filtered(Field::Stream, "$idx-ce-job")] {
         let mut leader = Leader::new(source.clone());
         let mut meter = leader.meter();
-        leader.node.apply(&events::links::deletions::enable_command());
+        leader.node.apply(&Command::EnableDeletionLinks.encode(None));
         leader.node.append(&[("job-1", "job", "a")]);
         leader.node.store.skip_positions(100, raft::Wall(1)).unwrap();
         leader.node.append(&[("job-2", "job", "b"), ("job-2", "job", "c")]);

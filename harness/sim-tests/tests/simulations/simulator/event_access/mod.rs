@@ -43,7 +43,7 @@ fn append(stream: String, data: String, id: u128) -> Bytes {
         ..NewEvent::default()
     };
     let write = Write { stream: stream.into(), expected: Expected::Any, events: vec![event] };
-    Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode()
+    Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode(None)
 }
 
 fn encode(change: &Change) -> Bytes {
