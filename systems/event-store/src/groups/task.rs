@@ -227,7 +227,7 @@ impl Task {
             let step = dispatcher.step(&view, archive, now)?;
             let mut sent = Vec::new();
             for (consumer, caller, permit) in ready {
-                match dispatcher.take_as(&caller, consumer, &view, archive, now)? {
+                match dispatcher.take(&caller, consumer, &view, archive, now)? {
                     Ok(page) if page.is_empty() => {}
                     Ok(page) => {
                         sent.push((consumer, Ok(page.len())));

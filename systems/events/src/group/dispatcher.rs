@@ -177,7 +177,7 @@ impl Dispatcher {
     }
 
     /// The stream of the event that the caller wasn't allowed to read, if the last
-    /// [`take_as`](Dispatcher::take_as) failed for that reason. Don't reveal the name to that caller.
+    /// [`take`](Dispatcher::take) failed for that reason. Don't reveal the name to that caller.
     pub fn forbidden_stream(&self) -> Option<&[u8]> {
         self.forbidden_stream.as_deref()
     }
@@ -222,29 +222,15 @@ impl Dispatcher {
         Ok(Step { command, due, parked })
     }
 
-    /// Reads a page of the events that are assigned to a consumer, and were not sent to it yet.
-    ///
-    /// # Errors
-    /// The first event cannot be read.
-    pub fn take(
-        &mut self,
-        consumer: ConsumerId,
-        view: &View,
-        archive: &Archive<impl Files>,
-        now: Now,
-    ) -> Result<Vec<Delivery>, Damaged> {
-        let page = self.take_as(&Caller::System, consumer, view, archive, now)?;
-        Ok(page.expect("the server itself may read every stream"))
-    }
-
-    /// Like [`take`](Dispatcher::take), for a consumer that has this caller's permissions.
+    /// Reads a page of the events that are assigned to a consumer, and were not sent to it yet. The consumer
+    /// has the permissions of `caller`.
     ///
     /// The inner result is an error if the caller may not read the next event. Skipping the event would lose
     /// it for the whole group, so disconnect the consumer instead.
     ///
     /// # Errors
     /// The first event cannot be read.
-    pub fn take_as(
+    pub fn take(
         &mut self,
         caller: &Caller,
         consumer: ConsumerId,

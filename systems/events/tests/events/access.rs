@@ -258,7 +258,7 @@ fn consume(node: &mut Node, source: &str, resolves_links: bool) -> Result<Vec<By
     let consumer = dispatcher.connect(100).unwrap();
     dispatcher.step(&view, &node.archive, Now::default()).unwrap();
     let page =
-        dispatcher.take_as(&node.login("app"), consumer, &view, &node.archive, Now::default()).unwrap()?;
+        dispatcher.take(&node.login("app"), consumer, &view, &node.archive, Now::default()).unwrap()?;
     Ok(page.into_iter().map(|delivery| delivery.item.into_parts().0.unwrap().sent.data).collect())
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use events::access::Caller;
 use events::cursor::{Begin, Request, Source};
 use events::filter::Field;
 use events::group::{
@@ -103,8 +104,9 @@ impl Leader {
         self.settle();
         let mut all = Vec::new();
         loop {
-            let page = self.dispatcher.take(consumer, &self.node.store.view(), &self.node.archive, self.now);
-            let page = page.unwrap();
+            let view = self.node.store.view();
+            let page = self.dispatcher.take(&Caller::System, consumer, &view, &self.node.archive, self.now);
+            let page = page.unwrap().unwrap();
             if page.is_empty() {
                 return all;
             }

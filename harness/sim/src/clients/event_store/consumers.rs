@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use events::access::Caller;
 use events::group::{Action, ConsumerId, Delivery, Dispatcher, Group};
 use events::{Archive, Damaged, Event, EventId, Store, View};
 use history::Process;
@@ -80,7 +81,8 @@ impl Running {
     /// Advances the dispatcher, and returns the events that it delivers to consumer `id`.
     fn take(&mut self, id: ConsumerId, view: &View, now: Now) -> Result<Vec<Delivery>, Damaged> {
         self.step(view, now)?;
-        let page = self.dispatcher.take(id, view, &self.archive, now)?;
+        let page = self.dispatcher.take(&Caller::System, id, view, &self.archive, now)?;
+        let page = page.expect("the server itself may read every stream");
         for delivery in &page {
             self.budget.delivered(id, delivery.item.event().sent.id, now.mono);
         }
