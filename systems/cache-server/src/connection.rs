@@ -465,7 +465,7 @@ mod tests {
         let (node, incarnation, address) = (NodeId(1), Incarnation(1), String::new());
         let register = Proposal::Register { node, incarnation, replaces: None, address, founders: 1 };
         let mut map = Map::new(1);
-        assert!(map.apply(Index(1), &register));
+        assert!(map.apply(Index(1), &register, Bugs::none()));
         let mut node = Node::new(node, incarnation, 1, Bugs::none());
         node.learn(&Arc::new(map)).unwrap();
         let read = cache::Command::parse(&["GET", "k"].map(Bytes::from), Millis(0)).unwrap();

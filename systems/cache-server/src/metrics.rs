@@ -136,7 +136,7 @@ mod tests {
                 address: String::new(),
                 founders,
             };
-            map.apply(Index(index), &register);
+            map.apply(Index(index), &register, Bugs::none());
         }
         map
     }

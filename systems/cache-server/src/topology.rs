@@ -207,7 +207,7 @@ mod tests {
             let (node, incarnation) = (NodeId(number), Incarnation(number.into()));
             let register =
                 Proposal::Register { node, incarnation, replaces: None, address: String::new(), founders: 2 };
-            map.apply(Index(number.into()), &register);
+            map.apply(Index(number.into()), &register, Bugs::none());
         }
         map.shards.iter_mut().for_each(|shard| shard.primary = Some(NodeId(1)));
         let (own, other) = (NodeId(1), NodeId(2));

@@ -360,12 +360,7 @@ impl Map {
 
     /// Applies the proposal in the log entry at `index`, ignoring any part that breaks the rules. Returns
     /// true if the map changed.
-    pub fn apply(&mut self, index: Index, proposal: &Proposal) -> bool {
-        self.apply_with(index, proposal, Bugs::none())
-    }
-
-    /// Applies a proposal like [`apply`](Map::apply), with the given bugs enabled.
-    pub fn apply_with(&mut self, index: Index, proposal: &Proposal, bugs: Bugs) -> bool {
+    pub fn apply(&mut self, index: Index, proposal: &Proposal, bugs: Bugs) -> bool {
         let changed = match proposal {
             Proposal::Register { node, incarnation, replaces, address, founders } => {
                 // Compare incarnations, so that a delayed proposal can't replace a newer process.

@@ -128,7 +128,7 @@ impl CacheModel {
             let address = String::new();
             let proposal =
                 Proposal::Register { node: NodeId(node), incarnation, replaces: None, address, founders };
-            map.apply(Index(node.into()), &proposal);
+            map.apply(Index(node.into()), &proposal, Bugs::none());
         }
         let map = Shared::new(map);
         let process = |id: u16| {

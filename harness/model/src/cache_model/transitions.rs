@@ -174,7 +174,7 @@ impl CacheModel {
                     let step = Step::Change(shard, primary, members);
                     let proposal = self.change(state, shard, primary, members);
                     if proposal
-                        .is_some_and(|proposal| (**map).clone().apply_with(next(state), &proposal, self.bugs))
+                        .is_some_and(|proposal| (**map).clone().apply(next(state), &proposal, self.bugs))
                     {
                         steps.push(step);
                     }
@@ -319,7 +319,7 @@ impl CacheModel {
     fn commit(&self, state: &mut State, proposal: &Proposal) {
         let before = state.map().shared();
         let mut map = (*before).clone();
-        if !map.apply_with(next(state), proposal, self.bugs) {
+        if !map.apply(next(state), proposal, self.bugs) {
             return;
         }
         for (shard, (old, new)) in before.shards.iter().zip(&map.shards).enumerate() {

@@ -205,7 +205,7 @@ impl StateMachine for Machine {
         let index = entry.id.index;
         let mut map = Map::clone(&self.map);
         let changed = if let Some(proposal) = decode(command, VERSION) {
-            !map.needs_ring_entry(&proposal) && map.apply_with(index, &proposal, self.bugs)
+            !map.needs_ring_entry(&proposal) && map.apply(index, &proposal, self.bugs)
         } else if let Some(ring_entry) = decode(command, RING_VERSION) {
             map.apply_ring_entry(index, &ring_entry, self.bugs)
         } else if let Some(feature) = decode(command, FEATURE_VERSION) {

@@ -37,7 +37,7 @@ impl Map {
                 self.version = index;
                 true
             }
-            RingEntry::Register(proposal) => self.apply_with(index, proposal, bugs),
+            RingEntry::Register(proposal) => self.apply(index, proposal, bugs),
         }
     }
 

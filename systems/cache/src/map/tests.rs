@@ -33,7 +33,7 @@ fn founded() -> Map {
     let mut map = Map::new(4);
     for node in 1..=3 {
         assert!(map.shards[0].primary.is_none(), "no shard is served before all founders are there");
-        map.apply(Index(node.into()), &register(node, 10 * u64::from(node), None));
+        map.apply(Index(node.into()), &register(node, 10 * u64::from(node), None), Bugs::none());
     }
     map
 }
@@ -43,7 +43,7 @@ fn change(epoch: u64, primary: u16, members: &[u16]) -> Change {
 }
 
 fn proposed(map: &mut Map, index: u64, by: u64, change: Change) -> bool {
-    map.apply(Index(index), &Proposal::Change { by: Incarnation(by), shards: vec![change] })
+    map.apply(Index(index), &Proposal::Change { by: Incarnation(by), shards: vec![change] }, Bugs::none())
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn change_leaves_at_least_min_in_sync_members() {
     assert!(!proposed(&mut map, 4, 10, change(3, 1, &[1])));
     assert!(!proposed(&mut map, 5, 10, change(3, 1, &[2, 3])), "the primary is a member");
     assert!(proposed(&mut map, 6, 10, change(3, 1, &[1, 2])));
-    map.apply(Index(7), &register(2, 21, Some(20)));
+    map.apply(Index(7), &register(2, 21, Some(20)), Bugs::none());
     assert_eq!(map.shards[0].members, nodes(&[1]), "a restart can leave a single member");
     assert!(proposed(&mut map, 8, 10, change(7, 1, &[1])), "a set that is too small may stay as it is");
 }
@@ -79,7 +79,7 @@ fn change_leaves_at_least_min_in_sync_members() {
 #[test]
 fn only_the_primary_adds_a_node_and_names_its_process() {
     let mut map = founded();
-    map.apply(Index(4), &register(3, 31, Some(30)));
+    map.apply(Index(4), &register(3, 31, Some(30)), Bugs::none());
     let with =
         |process| Change { added: Some((NodeId(3), Incarnation(process))), ..change(4, 1, &[1, 2, 3]) };
     assert!(!proposed(&mut map, 5, 20, with(31)), "another member");
@@ -101,12 +101,12 @@ fn primary_replaced_by_others_is_removed() {
 #[test]
 fn restarted_node_is_removed_and_lost_shards_are_counted() {
     let mut map = founded();
-    map.apply(Index(4), &register(1, 11, Some(10)));
+    map.apply(Index(4), &register(1, 11, Some(10)), Bugs::none());
     assert_eq!((map.shards[0].primary, &map.shards[0].members), (Some(NodeId(2)), &nodes(&[2, 3])));
-    assert!(!map.apply(Index(5), &register(1, 12, Some(10))), "late, from a process that has ended");
-    map.apply(Index(6), &register(3, 31, Some(30)));
+    assert!(!map.apply(Index(5), &register(1, 12, Some(10)), Bugs::none()), "late, from a process that has ended");
+    map.apply(Index(6), &register(3, 31, Some(30)), Bugs::none());
     assert_eq!(map.losses, 0);
-    map.apply(Index(7), &register(2, 21, Some(20)));
+    map.apply(Index(7), &register(2, 21, Some(20)), Bugs::none());
     let shard = &map.shards[0];
     assert_eq!((map.losses, shard.generation, &shard.members), (4, Index(7), &nodes(&[2])));
 }
@@ -182,36 +182,36 @@ fn first_snapshot_format_is_migrated() {
 fn forced_change_may_leave_one_member_and_is_counted() {
     let mut map = founded();
     let force = |by, change| Proposal::Force { by: Incarnation(by), shards: vec![change] };
-    assert!(!map.apply(Index(4), &force(20, change(3, 2, &[1, 2]))), "the old primary is replaced (C4)");
-    assert!(!map.apply(Index(5), &force(20, change(2, 2, &[2]))), "an old epoch (C1)");
-    assert!(map.apply(Index(6), &force(20, change(3, 2, &[2]))));
+    assert!(!map.apply(Index(4), &force(20, change(3, 2, &[1, 2])), Bugs::none()), "the old primary is replaced (C4)");
+    assert!(!map.apply(Index(5), &force(20, change(2, 2, &[2])), Bugs::none()), "an old epoch (C1)");
+    assert!(map.apply(Index(6), &force(20, change(3, 2, &[2])), Bugs::none()));
     assert_eq!((map.shards[0].primary, map.forced, map.losses), (Some(NodeId(2)), 1, 0));
 }
 
 #[test]
 fn leaving_node_is_forgotten_once_it_holds_no_shards() {
     let mut map = founded();
-    map.apply(Index(4), &register(4, 40, None));
+    map.apply(Index(4), &register(4, 40, None), Bugs::none());
     assert_eq!((map.placement.changed, map.placement.of), (Index(4), Index(3)));
     let homes = vec![vec![NodeId(4), NodeId(2)]; 4];
     let place = |of, homes| Proposal::Place { of: Index(of), homes };
-    assert!(!map.apply(Index(5), &place(3, homes.clone())), "computed for other nodes");
-    assert!(!map.apply(Index(6), &place(4, vec![vec![NodeId(9)]; 4])), "a node that does not exist");
-    assert!(map.apply(Index(7), &place(4, homes.clone())));
-    assert!(!map.apply(Index(8), &place(4, homes)), "once more");
+    assert!(!map.apply(Index(5), &place(3, homes.clone()), Bugs::none()), "computed for other nodes");
+    assert!(!map.apply(Index(6), &place(4, vec![vec![NodeId(9)]; 4]), Bugs::none()), "a node that does not exist");
+    assert!(map.apply(Index(7), &place(4, homes.clone()), Bugs::none()));
+    assert!(!map.apply(Index(8), &place(4, homes), Bugs::none()), "once more");
     assert_eq!(map.homes(1).collect::<Vec<_>>(), [NodeId(4), NodeId(2)]);
 
     let (leave, forget) = (Proposal::Leave { node: NodeId(1) }, Proposal::Forget { node: NodeId(1) });
-    assert!(!map.apply(Index(9), &forget), "it was not asked to leave");
-    assert!(map.apply(Index(10), &leave) && !map.apply(Index(11), &leave));
-    assert!(!map.apply(Index(12), &forget), "it is a member");
+    assert!(!map.apply(Index(9), &forget, Bugs::none()), "it was not asked to leave");
+    assert!(map.apply(Index(10), &leave, Bugs::none()) && !map.apply(Index(11), &leave, Bugs::none()));
+    assert!(!map.apply(Index(12), &forget, Bugs::none()), "it is a member");
     assert!(!proposed(&mut map, 12, 10, change(3, 1, &[1])), "only the node that leaves would hold it");
     map.shards.iter_mut().for_each(|shard| {
         shard.members.remove(&NodeId(1));
     });
-    assert!(map.apply(Index(13), &forget));
+    assert!(map.apply(Index(13), &forget, Bugs::none()));
     assert!(!map.nodes.contains_key(&NodeId(1)) && map.forgotten.contains(&NodeId(1)));
-    assert!(!map.apply(Index(14), &register(1, 11, None)), "it does not return");
+    assert!(!map.apply(Index(14), &register(1, 11, None), Bugs::none()), "it does not return");
 }
 
 /// Sets the primary and members of every shard in a new cluster, as proposed by its current primary.
@@ -226,13 +226,13 @@ fn shrink(map: &mut Map, index: u64, primary: u16, members: &[u16]) {
 fn shrinking_to_one_node_waits_for_earlier_removals() {
     let mut map = founded();
     let remove =
-        |map: &mut Map, index, node| map.apply(Index(index), &Proposal::Remove { node: NodeId(node) });
+        |map: &mut Map, index, node| map.apply(Index(index), &Proposal::Remove { node: NodeId(node) }, Bugs::none());
     assert!(remove(&mut map, 4, 1));
     assert!(!remove(&mut map, 5, 2), "node 3 would be enough for a shard, and may have restarted");
-    assert!(map.clone().apply(Index(5), &Proposal::Leave { node: NodeId(2) }), "unless it is down");
+    assert!(map.clone().apply(Index(5), &Proposal::Leave { node: NodeId(2) }, Bugs::none()), "unless it is down");
     assert_eq!(map.min_in_sync, 2);
     shrink(&mut map, 6, 2, &[2, 3]);
-    assert!(map.apply(Index(10), &Proposal::Forget { node: NodeId(1) }));
+    assert!(map.apply(Index(10), &Proposal::Forget { node: NodeId(1) }, Bugs::none()));
     assert!(remove(&mut map, 11, 2));
     assert_eq!(map.min_in_sync, 1);
     assert!(!remove(&mut map, 12, 3), "the last node cannot leave");
@@ -241,14 +241,14 @@ fn shrinking_to_one_node_waits_for_earlier_removals() {
 #[test]
 fn shard_whose_members_all_leave_can_be_abandoned() {
     let mut map = founded();
-    map.apply(Index(4), &register(4, 40, None));
+    map.apply(Index(4), &register(4, 40, None), Bugs::none());
     let abandon = Proposal::Abandon { shards: vec![0, 9] };
     for (index, node) in [(5, 1), (6, 2)] {
-        map.apply(Index(index), &Proposal::Leave { node: NodeId(node) });
+        map.apply(Index(index), &Proposal::Leave { node: NodeId(node) }, Bugs::none());
     }
-    assert!(!map.apply(Index(7), &abandon), "n3 stays");
-    map.apply(Index(8), &Proposal::Leave { node: NodeId(3) });
-    assert!(map.apply(Index(9), &abandon));
+    assert!(!map.apply(Index(7), &abandon, Bugs::none()), "n3 stays");
+    map.apply(Index(8), &Proposal::Leave { node: NodeId(3) }, Bugs::none());
+    assert!(map.apply(Index(9), &abandon, Bugs::none()));
     let shard = &map.shards[0];
     assert_eq!((shard.primary, &shard.members, shard.generation), (Some(NodeId(4)), &nodes(&[4]), Index(9)));
     assert_eq!((map.losses, &map.shards[1].members), (1, &nodes(&[1, 2, 3])));
@@ -266,8 +266,8 @@ fn more_members_are_required_once_all_shards_have_them() {
         address: String::new(),
         founders,
     };
-    map.apply(Index(1), &alone(1, 10, 1));
-    map.apply(Index(2), &alone(2, 20, 1));
+    map.apply(Index(1), &alone(1, 10, 1), Bugs::none());
+    map.apply(Index(2), &alone(2, 20, 1), Bugs::none());
     assert_eq!((map.copies, map.min_in_sync), (2, 1));
     for (index, shard) in [(3, 0), (4, 1)] {
         assert_eq!(map.min_in_sync, 1);
@@ -276,9 +276,9 @@ fn more_members_are_required_once_all_shards_have_them() {
         assert!(proposed(&mut map, index, 10, change));
     }
     assert_eq!(map.min_in_sync, 2);
-    map.apply(Index(5), &Proposal::Leave { node: NodeId(1) });
+    map.apply(Index(5), &Proposal::Leave { node: NodeId(1) }, Bugs::none());
     assert_eq!((map.copies, map.min_in_sync), (1, 1));
-    assert!(!map.apply(Index(6), &Proposal::Leave { node: NodeId(2) }), "it is the last one");
+    assert!(!map.apply(Index(6), &Proposal::Leave { node: NodeId(2) }, Bugs::none()), "it is the last one");
 }
 
 /// Generates the random inputs from which the test below builds a registration or a shard change.
@@ -307,7 +307,7 @@ proptest! {
                 let change = Change { shard: 0, epoch, primary: NodeId(primary), members, added };
                 Proposal::Change { by: Incarnation(by), shards: vec![change] }
             };
-            if !map.apply(Index(index), &proposal) {
+            if !map.apply(Index(index), &proposal, Bugs::none()) {
                 prop_assert_eq!(&map, &before, "what is ignored changes nothing");
                 continue;
             }

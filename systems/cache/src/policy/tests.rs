@@ -119,7 +119,7 @@ impl TestCluster {
         self.now += self.step_millis;
         while self.now >= self.leaderless && self.log.front().is_some_and(|(at, _)| *at <= self.now) {
             let (_, proposal) = self.log.pop_front().unwrap();
-            self.map.apply(Index(self.map.version.0 + 1), &proposal);
+            self.map.apply(Index(self.map.version.0 + 1), &proposal, Bugs::none());
         }
         let nodes: Vec<NodeId> = self.processes.keys().copied().collect();
         for node in nodes {

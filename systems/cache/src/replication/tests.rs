@@ -42,7 +42,7 @@ impl TestCluster {
     fn from_map(mut map: Map, shards: usize, window: Option<Duration>) -> TestCluster {
         let mut nodes = BTreeMap::new();
         for node in (1..=3).map(NodeId) {
-            map.apply(Index(0), &Proposal::WantAsync { node, window });
+            map.apply(Index(0), &Proposal::WantAsync { node, window }, Bugs::none());
         }
         for node in 1..=3_u16 {
             let incarnation = Incarnation(node.into());
@@ -50,7 +50,7 @@ impl TestCluster {
             let (replaces, founders) = (None, 3);
             let register =
                 Proposal::Register { node: NodeId(node), incarnation, replaces, address, founders };
-            assert!(map.apply(Index(node.into()), &register));
+            assert!(map.apply(Index(node.into()), &register, Bugs::none()));
             nodes.insert(node, Node::new(NodeId(node), incarnation, shards, Bugs::none()).with_pieces_of(8));
         }
         let mut cluster =
@@ -74,7 +74,7 @@ impl TestCluster {
             added: added.map(|node| (NodeId(node), Incarnation(node.into()))),
         };
         let proposal = Proposal::Change { by: Incarnation(by.into()), shards: vec![change] };
-        assert!(self.map.apply(Index(self.map.version.0 + 1), &proposal));
+        assert!(self.map.apply(Index(self.map.version.0 + 1), &proposal, Bugs::none()));
     }
 
     /// Executes a command on a node and queues the node's outgoing messages. Returns the reply, and the

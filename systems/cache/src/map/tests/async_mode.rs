@@ -13,10 +13,10 @@ fn want(node: u16, window: Option<u64>) -> Proposal {
 fn founded_with(windows: [Option<u64>; 3]) -> Map {
     let mut map = Map::new(4);
     for (node, window) in (1..).zip(windows) {
-        assert_eq!(map.apply(Index(node.into()), &want(node, window)), window.is_some());
+        assert_eq!(map.apply(Index(node.into()), &want(node, window), Bugs::none()), window.is_some());
     }
     for node in 1..=3 {
-        map.apply(Index(3 + u64::from(node)), &register(node, 10 * u64::from(node), None));
+        map.apply(Index(3 + u64::from(node)), &register(node, 10 * u64::from(node), None), Bugs::none());
     }
     map
 }
@@ -31,11 +31,11 @@ fn term(since: u64, count: u64) -> Vec<TermCount> {
 }
 
 fn report(map: &mut Map, index: u64, by: u64, since: u64, last: u64) -> bool {
-    map.apply(Index(index), &Proposal::Report { by: Incarnation(by), shards: term(since, last) })
+    map.apply(Index(index), &Proposal::Report { by: Incarnation(by), shards: term(since, last) }, Bugs::none())
 }
 
 fn lost(map: &mut Map, index: u64, by: u64, since: u64, writes: u64) -> bool {
-    map.apply(Index(index), &Proposal::Lost { by: Incarnation(by), shards: term(since, writes) })
+    map.apply(Index(index), &Proposal::Lost { by: Incarnation(by), shards: term(since, writes) }, Bugs::none())
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn all_first_nodes_have_to_want_async_mode() {
     );
     let mut map = founded_with([Some(100), None, Some(100)]);
     assert_eq!(map.async_mode.window, None);
-    assert!(!map.apply(Index(7), &want(2, Some(100))), "too late");
+    assert!(!map.apply(Index(7), &want(2, Some(100)), Bugs::none()), "too late");
     assert!(proposed(&mut map, 8, 20, change(6, 2, &[2, 3])));
     assert_eq!(map.async_mode, AsyncMode::default(), "nothing is kept without async mode");
 }
@@ -56,9 +56,9 @@ fn all_first_nodes_have_to_want_async_mode() {
 #[test]
 fn node_can_change_its_mind_before_the_cluster_is_complete() {
     let mut map = Map::new(4);
-    assert!(map.apply(Index(1), &want(1, Some(100))));
-    assert!(!map.apply(Index(2), &want(1, Some(100))), "once more");
-    assert!(map.apply(Index(3), &want(1, None)));
+    assert!(map.apply(Index(1), &want(1, Some(100)), Bugs::none()));
+    assert!(!map.apply(Index(2), &want(1, Some(100)), Bugs::none()), "once more");
+    assert!(map.apply(Index(3), &want(1, None), Bugs::none()));
     assert_eq!(map.async_mode, AsyncMode::default());
 }
 
@@ -85,7 +85,7 @@ fn primary_replaced_before_its_report_loses_nothing() {
     let mut map = founded_async();
     assert!(proposed(&mut map, 7, 20, change(6, 2, &[2, 3])));
     let force = Proposal::Force { by: Incarnation(30), shards: vec![change(7, 3, &[3])] };
-    assert!(map.apply(Index(9), &force));
+    assert!(map.apply(Index(9), &force, Bugs::none()));
     assert_eq!(map.async_mode.replaced.len(), 1);
     assert!(!report(&mut map, 10, 20, 7, 40), "late");
     assert!(report(&mut map, 10, 30, 9, 38));
@@ -101,7 +101,7 @@ fn later_report_does_not_change_an_earlier_one() {
         assert!(proposed(&mut map, 7, 20, change(6, 2, &[2, 3])));
         assert!(report(&mut map, 8, 20, 7, 40));
         let force = Proposal::Force { by: Incarnation(30), shards: vec![change(7, 3, &[3])] };
-        assert!(map.apply(Index(9), &force));
+        assert!(map.apply(Index(9), &force, Bugs::none()));
         assert!(map.change_async(&Proposal::Report { by: Incarnation(30), shards: term(9, 55) }, bugs));
         map.async_mode.replaced[&(0, Index(6))].last
     };
@@ -116,7 +116,7 @@ fn process_that_ends_before_it_has_counted_is_one_unknown_loss() {
     // Node 1 leads shards 0 and 3. Shard 0 fails over first, and the node's restart then makes shard 3 fail
     // over. The two failovers count as one loss.
     assert!(proposed(&mut map, 7, 20, change(6, 2, &[2, 3])));
-    map.apply(Index(8), &register(1, 11, Some(10)));
+    map.apply(Index(8), &register(1, 11, Some(10)), Bugs::none());
     assert_eq!((map.async_mode.unknown_losses(), map.async_mode.replaced.len()), (1, 0));
     assert!(!lost(&mut map, 9, 10, 6, 5), "late");
     assert_eq!(map.async_mode.unreported, [0, 3].into());
@@ -133,8 +133,8 @@ fn planned_handover_needs_no_report() {
 fn shard_that_starts_empty_has_lost_everything_before() {
     let mut map = founded_async();
     assert!(proposed(&mut map, 7, 20, change(6, 2, &[2, 3])));
-    map.apply(Index(8), &register(3, 31, Some(30)));
-    map.apply(Index(9), &register(2, 21, Some(20)));
+    map.apply(Index(8), &register(3, 31, Some(30)), Bugs::none());
+    map.apply(Index(9), &register(2, 21, Some(20)), Bugs::none());
     assert!(map.losses > 0 && !map.async_mode.unreported.contains(&0));
     assert!(lost(&mut map, 10, 10, 6, 5));
 }

@@ -122,7 +122,7 @@ impl Cluster {
         for _ in 0..millis {
             self.now += 1;
             for proposal in self.log.remove(&self.now).into_iter().flatten() {
-                self.map.apply(Index(self.map.version.0 + 1), &proposal);
+                self.map.apply(Index(self.map.version.0 + 1), &proposal, Bugs::none());
             }
             for node in 1..=NODES {
                 if !self.pass(NodeId(node)) {

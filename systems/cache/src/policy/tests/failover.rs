@@ -59,7 +59,7 @@ fn larger_cluster_is_even_once_the_copies_are_replaced() {
         let (node, incarnation) = (NodeId(number), Incarnation(number.into()));
         let register =
             Proposal::Register { node, incarnation, replaces: None, address: String::new(), founders: 5 };
-        map.apply(Index(number.into()), &register);
+        map.apply(Index(number.into()), &register, Bugs::none());
     }
     for number in 0..256 {
         if map.shards[number].members.remove(&NodeId(1)) {

@@ -18,7 +18,7 @@ impl TestCluster {
     fn report(&mut self, node: u16) {
         let process = &self.nodes[&node];
         let report = Proposal::Report { by: process.incarnation(), shards: process.reports() };
-        assert!(self.map.apply(Index(self.map.version.0 + 1), &report));
+        assert!(self.map.apply(Index(self.map.version.0 + 1), &report, Bugs::none()));
         (1..=3).for_each(|node| self.learn(node));
     }
 }
