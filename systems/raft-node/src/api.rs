@@ -43,29 +43,21 @@ pub(crate) struct Api {
 impl Api {
     /// Creates the API for the replica behind `handle`. `node` is the replica's ID, and `ids` provides the
     /// cluster and member IDs that clients see.
-    pub(crate) fn new(handle: node::Handle<AuthStore>, node: NodeId, ids: Ids, limits: Limits) -> Api {
+    ///
+    /// The node must keep `latest` and the authenticator's copy of the users and roles up to date.
+    pub(crate) fn new(handle: node::Handle<AuthStore>, node: NodeId, ids: Ids, limits: Limits, latest: Arc<Latest>, auth: Arc<Authenticator>) -> Api {
         let (cluster_id, member_id) = (ids.cluster(), ids.member(node));
         let operators = Operators::new(handle.clone(), node, ids, VERSION);
         Api {
             handle,
             operators,
-            auth: Arc::default(),
+            auth,
             cluster_id,
             member_id,
             outgoing: Budget::new(),
-            latest: Arc::default(),
+            latest,
             limits,
         }
-    }
-
-    /// Sets the store's statistics. The node must keep them up to date.
-    pub(crate) fn with_latest(self, latest: Arc<Latest>) -> Api {
-        Api { latest, ..self }
-    }
-
-    /// Sets the authenticator. The node must keep the authenticator's copy of the users and roles up to date.
-    pub(crate) fn with_auth(self, auth: Arc<Authenticator>) -> Api {
-        Api { auth, ..self }
     }
 
     pub(crate) fn auth(&self) -> &Authenticator {

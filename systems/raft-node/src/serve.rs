@@ -135,9 +135,7 @@ pub(crate) async fn serve(
     // Serve clients until the node is asked to stop or exits.
     let closing = CancellationToken::new();
     let services = Services {
-        api: Api::new(handle.clone(), own, ids, plan.limits)
-            .with_latest(latest)
-            .with_auth(Arc::clone(&authenticator)),
+        api: Api::new(handle.clone(), own, ids, plan.limits, latest, Arc::clone(&authenticator)),
         watches,
         timers: Arc::default(),
         calls: Arc::default(),
