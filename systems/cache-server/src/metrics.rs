@@ -123,7 +123,7 @@ pub(crate) fn missing(map: &Map, own: NodeId) -> usize {
 mod tests {
     use super::*;
     use cache::map::{Incarnation, Proposal};
-    use raft::Index;
+    use raft::{Bugs, Index};
 
     fn map(founders: usize) -> Map {
         let mut map = Map::new(10);

@@ -196,7 +196,7 @@ pub(crate) fn topology(asked: &command::Cluster, cluster: &Cluster, out: &mut dy
 #[cfg(test)]
 mod tests {
     use cache::map::{Incarnation, Proposal};
-    use raft::Index;
+    use raft::{Bugs, Index};
 
     use super::*;
 

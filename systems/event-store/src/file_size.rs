@@ -86,10 +86,7 @@ mod tests {
             let view = store.view();
             let change = size.change(async { Ok::<_, Infallible>(view) }).await.unwrap();
             assert_eq!(change.is_none(), before == Some(bytes));
-            store.apply(
-                &entry,
-                &command.encode(change),
-            );
+            store.apply(&entry, &command.encode(change));
             assert_eq!(store.limits().unwrap().bytes, bytes);
             small.update(&store);
         }

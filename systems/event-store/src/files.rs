@@ -223,7 +223,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (sender, receiver) = std::sync::mpsc::channel();
         let report = move |ticket, result| drop(sender.send((ticket, result)));
-        let disk = FolderDisk::open_slow(folder.path(), Duration::ZERO, report).unwrap();
+        let disk = FolderDisk::open(folder.path(), report).unwrap();
         let identity = wal::Identity {
             cluster: "test".into(),
             name: "n1".into(),

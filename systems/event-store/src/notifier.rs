@@ -233,7 +233,10 @@ mod tests {
         let write = Write { stream: stream.into(), expected: Expected::Any, events };
         let command = Command::Append(Append { writes: vec![write], checks: Vec::new() });
         let id = EntryId::new(before + 1, 1);
-        store.apply(&Entry { id, stamp: Wall(1), request: None, payload: Payload::Noop }, &command.encode(None));
+        store.apply(
+            &Entry { id, stamp: Wall(1), request: None, payload: Payload::Noop },
+            &command.encode(None),
+        );
         assert_eq!(store.position(), before + count);
         news.spread(store, before);
     }

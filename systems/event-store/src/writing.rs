@@ -244,7 +244,9 @@ impl Writer {
                 }
                 other => other,
             };
-            reply = Some(self.propose(caller, Command::MultiAppend(entry).encode(limits)).await.map_err(in_doubt)?);
+            reply = Some(
+                self.propose(caller, Command::MultiAppend(entry).encode(limits)).await.map_err(in_doubt)?,
+            );
         }
         match reply {
             Some(Reply::Done { .. }) => self.figures.add(Metric::Appended, append.events.len()),

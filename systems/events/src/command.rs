@@ -170,7 +170,8 @@ impl Command {
         match self {
             Command::Append(append) => {
                 let events = append.writes.iter().flat_map(|write| &write.events);
-                let sizes = events.map(|event| 64 + event.kind.len() + event.metadata.len() + event.data.len());
+                let sizes =
+                    events.map(|event| 64 + event.kind.len() + event.metadata.len() + event.data.len());
                 64 + sizes.sum::<usize>()
             }
             Command::MultiAppend(append) => append.size(),

@@ -97,7 +97,7 @@ pub async fn start<M: Machine>(
             (Box::new(disk), figures)
         }
         DiskKind::Lossy => {
-            let disk = LossyDisk::open_on(folder, hardware, report)?;
+            let disk = LossyDisk::open(folder, hardware, report)?;
             let figures = DiskMetrics { syncs: disk.sync_times(), unsynced: Some(disk.unsynced()) };
             tracing::warn!(
                 lost = disk.lost_before(),

@@ -45,19 +45,17 @@ impl Api {
     /// cluster and member IDs that clients see.
     ///
     /// The node must keep `latest` and the authenticator's copy of the users and roles up to date.
-    pub(crate) fn new(handle: node::Handle<AuthStore>, node: NodeId, ids: Ids, limits: Limits, latest: Arc<Latest>, auth: Arc<Authenticator>) -> Api {
+    pub(crate) fn new(
+        handle: node::Handle<AuthStore>,
+        node: NodeId,
+        ids: Ids,
+        limits: Limits,
+        latest: Arc<Latest>,
+        auth: Arc<Authenticator>,
+    ) -> Api {
         let (cluster_id, member_id) = (ids.cluster(), ids.member(node));
         let operators = Operators::new(handle.clone(), node, ids, VERSION);
-        Api {
-            handle,
-            operators,
-            auth,
-            cluster_id,
-            member_id,
-            outgoing: Budget::new(),
-            latest,
-            limits,
-        }
+        Api { handle, operators, auth, cluster_id, member_id, outgoing: Budget::new(), latest, limits }
     }
 
     pub(crate) fn auth(&self) -> &Authenticator {

@@ -154,16 +154,6 @@ impl FolderDisk {
         FolderDisk::open_on(folder, Hardware::default(), report)
     }
 
-    /// Opens the directory like [`open`](Self::open), but adds a delay to each sync. This is useful for
-    /// benchmarks on machines with unusually fast disks.
-    pub fn open_slow(
-        folder: impl Into<PathBuf>,
-        sync_delay: Duration,
-        report: impl FnMut(Ticket, io::Result<()>) + Send + 'static,
-    ) -> Result<FolderDisk, FolderError> {
-        FolderDisk::open_on(folder, Hardware::slower(sync_delay), report)
-    }
-
     /// Opens the directory like [`open`](Self::open), with the delays and faults that `hardware` injects.
     pub fn open_on(
         folder: impl Into<PathBuf>,

@@ -33,11 +33,6 @@ impl Hardware {
         Ok(Hardware { sync_delay, faults: faults.map(open).transpose()? })
     }
 
-    /// Adds `sync_delay` to each file sync, without injecting faults.
-    pub(crate) fn slower(sync_delay: Duration) -> Hardware {
-        Hardware { sync_delay, faults: None }
-    }
-
     /// Sleeps for the sync delay.
     pub(crate) fn delay(&self) {
         std::thread::sleep(self.sync_delay);

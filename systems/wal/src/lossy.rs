@@ -34,7 +34,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use hooks::disk::Request;
 
@@ -111,20 +110,12 @@ struct Count {
 }
 
 impl LossyDisk {
-    /// Creates the directory if necessary, and locks it. Each file sync is delayed by `sync_delay`, during
-    /// which its data is still only in memory. `report` receives the result of each change, as with
+    /// Creates the directory if necessary, and locks it. `report` receives the result of each change, as with
     /// [`FolderDisk`].
+    ///
+    /// `hardware` injects delays and faults. While a file sync is delayed, its data is still only in memory.
+    /// An injected sync failure loses the unsynced data.
     pub fn open(
-        folder: impl Into<PathBuf>,
-        sync_delay: Duration,
-        report: impl FnMut(Ticket, io::Result<()>) + Send + 'static,
-    ) -> Result<LossyDisk, FolderError> {
-        LossyDisk::open_on(folder, Hardware::slower(sync_delay), report)
-    }
-
-    /// Opens the directory like [`open`](LossyDisk::open), with the delays and faults that `hardware`
-    /// injects. An injected sync failure loses the unsynced data.
-    pub fn open_on(
         folder: impl Into<PathBuf>,
         hardware: Hardware,
         report: impl FnMut(Ticket, io::Result<()>) + Send + 'static,

@@ -103,7 +103,10 @@ fn restarted_node_is_removed_and_lost_shards_are_counted() {
     let mut map = founded();
     map.apply(Index(4), &register(1, 11, Some(10)), Bugs::none());
     assert_eq!((map.shards[0].primary, &map.shards[0].members), (Some(NodeId(2)), &nodes(&[2, 3])));
-    assert!(!map.apply(Index(5), &register(1, 12, Some(10)), Bugs::none()), "late, from a process that has ended");
+    assert!(
+        !map.apply(Index(5), &register(1, 12, Some(10)), Bugs::none()),
+        "late, from a process that has ended"
+    );
     map.apply(Index(6), &register(3, 31, Some(30)), Bugs::none());
     assert_eq!(map.losses, 0);
     map.apply(Index(7), &register(2, 21, Some(20)), Bugs::none());
@@ -182,7 +185,10 @@ fn first_snapshot_format_is_migrated() {
 fn forced_change_may_leave_one_member_and_is_counted() {
     let mut map = founded();
     let force = |by, change| Proposal::Force { by: Incarnation(by), shards: vec![change] };
-    assert!(!map.apply(Index(4), &force(20, change(3, 2, &[1, 2])), Bugs::none()), "the old primary is replaced (C4)");
+    assert!(
+        !map.apply(Index(4), &force(20, change(3, 2, &[1, 2])), Bugs::none()),
+        "the old primary is replaced (C4)"
+    );
     assert!(!map.apply(Index(5), &force(20, change(2, 2, &[2])), Bugs::none()), "an old epoch (C1)");
     assert!(map.apply(Index(6), &force(20, change(3, 2, &[2])), Bugs::none()));
     assert_eq!((map.shards[0].primary, map.forced, map.losses), (Some(NodeId(2)), 1, 0));
@@ -196,7 +202,10 @@ fn leaving_node_is_forgotten_once_it_holds_no_shards() {
     let homes = vec![vec![NodeId(4), NodeId(2)]; 4];
     let place = |of, homes| Proposal::Place { of: Index(of), homes };
     assert!(!map.apply(Index(5), &place(3, homes.clone()), Bugs::none()), "computed for other nodes");
-    assert!(!map.apply(Index(6), &place(4, vec![vec![NodeId(9)]; 4]), Bugs::none()), "a node that does not exist");
+    assert!(
+        !map.apply(Index(6), &place(4, vec![vec![NodeId(9)]; 4]), Bugs::none()),
+        "a node that does not exist"
+    );
     assert!(map.apply(Index(7), &place(4, homes.clone()), Bugs::none()));
     assert!(!map.apply(Index(8), &place(4, homes), Bugs::none()), "once more");
     assert_eq!(map.homes(1).collect::<Vec<_>>(), [NodeId(4), NodeId(2)]);
@@ -225,11 +234,15 @@ fn shrink(map: &mut Map, index: u64, primary: u16, members: &[u16]) {
 #[test]
 fn shrinking_to_one_node_waits_for_earlier_removals() {
     let mut map = founded();
-    let remove =
-        |map: &mut Map, index, node| map.apply(Index(index), &Proposal::Remove { node: NodeId(node) }, Bugs::none());
+    let remove = |map: &mut Map, index, node| {
+        map.apply(Index(index), &Proposal::Remove { node: NodeId(node) }, Bugs::none())
+    };
     assert!(remove(&mut map, 4, 1));
     assert!(!remove(&mut map, 5, 2), "node 3 would be enough for a shard, and may have restarted");
-    assert!(map.clone().apply(Index(5), &Proposal::Leave { node: NodeId(2) }, Bugs::none()), "unless it is down");
+    assert!(
+        map.clone().apply(Index(5), &Proposal::Leave { node: NodeId(2) }, Bugs::none()),
+        "unless it is down"
+    );
     assert_eq!(map.min_in_sync, 2);
     shrink(&mut map, 6, 2, &[2, 3]);
     assert!(map.apply(Index(10), &Proposal::Forget { node: NodeId(1) }, Bugs::none()));

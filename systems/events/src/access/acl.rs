@@ -143,7 +143,7 @@ fn is_system_stream(stream: &[u8]) -> bool {
 ///
 /// The last event of `$settings` may be in an event file, which the state machine can't read. The server
 /// therefore reads the event, and the command is rejected if the stream has changed since.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StoredSettings {
     revision: Option<u64>,

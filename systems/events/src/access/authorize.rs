@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::acl::{DefaultAcls, Operation, SETTINGS};
 use super::{AccessControl, AccessError, Caller, Role, User};
 use crate::append::Append;
-use crate::command::{Command};
+use crate::command::Command;
 use crate::cursor::Source;
 use crate::event::{Event, NewEvent};
 use crate::links::deletions::deleted_stream;
@@ -72,9 +72,7 @@ impl View {
             Command::EnableDeletionLinks | Command::EnableDeleteGuard => Ok(()),
             _ if !self.access.is_enabled => Ok(()),
             Command::Append(append) => self.authorize_append(caller, append),
-            Command::Delete(delete) => {
-                self.authorize_stream(caller, Operation::Delete, &delete.stream)
-            }
+            Command::Delete(delete) => self.authorize_stream(caller, Operation::Delete, &delete.stream),
             Command::MultiAppend(append) => self.authorize_multi_append(caller, append),
             Command::Group(_) => self.access.require(caller, Role::Ops),
         }

@@ -7,7 +7,7 @@ use raft::machine::{Attachment, Content, Unreadable};
 use raft::{Entry, Membership, StateMachine};
 
 use super::{AccessError, LEVEL, RESETS_LEVEL};
-use crate::command::{Command};
+use crate::command::Command;
 use crate::reply::{Refusal, Reply};
 use crate::snapshot::Frozen;
 use crate::store::{Store, required_level};

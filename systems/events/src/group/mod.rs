@@ -26,8 +26,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use self::backlog::{Backlog, BacklogMeter};
-pub use self::change::{Change, Command, Progress};
 pub(crate) use self::change::erase_parking_reason;
+pub use self::change::{Change, Command, Progress};
 pub use self::dispatcher::{Delivery, Dispatcher, Step};
 pub use self::losses::Losses;
 pub use self::settings::{Definition, FilterText, GroupId, InvalidGroup, Settings, Start, Strategy};

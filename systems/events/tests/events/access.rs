@@ -183,7 +183,9 @@ fn switch_is_rejected_if_the_settings_have_changed() {
 #[test]
 fn only_callers_and_users_need_level_3() {
     let mut node = Node::new(100);
-    let append = Command::MultiAppend(node.events(&[("$settings", "t", "{}"), ("$$a", "t", r#"{"$acl": 7}"#)])).encode(None);
+    let append =
+        Command::MultiAppend(node.events(&[("$settings", "t", "{}"), ("$$a", "t", r#"{"$acl": 7}"#)]))
+            .encode(None);
     let level = |command: Bytes| AuthStore::from(Store::new()).level_of(&command);
     assert_eq!(level(Caller::Anonymous.attach(append.clone())), 1);
     assert_eq!(level(Caller::System.attach(append.clone())), 3);

@@ -135,7 +135,8 @@ fn group_receives_deletions_with_their_events() {
     let mut dispatcher = Dispatcher::new(&view, view.group(&id).unwrap(), 1).unwrap();
     let consumer = dispatcher.connect(10).unwrap();
     dispatcher.step(&view, &node.archive, Now::default()).unwrap();
-    let deliveries = dispatcher.take(&Caller::System, consumer, &view, &node.archive, Now::default()).unwrap().unwrap();
+    let deliveries =
+        dispatcher.take(&Caller::System, consumer, &view, &node.archive, Now::default()).unwrap().unwrap();
     let received: Vec<_> = deliveries.into_iter().map(|delivery| describe(delivery.item)).collect();
     assert_eq!(received, [r#"9223372036854775807@person-1 {"$deleted":-1,"$o":"person-1"} $streamDeleted"#]);
 }
@@ -174,7 +175,10 @@ fn pinned_group_sends_a_deletion_to_the_consumer_of_its_stream() {
     dispatcher.step(&view, &node.archive, Now::default()).unwrap();
     let mut pairs = 0;
     for consumer in consumers {
-        let deliveries = dispatcher.take(&Caller::System, consumer, &view, &node.archive, Now::default()).unwrap().unwrap();
+        let deliveries = dispatcher
+            .take(&Caller::System, consumer, &view, &node.archive, Now::default())
+            .unwrap()
+            .unwrap();
         for pair in deliveries.chunks(2) {
             let revisions: Vec<u64> = pair.iter().map(|delivery| delivery.item.event().revision).collect();
             assert_eq!(revisions, [revisions[0] / 2 * 2, revisions[0] / 2 * 2 + 1]);

@@ -453,9 +453,9 @@ fn deleting_the_parked_stream_discards_its_events() {
     leader.wait(2);
     let stream = leader.id.parked_stream();
     let id = EventId([9; 16]);
-    leader
-        .node
-        .apply(&Command::Delete(Delete { stream, expected: Expected::Any, is_final: false, id }).encode(None));
+    leader.node.apply(
+        &Command::Delete(Delete { stream, expected: Expected::Any, is_final: false, id }).encode(None),
+    );
 
     leader.node.append(&[("jobs", "job", "b")]);
     let got = leader.receive(consumer);

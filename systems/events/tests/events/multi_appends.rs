@@ -25,7 +25,10 @@ fn events_of_several_streams_keep_their_order() {
     node.restart();
     assert_eq!(node.apply(&command), done);
     append.events.extend(node.events(&[("c", "x", "5")]).events);
-    assert!(matches!(node.apply(&Command::MultiAppend(append).encode(None)), Reply::Refused(Refusal::Unexpected { .. })));
+    assert!(matches!(
+        node.apply(&Command::MultiAppend(append).encode(None)),
+        Reply::Refused(Refusal::Unexpected { .. })
+    ));
     assert_eq!(all_data(&node), b"1234");
 }
 
@@ -56,7 +59,8 @@ fn each_condition_holds_in_its_states_only() {
     }
 
     let before = node.store.position();
-    let command = Command::MultiAppend(node.events(&[("a", "x", "1"), ("tombstoned", "x", "2")])).encode(None);
+    let command =
+        Command::MultiAppend(node.events(&[("a", "x", "1"), ("tombstoned", "x", "2")])).encode(None);
     assert_eq!(node.apply(&command), Reply::Refused(Refusal::Deleted("tombstoned".into())));
     assert_eq!(node.store.position(), before);
 }

@@ -150,7 +150,8 @@ fn long_streams_are_followed_without_a_gap() {
         let write = Write { stream, expected: Expected::Any, events: vec![event(index, 0)] };
         let id = EntryId::new(index, 1);
         let entry = Entry { id, stamp: Wall(index), request: None, payload: Payload::Noop };
-        store.apply(&entry, &Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode(None));
+        store
+            .apply(&entry, &Command::Append(Append { writes: vec![write], checks: Vec::new() }).encode(None));
         if index % 700 == 50 {
             let view = store.view();
             let cursor: &mut Cursor = follower

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use events::audit::Audit;
 use events::cursor::Request;
 use events::links::Item;
-use events::{Command, 
-    Archive, Cursor, Damaged, EventId, Files, Limits, MultiAppend, NewEvent, Reply, Scavenge, Store,
+use events::{
+    Archive, Command, Cursor, Damaged, EventId, Files, Limits, MultiAppend, NewEvent, Reply, Scavenge, Store,
 };
 use raft::machine::{Attachment, Content};
 use raft::{Entry, EntryId, Payload, StateMachine as _, Wall};

@@ -41,7 +41,7 @@ impl Machine {
         let (report, reports) = channel();
         let report = move |ticket, result| drop(report.send((ticket, result)));
         let disk: Box<dyn Disk> = if self.is_lossy {
-            Box::new(LossyDisk::open_on(data, hardware, report).unwrap())
+            Box::new(LossyDisk::open(data, hardware, report).unwrap())
         } else {
             Box::new(FolderDisk::open_on(data, hardware, report).unwrap())
         };

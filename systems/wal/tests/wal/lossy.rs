@@ -4,16 +4,15 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use crate::common::{group, identity, names, options};
 use bytes::Bytes;
 use rand::{Rng, RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use wal::{Completion, Disk, FolderDisk, LossyDisk, MemoryDisk, Ticket, Wal};
+use wal::{Completion, Disk, FolderDisk, Hardware, LossyDisk, MemoryDisk, Ticket, Wal};
 
 fn open(folder: &Path) -> LossyDisk {
-    LossyDisk::open(folder, Duration::ZERO, |_, _| {}).unwrap()
+    LossyDisk::open(folder, Hardware::default(), |_, _| {}).unwrap()
 }
 
 fn write(disk: &mut impl Disk, name: &str, text: &'static [u8]) -> Ticket {
@@ -228,6 +227,6 @@ fn all_changes_fail_after_one_failure() {
 fn locked_directory_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let _first = open(folder.path());
-    let second = LossyDisk::open(folder.path(), Duration::ZERO, |_, _| {}).err().unwrap();
+    let second = LossyDisk::open(folder.path(), Hardware::default(), |_, _| {}).err().unwrap();
     assert!(second.to_string().contains("in use"), "{second}");
 }

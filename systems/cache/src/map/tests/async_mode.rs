@@ -31,11 +31,19 @@ fn term(since: u64, count: u64) -> Vec<TermCount> {
 }
 
 fn report(map: &mut Map, index: u64, by: u64, since: u64, last: u64) -> bool {
-    map.apply(Index(index), &Proposal::Report { by: Incarnation(by), shards: term(since, last) }, Bugs::none())
+    map.apply(
+        Index(index),
+        &Proposal::Report { by: Incarnation(by), shards: term(since, last) },
+        Bugs::none(),
+    )
 }
 
 fn lost(map: &mut Map, index: u64, by: u64, since: u64, writes: u64) -> bool {
-    map.apply(Index(index), &Proposal::Lost { by: Incarnation(by), shards: term(since, writes) }, Bugs::none())
+    map.apply(
+        Index(index),
+        &Proposal::Lost { by: Incarnation(by), shards: term(since, writes) },
+        Bugs::none(),
+    )
 }
 
 #[test]
