@@ -83,7 +83,7 @@ impl Commands for CachedReads {
     }
 
     fn replied(&self, op: &Op, reply: Reply) -> Result<Ret, InvalidResponse> {
-        Commands::replied(&Registers::register(), op, reply)
+        Registers::register().replied(op, reply)
     }
 
     fn keeps_values(&self) -> bool {

@@ -179,7 +179,7 @@ impl<W: Workload> PendingOp for Open<W> {
 
     fn advance(&mut self, reply: Reply) -> Result<Option<Request>, InvalidResponse> {
         let exchange = self.exchange.as_mut().expect("a reply follows a request");
-        match exchange.replied(&self.workload, &self.op, self.key.as_ref(), reply)? {
+        match exchange.advance(&self.workload, &self.op, self.key.as_ref(), reply)? {
             ControlFlow::Continue(request) => Ok(Some(request)),
             ControlFlow::Break(outcome) => {
                 // A workload marks a conflict with this constant.

@@ -42,7 +42,7 @@ impl Asking for Leases {
         (request, Stage::Lock(stage))
     }
 
-    fn replied(
+    fn advance(
         &self,
         op: &Op,
         key: Option<&Key>,
@@ -55,7 +55,7 @@ impl Asking for Leases {
         let has_lease = reply.answer != Answer::NoLease;
         let failed = |why: &str| Asked::Over(Outcome::Fail(why.to_owned()));
         Ok(match stage {
-            Stage::Lock(stage) => match LOCKS.replied(op, key, stage, reply)? {
+            Stage::Lock(stage) => match LOCKS.advance(op, key, stage, reply)? {
                 Asked::Over(outcome) => Asked::Over(outcome),
                 Asked::Again(request, stage) => Asked::Again(request, Stage::Lock(stage)),
             },

@@ -48,7 +48,7 @@ impl Asking for Locks {
         }
     }
 
-    fn replied(
+    fn advance(
         &self,
         op: &Op,
         key: Option<&Key>,

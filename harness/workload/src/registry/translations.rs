@@ -93,7 +93,7 @@ impl<W: Workload> Clone for Translations<W> {
 /// The sequence of store calls that executes one op.
 pub trait Exchange<W: Workload>: Send {
     /// Handles the reply to the latest request. Returns either the next request or the op's outcome.
-    fn replied(
+    fn advance(
         &mut self,
         workload: &W,
         op: &W::Op,
@@ -106,7 +106,7 @@ pub trait Exchange<W: Workload>: Send {
 struct InFlight<W: Asking>(Option<W::Open>);
 
 impl<W: Asking> Exchange<W> for InFlight<W> {
-    fn replied(
+    fn advance(
         &mut self,
         workload: &W,
         op: &W::Op,
@@ -114,7 +114,7 @@ impl<W: Asking> Exchange<W> for InFlight<W> {
         reply: Reply,
     ) -> Result<ControlFlow<Outcome<W::Ret>, Request>, InvalidResponse> {
         let open = self.0.take().expect("a reply follows a request");
-        Ok(match workload.replied(op, key, open, reply)? {
+        Ok(match workload.advance(op, key, open, reply)? {
             Asked::Over(outcome) => ControlFlow::Break(outcome),
             Asked::Again(request, open) => {
                 self.0 = Some(open);

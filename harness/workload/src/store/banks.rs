@@ -41,7 +41,7 @@ impl Asking for Banks {
         (Request::Range(parts(object(key))), Open::Looking)
     }
 
-    fn replied(
+    fn advance(
         &self,
         op: &Op,
         key: Option<&Key>,

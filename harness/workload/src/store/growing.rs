@@ -43,7 +43,7 @@ impl<W: Growing> Asking for W {
         (request, ())
     }
 
-    fn replied(
+    fn advance(
         &self,
         op: &Self::Op,
         key: Option<&Key>,

@@ -46,7 +46,7 @@ impl Asking for ListAppend {
         (Request::read_each(keys.into_iter().map(|key| whole(key.as_str()))), open)
     }
 
-    fn replied(
+    fn advance(
         &self,
         op: &Txn,
         _: Option<&Key>,

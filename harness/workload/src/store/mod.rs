@@ -55,7 +55,7 @@ use crate::generator::Workload;
 
 /// A workload whose ops can be executed against a store. A driver
 /// 1. makes the call that [`begin`](Asking::begin) returns;
-/// 2. passes the reply to [`replied`](Asking::replied), and makes the next call if there is one;
+/// 2. passes the reply to [`advance`](Asking::advance), and makes the next call if there is one;
 /// 3. if no reply arrives, records a failure if the call definitely had no effect, and otherwise gets the
 ///    outcome from [`unanswered`].
 pub trait Asking: Workload + Clone {
@@ -66,7 +66,7 @@ pub trait Asking: Workload + Clone {
     fn begin(&self, op: &Self::Op, key: Option<&Key>) -> (Request, Self::Open);
 
     /// Handles the reply to the call in flight. Returns the op's outcome or its next request.
-    fn replied(
+    fn advance(
         &self,
         op: &Self::Op,
         key: Option<&Key>,

@@ -29,7 +29,7 @@ impl Asking for Registers {
         (request, ())
     }
 
-    fn replied(
+    fn advance(
         &self,
         op: &Op,
         key: Option<&Key>,

@@ -18,7 +18,7 @@ impl Asking for UniqueIds {
         (Request::Put(Put { key: whole(object(key)), value: Bytes::new() }), ())
     }
 
-    fn replied(
+    fn advance(
         &self,
         _: &Generate,
         _: Option<&Key>,

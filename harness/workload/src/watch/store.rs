@@ -77,7 +77,7 @@ impl Asking for Watches {
         (request, ())
     }
 
-    fn replied(
+    fn advance(
         &self,
         op: &Op,
         key: Option<&Key>,

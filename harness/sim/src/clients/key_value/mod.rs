@@ -68,7 +68,7 @@ pub(crate) fn answered<W: Asking>(
     outcome: replica::Outcome<kv::Reply>,
 ) -> Result<Asked<W>, InvalidResponse> {
     Ok(Asked::Over(match outcome {
-        replica::Outcome::Done(said) => return workload.replied(op, key, open, reply(said)?),
+        replica::Outcome::Done(said) => return workload.advance(op, key, open, reply(said)?),
         // These two outcomes are for leadership transfers and membership calls, which workloads never make.
         replica::Outcome::Leads(node) => Outcome::Fail(format!("{node} leads")),
         replica::Outcome::Members(members) => Outcome::Fail(members.now.to_string()),

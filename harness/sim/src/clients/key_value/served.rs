@@ -45,7 +45,7 @@ impl Simulated for Watches {
     ) -> Result<Next<Self>, InvalidResponse> {
         match (Asking::begin(self, op, key).0, responder.and_then(|responder| responder.background)) {
             (Request::Watch(watch), Some(server)) => {
-                self.replied(op, key, (), server.watch(&watch)).map(next)
+                self.advance(op, key, (), server.watch(&watch)).map(next)
             }
             (Request::Watch(_), None) => Ok(Next::Over(Outcome::Fail("the connection broke".to_owned()))),
             _ => super::answered(self, op, key, (), changes, outcome).map(next),
