@@ -64,7 +64,6 @@ pub use pace::{Stagger, Until, stagger, until};
 pub use per_key::{PerKey, Subject, per_key};
 pub use queue::{GROUP_REDELIVERY, queue};
 pub use registers::{Registers, Values};
-pub use registry::Askable;
 pub use sets::Sets;
 pub use slots::{ClientSlots, FIRST_REST, PATIENCE, Slots, Turn};
 pub use transactions::Isolation;

@@ -386,7 +386,7 @@ mod tests {
         let same = Box::new(Same { op, times, seen: Arc::clone(&seen) });
         let ops = OpsOf::new(
             Registers::register(),
-            Translations::of_askable(),
+            Translations::NONE.with_store().with_redis(),
             recorder,
             nemesis::cluster(3),
             slots,

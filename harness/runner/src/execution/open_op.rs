@@ -221,7 +221,7 @@ impl<W: Workload> PendingOp for Open<W> {
 
 /// Executes one op with `client` and returns the outcome. SQL clients use the table of registers.
 #[cfg(test)]
-pub(crate) async fn ask<W: workload::Askable>(
+pub(crate) async fn ask<W: workload::store::Asking + Commands>(
     client: &mut dyn crate::cluster::interface::protocol::Client,
     workload: &W,
     key: Option<&Key>,
@@ -230,7 +230,8 @@ pub(crate) async fn ask<W: workload::Askable>(
     let (workload, key, op) = (Arc::new(workload.clone()), key.cloned(), op.clone());
     let table = workload::sql::Table::Registers;
     let sql = Some(Terms { table, isolation: workload::Isolation::Serializable, stays_open: 0 });
-    let mut open = Open::new(workload, Translations::of_askable(), key, op, sql, workload::PATIENCE);
+    let translations = Translations::NONE.with_store().with_redis();
+    let mut open = Open::new(workload, translations, key, op, sql, workload::PATIENCE);
     client.ask(&mut open).await?;
     Ok(open.outcome.expect("a client records an outcome or returns an error"))
 }
@@ -248,7 +249,8 @@ mod tests {
         for succeeded in [true, false] {
             let banks = Arc::new(Banks::default());
             let op = bank::Op::Transfer { from: 0, to: 1, amount: 4 };
-            let mut open = Open::new(banks, Translations::of_askable(), None, op, None, workload::PATIENCE);
+            let translations = Translations::NONE.with_store();
+            let mut open = Open::new(banks, translations, None, op, None, workload::PATIENCE);
             open.request();
 
             let accounts = Answer::Range(Vec::new());

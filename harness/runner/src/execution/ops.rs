@@ -528,7 +528,7 @@ mod tests {
             let generator = registers.generator(1);
             let mut ops = OpsOf::new(
                 registers,
-                Translations::of_askable(),
+                Translations::NONE.with_store().with_redis(),
                 &recorder,
                 nemesis::cluster(1),
                 1,

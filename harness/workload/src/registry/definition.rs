@@ -140,7 +140,7 @@ impl<W: Workload> Definition<W> {
         W: store::Asking,
     {
         self.entry.forms.push(Via::Store);
-        self.translations.add_store();
+        self.translations = self.translations.with_store();
         self
     }
 
@@ -149,13 +149,13 @@ impl<W: Workload> Definition<W> {
         W: redis::Commands,
     {
         self.entry.forms.push(Via::Redis);
-        self.translations.add_redis();
+        self.translations = self.translations.with_redis();
         self
     }
 
     pub(crate) fn for_sql(mut self, table: fn(&W) -> Table) -> Self {
         self.entry.forms.push(Via::Sql);
-        self.translations.add_table(table);
+        self.translations = self.translations.with_table(table);
         self
     }
 

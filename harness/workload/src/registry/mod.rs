@@ -16,7 +16,7 @@ use std::sync::LazyLock;
 pub use self::choice::Choice;
 pub use self::definition::{Definition, Entry, OtherChecker, Via};
 pub use self::flag::{Flag, Form};
-pub use self::translations::{Askable, Exchange, Translations};
+pub use self::translations::{Exchange, Translations};
 use crate::generator::Workload;
 use crate::{
     application, async_sets, banks, cached_reads, counters, events, eventual, lease, list_append, lock,

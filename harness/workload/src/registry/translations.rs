@@ -21,9 +21,12 @@ pub struct Translations<W: Workload> {
 }
 
 impl<W: Workload> Translations<W> {
-    pub(super) const NONE: Translations<W> = Translations { store: None, redis: None, table: None };
+    /// No translation for any protocol.
+    pub const NONE: Translations<W> = Translations { store: None, redis: None, table: None };
 
-    pub(crate) fn add_store(&mut self)
+    /// Adds the translation into calls to an etcd-like store.
+    #[must_use]
+    pub fn with_store(mut self) -> Self
     where
         W: Asking,
     {
@@ -31,17 +34,22 @@ impl<W: Workload> Translations<W> {
             let (request, open) = workload.begin(op, key);
             (request, Box::new(InFlight::<W>(Some(open))))
         });
+        self
     }
 
-    pub(crate) fn add_redis(&mut self)
+    /// Adds the translation into Redis commands.
+    #[must_use]
+    pub fn with_redis(mut self) -> Self
     where
         W: Commands,
     {
         self.redis = Some(|workload| workload);
+        self
     }
 
-    pub(super) fn add_table(&mut self, table: fn(&W) -> Table) {
+    pub(super) fn with_table(mut self, table: fn(&W) -> Table) -> Self {
         self.table = Some(table);
+        self
     }
 
     /// Starts an op on an etcd-like store. Returns the first request and the `Exchange` that handles the
@@ -63,21 +71,6 @@ impl<W: Workload> Translations<W> {
     /// Returns the workload's SQL table, or `None` if it doesn't support SQL.
     pub fn table(&self, workload: &W) -> Option<Table> {
         self.table.map(|table| table(workload))
-    }
-}
-
-/// A workload that implements the traits for both the etcd and the Redis protocol.
-pub trait Askable: Asking + Commands {}
-
-impl<W: Asking + Commands> Askable for W {}
-
-impl<W: Askable> Translations<W> {
-    /// Creates the translations for both protocols without the registry, as tests of clients do.
-    pub fn of_askable() -> Translations<W> {
-        let mut translations = Translations::NONE;
-        translations.add_store();
-        translations.add_redis();
-        translations
     }
 }
 

@@ -15,7 +15,9 @@ use wire::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
     RangeResponse, TxnRequest, TxnResponse,
 };
-use workload::{Askable, Banks, Registers};
+use workload::redis::Commands;
+use workload::store::Asking;
+use workload::{Banks, Registers};
 
 use super::*;
 use crate::execution::open_op;
@@ -31,7 +33,7 @@ async fn ask(address: SocketAddr, op: Op) -> Outcome<Ret> {
     invoke(&Registers::cas_register(), address, &op).await.unwrap()
 }
 
-async fn invoke<W: Askable>(
+async fn invoke<W: Asking + Commands>(
     workload: &W,
     address: SocketAddr,
     op: &W::Op,
