@@ -68,7 +68,7 @@ type Row = (String, String);
 fn missing(name: &str) -> Option<String> {
     let system =
         runner::systems::find(name, &runner::Overrides::default()).expect("the system is in the catalog");
-    let workload = system.protocol().default_workload();
+    let workload = workload::registry::Choice::new(system.protocol().default_workload());
     let plan = Plan { system: name.to_owned(), nodes: system.usual_nodes(), workload, ..Plan::default() };
     let why = system.check(&plan).err()?.to_string();
     Some(why.strip_prefix(&format!("{name}: ")).unwrap_or(&why).to_owned())

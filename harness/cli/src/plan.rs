@@ -117,15 +117,13 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
         .chain(guarantees)
         .chain(system.protocol().workload_flags().iter().copied().filter(|flag| entry.takes(*flag)));
     let workload = Choice::new(entry).with_flags(flags.unique_by(|flag| flag.name()));
-    overrides.workload = Some(workload.clone());
 
     // Anything that is still unset gets the harness's own default.
     let default = Plan::default();
     let plan = Plan {
-        // The next three fields are informational copies for systems and clients. The run itself takes its
-        // workload and faults from `overrides`. These fields can only represent built-in workloads, so
-        // if the workload isn't built in, `workload` holds the default as a placeholder.
-        workload: workload.entry().name().parse().unwrap_or(default.workload),
+        workload: workload.clone(),
+        // The next two fields are informational copies for systems and clients. The run itself takes its
+        // faults from `overrides`.
         nemesis,
         schedule: schedule.cloned(),
         time_limit,
@@ -401,7 +399,7 @@ mod tests {
             "protocol = 'redis'\nstart = ['sh']\ndefaults = { workload = 'set', concurrency = 4, rate = 7 }";
         std::fs::write(file.path(), system).unwrap();
         let plan = planned(&format!("--system {} -w register --clients 9", file.path().display()));
-        assert_eq!((plan.workload, plan.concurrency()), (workload::Name::Register, 9));
+        assert_eq!((plan.workload.name(), plan.concurrency()), ("register", 9));
         assert_eq!(plan.rate.to_string(), "7");
     }
 }

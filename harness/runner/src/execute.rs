@@ -77,8 +77,7 @@ async fn start(
     requested.move_password(&mut overrides)?;
     let system = requested.check(&overrides)?;
     let layout = requested.layout(&*system)?;
-    let workload = overrides.workload_of(&requested).entry();
-    let plan = requested.clone().settled(&*system, workload);
+    let plan = requested.clone().settled(&*system);
     supplied_secrets::learn(&plan, &layout);
     let has_chosen_level = requested.expect.is_some();
     let settings = Settings { has_chosen_level, ..Settings::new(plan, overrides, layout) };
@@ -87,7 +86,7 @@ async fn start(
     let name = system.name().to_owned();
     let lasting_path = OnceLock::new();
     let create_folder = |started| {
-        let folder = Folder::create_for(&settings.plan, &name, workload, &settings.fault_names(), started)?;
+        let folder = Folder::create_for(&settings.plan, &name, &settings.fault_names(), started)?;
         lasting_path.get_or_init(|| folder.path().to_owned());
         Ok::<_, Error>(folder)
     };

@@ -32,6 +32,7 @@ use wire::event_store::client::streams::{
 };
 use wire::event_store::client::{Empty, StreamIdentifier, Uuid, uuid};
 use workload::redis::Answer;
+use workload::registry::{self, Choice};
 
 /// The size of an event's data, in bytes.
 const DATA: usize = 256;
@@ -111,13 +112,12 @@ async fn start(bench: &Bench, system: &str, nodes: u16) -> Result<(Cluster, Sock
     let plan =
         Plan { system: system.to_owned(), nodes, direct: true, out: bench.out.clone(), ..Plan::default() };
     let plan = match system {
-        "event-store" => Plan { workload: workload::Name::Events, ..plan },
+        "event-store" => Plan { workload: Choice::new(registry::get("events")), ..plan },
         _ => plan,
     };
     // Apply the default settings for test runs, which make Redis fsync before each response.
     let system = plan.check(&Overrides::default())?;
-    let workload = plan.workload.entry();
-    let cluster = crate::turns::start(&plan.settled(&*system, workload)).await?;
+    let cluster = crate::turns::start(&plan.settled(&*system)).await?;
     let leader = cluster.probes().current_leader().await.map(|seen| seen.leader);
     let addresses = cluster.addresses();
     let address = leader.and_then(|leader| addresses.get(&leader)).or(addresses.values().next());

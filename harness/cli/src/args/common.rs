@@ -112,7 +112,7 @@ impl Common {
         // Ignore an unknown system here, because it is reported when the system is validated.
         let system = runner::systems::find(self.system(), &runner::Overrides::default()).ok();
         let default = system.map(|system| system.protocol().default_workload());
-        Ok(default.unwrap_or(workload::Name::Register).entry())
+        Ok(default.unwrap_or_else(registry::default))
     }
 
     /// Returns the simulator's name for the chosen workload. Fails if the simulator doesn't support the

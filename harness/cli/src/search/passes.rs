@@ -40,7 +40,7 @@ pub(super) fn run_others(reducer: &mut Reducer<'_, Tries<'_>>, settings: &Settin
         drop_sampled_flags(reducer);
         shrink_cluster(reducer);
     }
-    if repeats_exactly && ops::REDUCIBLE.contains(&settings.workload.entry().name()) {
+    if repeats_exactly && ops::REDUCIBLE.contains(&settings.workload.name()) {
         drop_ops(reducer);
     }
 }

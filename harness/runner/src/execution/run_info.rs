@@ -42,7 +42,7 @@ impl RunInfo {
             "argv": plan.argv,
             "seed": plan.seed,
             "system": plan.system,
-            "workload": workload.entry().name(),
+            "workload": workload.name(),
             "workload_flags": flags,
             "nemesis": settings.fault_names(),
             "nodes": self.nodes,
@@ -69,9 +69,6 @@ impl RunInfo {
                 "cores": std::thread::available_parallelism().map_or(0, usize::from),
             },
         });
-        for (key, value) in workload.plan_fields() {
-            run[key] = value.into();
-        }
         for (key, value) in run.as_object_mut().into_iter().flatten() {
             match key.as_str() {
                 // Never redact the workload, even if a password is a word such as `register`. `harness check`

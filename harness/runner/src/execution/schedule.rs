@@ -237,7 +237,7 @@ fn one_at_a_time(mut schedule: Schedule) -> Schedule {
 fn allowed_drift(plan: &Plan, system: &dyn System) -> Option<i8> {
     // Allow no drift for these workloads, because they use the clients' clock to check time limits that nodes
     // measure with their own clocks.
-    let measures = matches!(plan.workload, workload::Name::AsyncSet | workload::Name::CachedReads);
+    let measures = matches!(plan.workload.name(), "async-set" | "cached-reads");
     // Also allow no drift for third-party systems. Their clocks can only be offset, so a slow clock would
     // keep jumping backward.
     if measures || !system.reads_fault_dir() {

@@ -73,11 +73,10 @@ impl Folder {
     pub(crate) fn create_for(
         plan: &Plan,
         system: &str,
-        workload: &workload::registry::Entry,
         faults: &str,
         started: SystemTime,
     ) -> Result<Folder, Error> {
-        let group = title(system, workload, faults);
+        let group = title(system, plan.workload.entry(), faults);
         let name = format!("{}-{}", stamp(started), plan.seed);
         Ok(Folder {
             inner: report::Folder::begin_run(&plan.out, &group, &name)?,

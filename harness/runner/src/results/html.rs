@@ -97,7 +97,7 @@ pub(crate) fn write_for_startup_crash(error: &Error, system: &str, settings: &Se
 }
 
 fn title_of(program: &Program, settings: &Settings) -> String {
-    title(program, settings.workload.entry().name(), &settings.fault_names(), settings.plan.seed)
+    title(program, settings.workload.name(), &settings.fault_names(), settings.plan.seed)
 }
 
 fn title(Program { system, path, .. }: &Program, workload: &str, faults: &str, seed: u64) -> String {

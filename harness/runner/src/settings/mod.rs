@@ -36,7 +36,7 @@ pub(crate) struct Settings {
 impl Settings {
     pub(crate) fn new(plan: Plan, overrides: Overrides, mut layout: Layout) -> Settings {
         layout.timeouts = overrides.timeouts.or(layout.timeouts);
-        let workload = overrides.workload_of(&plan).with_ops(Arc::clone(&layout.ops));
+        let workload = plan.workload.clone().with_ops(Arc::clone(&layout.ops));
         let faults = overrides.requested_faults(&plan);
         layout.warnings.extend(faults.note_on_roles(&layout.roles));
         Settings { plan, overrides, layout, workload, faults, has_chosen_level: false }

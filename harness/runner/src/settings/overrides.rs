@@ -9,17 +9,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use system_file::Timeouts;
 use system_file::url::Password;
-use workload::registry::Choice;
 
 use crate::settings::plan::Plan;
 
-/// The user's overrides for the workload, roles, timeouts and disks. The plan and the system supply the
+/// The user's overrides for the roles, timeouts and disks. The plan and the system supply the
 /// defaults.
 #[derive(Clone, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub struct Overrides {
-    /// A workload from the registry, with its flags. Replaces the plan's workload.
-    pub workload: Option<Choice>,
     /// The number of nodes by role, for roles that clients don't connect to.
     pub role_nodes: BTreeMap<String, u16>,
     /// The program that the nodes of a role run.
@@ -100,13 +97,6 @@ pub struct ScriptedOp {
 }
 
 impl Overrides {
-    /// Returns the effective workload: the override if there is one, or else the plan's workload.
-    pub(crate) fn workload_of(&self, plan: &Plan) -> Choice {
-        self.workload
-            .clone()
-            .unwrap_or_else(|| Choice::of_plan_fields(plan.workload, plan.fencing, plan.requests_progress))
-    }
-
     /// Returns the effective faults: the override if there is one, or else the plan's faults.
     pub fn requested_faults(&self, plan: &Plan) -> Faults {
         match (&self.faults, &plan.schedule) {

@@ -9,6 +9,7 @@ use nemesis_net::Cores;
 use strum::IntoStaticStr;
 pub use system_file::NetworkKind;
 use workload::Isolation;
+use workload::registry::{self, Choice, Entry};
 
 /// The settings of a run. The seed determines the ops and the faults, but not the timing of the processes.
 #[derive(Clone, Debug)]
@@ -16,8 +17,8 @@ use workload::Isolation;
 pub struct Plan {
     /// The name of the system under test, the path of its file, or its URL.
     pub system: String,
-    /// The workload that the clients run. A workload in [`Overrides`](crate::Overrides) replaces it.
-    pub workload: workload::Name,
+    /// The workload that the clients run, with its flags.
+    pub workload: Choice,
     /// The built-in kinds of fault to inject at random. The `faults` field of [`Overrides`](crate::Overrides)
     /// takes precedence if it is set.
     pub nemesis: Vec<Kind>,
@@ -50,10 +51,6 @@ pub struct Plan {
     pub expect: Option<Isolation>,
     /// The maximum lifetime of a long-running SQL transaction, measured in commits by other transactions.
     pub stay_open: u32,
-    /// Whether lock holders attach fencing tokens to their writes. If so, only the fenced writes are checked.
-    pub fencing: bool,
-    /// Whether watchers request progress notifications in the `watch` workload.
-    pub requests_progress: bool,
     /// An executable to run instead of the system's default one.
     pub bin: Option<PathBuf>,
     /// The `--set` values by name: the system's options, and extra flags for its nodes.
@@ -146,7 +143,7 @@ impl Default for Plan {
     fn default() -> Plan {
         Plan {
             system: "raft".to_owned(),
-            workload: workload::Name::Register,
+            workload: Choice::new(registry::default()),
             nemesis: Vec::new(),
             schedule: None,
             rhythm: Rhythm::default(),
@@ -162,8 +159,6 @@ impl Default for Plan {
             isolation: Isolation::Serializable,
             expect: None,
             stay_open: 3000,
-            fencing: false,
-            requests_progress: true,
             bin: None,
             settings: BTreeMap::new(),
             link_delay: Duration::ZERO,
@@ -223,6 +218,6 @@ impl Plan {
 }
 
 /// Returns the name of the directory that groups similar runs, such as `raft-register-partition+kill`.
-pub(crate) fn title(system: &str, workload: &workload::registry::Entry, faults: &str) -> String {
+pub(crate) fn title(system: &str, workload: &Entry, faults: &str) -> String {
     format!("{system}-{workload}-{}", faults.replace(',', "+"))
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use itertools::Itertools as _;
 use nemesis::{Kind, Roles};
 use system_file::url::take_password;
-use workload::registry::{self, Choice};
+use workload::registry;
 
 use crate::cluster::interface::system::System;
 use crate::cluster::{disks, upgrade};
@@ -74,7 +74,7 @@ impl Plan {
                 "{} does not support the fault `{kind}` with real processes; it supports {known}",
                 self.system
             )
-        } else if let Err(why) = self.check_workload(&*system, &overrides.workload_of(self)) {
+        } else if let Err(why) = self.check_workload(&*system) {
             why
         } else if let Some(why) = disks::obstacle(self, &*system, overrides) {
             why
@@ -91,7 +91,8 @@ impl Plan {
     }
 
     /// Rejects a workload that the system can't run, and flags that don't apply to the workload.
-    fn check_workload(&self, system: &dyn System, workload: &Choice) -> Result<(), String> {
+    fn check_workload(&self, system: &dyn System) -> Result<(), String> {
+        let workload = &self.workload;
         let all = registry::entries().iter();
         if let Some(why) = system.protocol().objection_to(workload.entry()) {
             return Err(format!("the workload {workload} is not allowed on {}: {why}", self.system));

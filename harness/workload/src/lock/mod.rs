@@ -28,7 +28,7 @@ use crate::generator::{Generator, Next, Now, Remark, Workload};
 use crate::registry::{Definition, Flag};
 use crate::sql::Table;
 
-pub(crate) const FENCING: Flag = Flag::new(
+const FENCING: Flag = Flag::new(
     "fencing",
     "Use fencing tokens in the lock workload: each lock holder gets a higher token than the previous holders, and \
      writes to a register that rejects lower tokens. Only the register is checked",

@@ -7,7 +7,6 @@ use std::time::Duration;
 use super::definition::Entry;
 use super::flag::{Flag, Form};
 use crate::application::Ops;
-use crate::{Name, lock, watch};
 
 /// The workload selected for a run, with its flags and any user-defined ops.
 #[derive(Clone, Debug)]
@@ -44,6 +43,11 @@ impl Choice {
         self.entry
     }
 
+    /// The workload's name on the command line.
+    pub fn name(&self) -> &'static str {
+        self.entry.name()
+    }
+
     /// The flags that were given.
     pub fn flags(&self) -> &[Flag] {
         &self.flags
@@ -74,17 +78,6 @@ impl Choice {
         let owners = super::entries().iter().filter(|entry| entry.takes(*flag));
         let owners = owners.map(Entry::name).collect::<Vec<_>>().join(" or ");
         Err(format!("{flag} applies only to the {owners} workload, not to {self}"))
-    }
-
-    /// Builds a `Choice` from the workload and the two flags that a run plan has as fields.
-    pub fn of_plan_fields(name: Name, fencing: bool, requests_progress: bool) -> Choice {
-        let progress = (!requests_progress).then_some(watch::NO_PROGRESS_REQUESTS);
-        Choice::new(name.entry()).with_flags(progress.into_iter().chain(fencing.then_some(lock::FENCING)))
-    }
-
-    /// Returns the two workload flags that have their own keys in `run.json`.
-    pub fn plan_fields(&self) -> [(&'static str, bool); 2] {
-        [("fencing", self.has(lock::FENCING)), ("requests_progress", !self.has(watch::NO_PROGRESS_REQUESTS))]
     }
 }
 

@@ -64,6 +64,19 @@ pub fn find(name: &str) -> Option<&'static Entry> {
     entries().iter().find(|entry| entry.name() == name)
 }
 
+/// Returns the workload with this name, which must be a constant. Use [`find`] for a user's input.
+///
+/// # Panics
+/// There is no such workload.
+pub fn get(name: &str) -> &'static Entry {
+    find(name).unwrap_or_else(|| panic!("the registry has no workload `{name}`"))
+}
+
+/// Returns the workload that runs if neither the user nor the system chooses one.
+pub fn default() -> &'static Entry {
+    get("register")
+}
+
 /// Returns the flags of all workloads, sorted by name and without duplicates.
 pub fn flags() -> Vec<Flag> {
     let mut flags: Vec<Flag> = entries().iter().flat_map(Entry::flags).copied().collect();

@@ -37,7 +37,7 @@ const MAX_REWIND: u64 = 50;
 /// In the final phase, a watcher is abandoned after this many consecutive ops without progress.
 const MAX_ATTEMPTS: u32 = 50;
 
-pub(crate) const NO_PROGRESS_REQUESTS: Flag = Flag::new(
+const NO_PROGRESS_REQUESTS: Flag = Flag::new(
     "no-progress-requests",
     "Do not request progress notifications in the watch workload; older versions of etcd send them too early",
 );

@@ -288,14 +288,14 @@ impl Mix {
 
     /// Returns the workloads that runs can have, the default first.
     pub(super) fn all_workloads(&self) -> Vec<String> {
-        let mut names = vec![self.settings.workload.entry().name().to_owned()];
+        let mut names = vec![self.settings.workload.name().to_owned()];
         names.extend(self.varied_values(dimension::WORKLOAD).map(|(_, name)| name.clone()));
         names.extend(self.workloads.iter().map(ToString::to_string));
         names.into_iter().unique().collect()
     }
 
     pub(super) fn workload_of<'a>(&self, case: &'a Case) -> &'a str {
-        case.generated.common.workload.as_deref().unwrap_or(self.settings.workload.entry().name())
+        case.generated.common.workload.as_deref().unwrap_or(self.settings.workload.name())
     }
 
     /// Returns the supported workloads other than the default.
@@ -304,7 +304,7 @@ impl Mix {
     /// also empty with a client program, which may implement only the default workload.
     fn possible_workloads(&self) -> Vec<&'static str> {
         let is_settled = self.is_fixed("workload") || self.system.protocol().starts_programs();
-        let usual = self.settings.workload.entry().name();
+        let usual = self.settings.workload.name();
         if is_settled || usual == workload::application::NAME {
             return Vec::new();
         }
@@ -380,7 +380,7 @@ impl Mix {
     }
 
     fn is_application(&self) -> bool {
-        self.settings.workload.entry().name() == workload::application::NAME
+        self.settings.workload.name() == workload::application::NAME
     }
 
     fn all_faults(&self) -> Vec<FaultEntry> {

@@ -216,7 +216,7 @@ impl Mix {
         if flags.common.workload.is_some() {
             return;
         }
-        let usual = self.settings.workload.entry().name();
+        let usual = self.settings.workload.name();
         let weight = |name| if LOSS_REVEALING_WORKLOADS.contains(&name) { 4 } else { 1 };
         let mut options = vec![(usual, 5)];
         options.extend(self.workloads.iter().map(|name| (*name, weight(*name))));

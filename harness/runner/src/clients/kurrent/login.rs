@@ -76,7 +76,7 @@ impl Protocol for LoggedIn {
         Kurrent::KURRENT.workload_flags()
     }
 
-    fn default_workload(&self) -> workload::Name {
+    fn default_workload(&self) -> &'static Entry {
         Kurrent::KURRENT.default_workload()
     }
 

@@ -60,7 +60,7 @@ const MAX_MESSAGE_SIZE: usize = 64 << 20;
 
 /// The `KurrentDB` gRPC protocol, with the workloads that a particular server supports.
 pub(crate) struct Kurrent {
-    workloads: &'static [workload::Name],
+    workloads: &'static [&'static str],
     /// Whether the server can check its own data, as only `event-store` does.
     has_audit: bool,
 }
@@ -68,13 +68,13 @@ pub(crate) struct Kurrent {
 impl Kurrent {
     /// The protocol of `event-store`, including its own projections API.
     pub(crate) const EVENT_STORE: Kurrent = Kurrent {
-        workloads: &[workload::Name::Events, workload::Name::Subscription, workload::Name::Projection],
+        workloads: &["events", "subscription", "projection"],
         has_audit: true,
     };
     /// The protocol for third-party servers, which excludes `event-store`'s projections API and data
     /// verification.
     pub(crate) const KURRENT: Kurrent =
-        Kurrent { workloads: &[workload::Name::Events, workload::Name::Subscription], has_audit: false };
+        Kurrent { workloads: &["events", "subscription"], has_audit: false };
 }
 
 pub(crate) const CLIENT: ClientEntry = ClientEntry {
@@ -102,15 +102,15 @@ impl Protocol for Kurrent {
 
     fn serves(&self, workload: &Entry) -> bool {
         matches!(workload.name(), "topic" | "queue")
-            || self.workloads.iter().any(|name| name.as_str() == workload.name())
+            || self.workloads.contains(&workload.name())
     }
 
     fn workload_flags(&self) -> &'static [Flag] {
         &[workload::GROUP_REDELIVERY]
     }
 
-    fn default_workload(&self) -> workload::Name {
-        workload::Name::Events
+    fn default_workload(&self) -> &'static Entry {
+        workload::registry::get("events")
     }
 
     fn ports(&self) -> Ports {

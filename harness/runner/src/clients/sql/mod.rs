@@ -41,7 +41,7 @@ use nemesis::NodeId;
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 use workload::registry::{Entry, Via};
-use workload::{Isolation, ListAppend, Name, Workload as _};
+use workload::{Isolation, ListAppend, Workload as _};
 
 use self::dialect::Dialect;
 use self::postgres::Connection;
@@ -158,8 +158,8 @@ impl Protocol for Sql {
         workload.offers(Via::Sql)
     }
 
-    fn default_workload(&self) -> Name {
-        Name::ListAppend
+    fn default_workload(&self) -> &'static Entry {
+        workload::registry::get("list-append")
     }
 
     fn requests(&self, workload: &Entry) -> Option<&'static str> {

@@ -12,7 +12,6 @@ use futures_util::future::{join_all, try_join_all};
 use itertools::Itertools as _;
 use nemesis::NodeId;
 use tokio::time::{Instant, sleep, timeout};
-use workload::Name;
 
 use super::dialect::Dialect;
 use super::probe::value;
@@ -112,14 +111,14 @@ impl Sql {
 
     /// Returns the reason, if any, why this plan can't give a meaningful result on this database.
     pub(super) async fn find_obstacle(&self, nodes: &Nodes, plan: &Plan) -> Option<String> {
-        let has_transactions = matches!(plan.workload, Name::ListAppend | Name::Bank | Name::Lock);
+        let has_transactions = matches!(plan.workload.name(), "list-append" | "bank" | "lock");
         for (node, term) in self.terms(nodes).await {
             match term {
                 Ok(Some(_)) if has_transactions => {
                     // Reject a server that doesn't allow transactions. Single statements would still succeed,
                     // so the run could pass without testing any transaction.
                     if let Some(refusal) = self.refusal_of_transaction(nodes[&node], plan).await {
-                        let (level, workload) = (plan.isolation, plan.workload);
+                        let Plan { isolation: level, workload, .. } = plan;
                         return Some(format!(
                             "{node} does not allow transactions at {level}, which the workload {workload} \
                              needs: {refusal}"

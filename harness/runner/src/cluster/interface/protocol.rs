@@ -46,8 +46,8 @@ pub trait Protocol: Send + Sync {
     }
 
     /// Returns the workload that runs if neither the user nor the system file chooses one.
-    fn default_workload(&self) -> workload::Name {
-        workload::Name::Register
+    fn default_workload(&self) -> &'static Entry {
+        workload::registry::default()
     }
 
     /// Returns the ports on which servers for this protocol usually listen.

@@ -18,7 +18,6 @@ use nemesis::{Capability, Kind, NodeId, Nodes};
 use nemesis_net::Launch;
 use system_file::{Timeouts, Variation};
 use workload::Isolation;
-use workload::registry::Entry;
 
 use super::client_entry::IdentityCheck;
 use super::invariant::Invariant;
@@ -313,12 +312,12 @@ impl Plan {
     /// Completes the plan with the values that depend on the system: its default settings and the isolation
     /// level to check.
     #[must_use]
-    pub fn settled(mut self, system: &dyn System, workload: &Entry) -> Plan {
+    pub fn settled(mut self, system: &dyn System) -> Plan {
         let mut settings = system.settings();
         settings.append(&mut self.settings);
         let isolates = system.protocol().isolates();
         let usual = if isolates { self.isolation } else { Isolation::StrictSerializable };
-        let expect = workload.has_levels().then(|| self.expect.unwrap_or(usual));
+        let expect = self.workload.entry().has_levels().then(|| self.expect.unwrap_or(usual));
         let stay_open = if isolates { self.stay_open } else { 0 };
         Plan { expect, stay_open, settings, ..self }
     }
@@ -332,7 +331,7 @@ impl Plan {
 impl Folder {
     /// Creates a new run directory for this plan, and points the `latest` symlink at it.
     pub fn create(plan: &Plan, system: &dyn System, started: SystemTime) -> Result<Folder, Error> {
-        Folder::create_for(plan, system.name(), plan.workload.entry(), &Kind::join(&plan.faults()), started)
+        Folder::create_for(plan, system.name(), &Kind::join(&plan.faults()), started)
     }
 }
 

@@ -47,6 +47,5 @@ fn own_plan(roster: &Roster, node: NodeId, system: &dyn System, plan: &Plan) -> 
         network: plan.network,
         ..Plan::default()
     };
-    let workload = own.workload.entry();
-    own.settled(system, workload)
+    own.settled(system)
 }

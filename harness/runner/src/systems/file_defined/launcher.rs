@@ -11,7 +11,6 @@ use nemesis::{Link, NodeId};
 use nemesis_net::Launch;
 use system_file::url::Host;
 use system_file::{CommandLine, Placeholders};
-use workload::registry::Choice;
 
 use super::installed::SearchPath;
 use super::roster::{Role, Roster};
@@ -35,7 +34,6 @@ impl Launcher {
         map: &ClusterMap,
         links: Links,
         plan: &Plan,
-        workload: &Choice,
     ) -> Launcher {
         let view = View { node, map, links };
         let role = roster.role_of(node);
@@ -60,7 +58,7 @@ impl Launcher {
         values.set("data", endpoints.data().display());
         values.set("config", config_directory(endpoints).display());
         values.set("history", run_folder.join("history.jsonl").display());
-        values.set("workload", workload);
+        values.set("workload", &plan.workload);
         values.set("program", role.program(&search_path).unwrap_or_default().display());
         values.set("first", address_of(role, role.first(), map).name);
         values.set(

@@ -186,7 +186,7 @@ impl Described {
     }
 
     fn launcher(&self, node: NodeId, roster: &Roster, map: &ClusterMap, plan: &Plan) -> Launcher {
-        Launcher::new(node, roster, map, self.links(), plan, &self.overrides.workload_of(plan))
+        Launcher::new(node, roster, map, self.links(), plan)
     }
 
     /// Returns the settings for checking that the servers that clients use form one cluster.

@@ -76,7 +76,7 @@ impl System for Cache {
             let why = format!("a single cache node writes no files: `{kind}` needs --nodes 3");
             return Err(Error::Plan(why));
         }
-        if plan.nodes == 1 && plan.workload == workload::Name::AsyncSet {
+        if plan.nodes == 1 && plan.workload.name() == "async-set" {
             let why = "a single cache node does not replicate: `async-set` needs --nodes 3";
             return Err(Error::Plan(why.to_owned()));
         }
@@ -103,7 +103,7 @@ impl System for Cache {
         }
         if map.nodes.len() > 1 {
             flags.extend(bundled::of_cluster(node, map, plan));
-            if plan.workload == workload::Name::AsyncSet
+            if plan.workload.name() == "async-set"
                 && !plan.settings_of(node).contains_key("replication")
             {
                 flags.push(("replication".into(), "async".into()));
