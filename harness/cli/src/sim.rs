@@ -115,16 +115,15 @@ fn sweep(
 
 /// Returns a hint if known bugs were enabled, for a sweep in which no run has failed.
 fn hint_for_missed_bugs(Arguments { plan, .. }: &Arguments) -> Option<String> {
-    let bugs = plan.base().bug_names();
+    let bugs = plan.bug_names();
     if bugs.is_empty() {
         return None;
     }
-    let mut others = plan.base().simulated().workload_names();
-    others.retain(|workload| *workload != plan.workload());
+    let others = plan.system.workloads().filter(|workload| *workload != plan.workload);
     Some(format!(
         "no run exposed {}; try more --seeds, or a different --workload ({})",
         bugs.join(", "),
-        others.join(", ")
+        itertools::join(others, ", ")
     ))
 }
 

@@ -35,7 +35,7 @@ use std::time::Duration;
 use engine::run_seeds;
 use nemesis::Kind;
 use raft::{Bug, Bugs};
-use workload::Name;
+use workload::registry;
 
 use crate::checks::outcome::{OutcomeKind, RunOutcome};
 use crate::run::RunResult;
@@ -45,8 +45,8 @@ use crate::sweep::{SweepResult, sweep_by};
 use crate::system::System;
 
 /// The workloads that searches for Raft bugs cycle through.
-const WORKLOADS: [Name; 6] =
-    [Name::Register, Name::CasRegister, Name::Set, Name::Counter, Name::Bank, Name::UniqueIds];
+const WORKLOADS: [&str; 6] =
+    ["register", "cas-register", "set", "counter", "bank", "unique-ids"];
 
 /// The information that a search may use to detect failures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -90,16 +90,16 @@ pub fn detectable() -> Vec<Bug> {
 /// each round of workloads, because faults can mask bugs that a healthy cluster exposes.
 pub fn plans(visibility: Visibility) -> Vec<Plan> {
     match visibility {
-        Visibility::WhiteBox => mixed(&WORKLOADS, &Kind::SIMULATED),
-        Visibility::BlackBox => mixed(&WORKLOADS[..2], &PROCESS_FAULTS),
+        Visibility::WhiteBox => mixed(System::Raft, &WORKLOADS, &Kind::SIMULATED),
+        Visibility::BlackBox => mixed(System::Raft, &WORKLOADS[..2], &PROCESS_FAULTS),
     }
 }
 
 /// Returns the plans for event store bugs. Projections also run on two nodes, because a smaller cluster loses
 /// more of its state in a single fault.
 pub fn event_store_plans() -> Vec<Plan> {
-    let mut plans = mixed(&[Name::Events, Name::Subscription, Name::Projection], &Kind::SIMULATED);
-    let few = plans.iter().filter(|plan| plan.workload == Name::Projection && plan.nodes == 3);
+    let mut plans = mixed(System::EventStore, &["events", "subscription", "projection"], &Kind::SIMULATED);
+    let few = plans.iter().filter(|plan| plan.workload.name() == "projection" && plan.nodes == 3);
     let few: Vec<Plan> = few.map(|plan| Plan { nodes: 2, concurrency: 4, ..plan.clone() }).collect();
     plans.extend(few);
     plans
@@ -107,35 +107,34 @@ pub fn event_store_plans() -> Vec<Plan> {
 
 /// Returns the plans for watch and lease bugs in the key-value store.
 pub fn store_plans() -> Vec<Plan> {
-    mixed(&[Name::Watch, Name::Lock], &Kind::SIMULATED)
+    mixed(System::Raft, &["watch", "lock"], &Kind::SIMULATED)
 }
 
 /// Returns the plans for cache bugs.
 pub fn cache_plans() -> Vec<Plan> {
-    let workloads = [Name::Register, Name::CasRegister, Name::Counter, Name::Set, Name::AsyncSet];
-    let mut plans = mixed(&workloads, System::Cache.faults());
+    let workloads = ["register", "cas-register", "counter", "set", "async-set"];
+    let mut plans = mixed(System::Cache, &workloads, System::Cache.faults());
     // Planned handovers are rare in a mix of all faults, and last only milliseconds. These plans cause many
     // of them, and prolong them with slow links and disks.
     let slow_handovers = [Kind::Membership, Kind::Restart, Kind::Packets, Kind::SlowDisk];
     let has_many_handovers = |plan: &Plan| plan.nodes == 5 && !plan.kinds.is_empty();
-    plans.extend(mixed(&workloads, &slow_handovers).into_iter().filter(has_many_handovers));
-    plans.into_iter().map(|plan| Plan { system: Some(System::Cache), ..plan }).collect()
+    plans.extend(mixed(System::Cache, &workloads, &slow_handovers).into_iter().filter(has_many_handovers));
+    plans
 }
 
-fn mixed(workloads: &[Name], kinds: &[Kind]) -> Vec<Plan> {
+fn mixed(system: System, workloads: &[&str], kinds: &[Kind]) -> Vec<Plan> {
     let mut plans = Vec::new();
     for rate in [30.0, 100.0] {
         for nodes in [3, 5] {
             let plan = |workload, kinds| Plan {
-                system: None,
-                workload,
+                system,
+                workload: registry::get(workload),
                 nodes,
                 concurrency: 2 * usize::from(nodes),
                 rate,
                 time_limit: Duration::from_secs(30),
                 kinds,
-                schedule: None,
-                bugs: Bugs::none(),
+                ..Plan::default()
             };
             plans.extend(workloads.iter().map(|workload| plan(*workload, kinds.to_vec())));
             let calm = workloads[plans.len() / workloads.len() % workloads.len()];
@@ -257,7 +256,7 @@ mod tests {
         let plans = plans(Visibility::WhiteBox);
         for workload in WORKLOADS {
             for nodes in [3, 5] {
-                let stormy = plans.iter().filter(|plan| plan.workload == workload && plan.nodes == nodes);
+                let stormy = plans.iter().filter(|plan| plan.workload.name() == workload && plan.nodes == nodes);
                 assert_eq!(stormy.filter(|plan| !plan.kinds.is_empty()).count(), 2, "{workload} on {nodes}");
             }
         }

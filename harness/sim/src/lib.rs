@@ -13,6 +13,7 @@
 //!   correctness.
 //! * `cluster` simulates nodes, links, [disks](disk) and clocks, along with their faults and membership
 //!   changes.
+//! * `workloads` has the table of the workloads that each system can be simulated with.
 //! * `clients` turns workload operations into requests to the nodes, and interprets the replies.
 //! * `checks` verifies invariants after every step, and determines the outcome and coverage of a run.
 //! * [`mod@sweep`] runs many seeds, and `shrink` reduces a failure.
@@ -36,6 +37,7 @@ mod run;
 mod shrink;
 mod sweep;
 mod system;
+mod workloads;
 
 pub use checks::coverage::{Coverage, CoverageTable, SITUATIONS};
 pub use checks::failure::Failure;
@@ -45,11 +47,10 @@ pub use clients::cache::CacheSettings;
 pub use clients::event_store::EventStoreSettings;
 pub use cluster::network::LinkDelay;
 pub use cluster::{disk, rot};
-pub use run::any_plan::AnyPlan;
 pub use run::options::RunOptions;
 pub use run::plan::Plan;
 pub use run::settings::{Limits, OperatorRequest, Settings};
-pub use run::variant::OptionError;
+pub use run::variant::{OptionError, Placement};
 pub use run::{CheckedRun, MOST_OPS, PowerCut, RunConfig, RunResult};
 pub use shrink::NotShrunk;
 pub use shrink::recorded_ops::ReplayOp;

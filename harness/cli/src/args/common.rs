@@ -115,20 +115,6 @@ impl Common {
         Ok(default.unwrap_or_else(registry::default))
     }
 
-    /// Returns the simulator's name for the chosen workload. Fails if the simulator doesn't support the
-    /// workload.
-    pub(crate) fn workload(&self) -> Result<&'static str, Refusal> {
-        // Map `lease` to `lock`, which is the simulator's name for its lease workload.
-        let name = match self.registered_workload()?.name() {
-            "lease" => "lock",
-            name => name,
-        };
-        if !matches!(name, "queue" | "list-queue" | "set-queue") && name.parse::<workload::Name>().is_err() {
-            return Err(Refusal::wrong(format_args!("--workload: {name} cannot be simulated")));
-        }
-        Ok(name)
-    }
-
     /// Returns the number of nodes. Fails unless it is between 1 and `max`.
     pub(crate) fn nodes(&self, max: u16) -> Result<u16, Refusal> {
         let nodes = self.node_count();

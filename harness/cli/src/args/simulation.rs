@@ -86,7 +86,7 @@ impl SimArgs {
     /// for the full build.
     pub(crate) fn check(&self) -> Result<(), report::exit::Refusal> {
         report::series::seeds(&self.seeds)?;
-        self.common.workload()?;
+        self.common.registered_workload()?;
         self.common.schedule()?;
         self.common.bugs().map(drop)
     }

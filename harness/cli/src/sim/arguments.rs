@@ -11,7 +11,8 @@ use report::exit::Refusal;
 use report::flags::{of, writable_folder};
 use report::series::seeds;
 use report::words::quote;
-use sim::{AnyPlan, Plan, System};
+use sim::{Plan, System};
+use workload::registry::{self, Entry};
 
 use crate::args::{Common, SimArgs, left_out_of_all};
 use crate::sim::sentences;
@@ -28,7 +29,7 @@ const MAX_TIME_LIMIT: Duration = Duration::from_hours(24);
 /// The validated arguments.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent switches")]
 pub(super) struct Arguments {
-    pub(super) plan: AnyPlan,
+    pub(super) plan: Plan,
     pub(super) seeds: Range<u64>,
     /// The requested kinds of fault. The summary reports any that had no effect.
     pub(super) kinds: Vec<Kind>,
@@ -50,7 +51,7 @@ impl Arguments {
     pub(super) fn from(args: &SimArgs) -> Result<Arguments, Refusal> {
         let common = &args.common;
         let system = system(common)?;
-        let workload = common.workload()?;
+        let workload = workload(common)?;
         let nodes = common.nodes(MAX_NODES)?;
         let schedule = common.schedule()?;
         let conditions = || schedule.iter().flat_map(Schedule::link_conditions);
@@ -82,7 +83,9 @@ impl Arguments {
             )));
         }
         let names = common.bugs()?;
-        let plan = Plan {
+        let mut plan = Plan {
+            system,
+            workload,
             nodes,
             concurrency: common.concurrency(MAX_CLIENTS)?,
             rate: common.rate(RATE)?,
@@ -93,11 +96,13 @@ impl Arguments {
             ..Plan::default()
         };
         check_op_count(&plan)?;
-        let mut plan = AnyPlan::new(system, workload, plan).ok_or_else(|| {
+        if !system.supports(workload) {
             let name = system.name();
-            let known = system.workload_names().join(", ");
-            Refusal::wrong(format_args!("--workload {workload}: {name} can be simulated with {known}"))
-        })?;
+            let known = itertools::join(system.workloads(), ", ");
+            return Err(Refusal::wrong(format_args!(
+                "--workload {workload}: {name} can be simulated with {known}"
+            )));
+        }
         for option in &args.options {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
             plan.set_option(name, value)
@@ -121,21 +126,20 @@ impl Arguments {
 
     /// Returns the arguments for rerunning a saved finding with other seeds. Rejects out-of-range values,
     /// because `plan` comes from a file.
-    pub(super) fn for_variations(plan: AnyPlan, schedule: Option<PathBuf>) -> Result<Arguments, Refusal> {
-        let base = plan.base();
-        let is_in_range = (1..=MAX_NODES).contains(&base.nodes)
-            && (1..=MAX_CLIENTS).contains(&base.concurrency)
-            && base.time_limit <= MAX_TIME_LIMIT
-            && base.rate >= 0.0;
+    pub(super) fn for_variations(plan: Plan, schedule: Option<PathBuf>) -> Result<Arguments, Refusal> {
+        let is_in_range = (1..=MAX_NODES).contains(&plan.nodes)
+            && (1..=MAX_CLIENTS).contains(&plan.concurrency)
+            && plan.time_limit <= MAX_TIME_LIMIT
+            && plan.rate >= 0.0;
         if !is_in_range {
             return Err(Refusal::wrong("its nodes, clients, rate or time limit are out of range"));
         }
-        check_op_count(base)?;
+        check_op_count(&plan)?;
         Ok(Arguments {
             // Reduce a failure only if its fault schedule has no file, because reducing is slow. In that
             // case, the `replay.json` that the reducer writes is the only way to repeat the run.
-            shrinks: base.schedule.is_some() && schedule.is_none(),
-            kinds: base.kinds.clone(),
+            shrinks: plan.schedule.is_some() && schedule.is_none(),
+            kinds: plan.kinds.clone(),
             plan,
             seeds: 0..0,
             left_out: Vec::new(),
@@ -150,11 +154,10 @@ impl Arguments {
 
     /// Describes the simulations that are about to start: their seeds, system, workload and faults.
     pub(super) fn announce(&self) -> String {
-        let Plan { nodes, concurrency, rate, time_limit, .. } = self.plan.base();
-        let workload = self.plan.workload();
+        let Plan { system, workload, nodes, concurrency, rate, time_limit, .. } = &self.plan;
         let mut extras: Vec<String> =
             self.plan.options().iter().map(|(name, value)| format!("{name}={value}")).collect();
-        extras.extend(self.plan.base().bug_names().into_iter().map(str::to_owned));
+        extras.extend(self.plan.bug_names().into_iter().map(str::to_owned));
         let with_extras =
             if extras.is_empty() { String::new() } else { format!(", with {}", extras.join(", ")) };
         let pace = if *rate > 0.0 { format!("{rate} ops/s") } else { "no rate limit".to_owned() };
@@ -162,7 +165,7 @@ impl Arguments {
             "seeds: {}..{}\n{} on {}{with_extras}; {workload} with {}, {pace}, {} s; faults: {}\n{}",
             self.seeds.start,
             self.seeds.end,
-            self.plan.base().system(),
+            system.name(),
             count(nodes, "node"),
             count(concurrency, "client"),
             time_limit.as_secs_f64(),
@@ -203,6 +206,13 @@ fn system(common: &Common) -> Result<System, Refusal> {
         let known = System::ALL.map(System::name).join(", ");
         Refusal::wrong(format_args!("--system {}: only {known} can be simulated", common.system()))
     })
+}
+
+/// Returns the workload from `--workload`, under the name that the simulator knows it by.
+fn workload(common: &Common) -> Result<&'static Entry, Refusal> {
+    let workload = common.registered_workload()?;
+    // Map `lease` to `lock`, which is the simulator's name for its lease workload.
+    Ok(if workload.name() == "lease" { registry::get("lock") } else { workload })
 }
 
 /// Returns the kinds of fault that `--nemesis` accepts for this system, including those that `all` omits.

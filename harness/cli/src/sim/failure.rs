@@ -71,8 +71,8 @@ pub(super) fn investigate(
     // Show the reduced run if there is one, and otherwise the original run.
     let shown = shrunk.as_ref().map_or(&recorded, |shrunk| &shrunk.recorded);
     board.state(|| "measuring how often it fails".to_owned());
-    let base = arguments.plan.base();
-    let coverage = series::coverage(base.simulated(), base.nodes, &shown.result);
+    let plan = &arguments.plan;
+    let coverage = series::coverage(plan.system, plan.nodes, &shown.result);
     save_finding(arguments, seed, &selected.signature(), &coverage, &folder)?;
     board.end();
     let synopsis =
@@ -86,8 +86,8 @@ pub(super) fn investigate(
     let context = Context {
         title: format!(
             "{}, {}, seed {seed}, simulated",
-            arguments.plan.base().system(),
-            arguments.plan.workload()
+            arguments.plan.system.name(),
+            arguments.plan.workload.name()
         ),
         synopsis: &synopsis,
         reduction: reduction.as_deref(),
@@ -221,7 +221,7 @@ impl Failure {
 
     /// Saves this failure's results without the statistics of the other seeds.
     pub(super) fn save_alone(&self, arguments: &Arguments) -> Result<(), Refusal> {
-        self.save(&mut json!({ "workload": arguments.plan.workload(), "verdict": self.record.verdict }))
+        self.save(&mut json!({ "workload": arguments.plan.workload.name(), "verdict": self.record.verdict }))
     }
 
     /// Adds this failure to `summary`, the JSON results for all seeds, and saves the JSON in the failure's
@@ -246,7 +246,7 @@ fn save(arguments: &Arguments, out: &Path, seed: u64, recorded: &RecordedRun) ->
         Some(_) => "schedule".to_owned(),
         None => faults_flag(&arguments.kinds).replace(',', "+"),
     };
-    let group = format!("sim-{}-{}-{faults}", arguments.plan.base().system(), arguments.plan.workload());
+    let group = format!("sim-{}-{}-{faults}", arguments.plan.system.name(), arguments.plan.workload.name());
     let folder = Folder::begin_run(out, &group, &seed.to_string())?;
     folder.write("history.jsonl", &recorded.history)?;
     let steps: Vec<Step> = recorded.result.faults.iter().cloned().map(Step::from).collect();

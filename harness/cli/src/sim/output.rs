@@ -59,7 +59,7 @@ impl<'a> Report<'a> {
             without_effect.filter(|kind| table.faults.get(kind).is_none_or(|entry| entry.0 == 0));
         let without_effect: Vec<String> = without_effect.map(ToString::to_string).collect();
         let mut never_met = table.never_met(&[]);
-        never_met.retain(|situation| applies_to(arguments.plan.base().simulated(), situation));
+        never_met.retain(|situation| applies_to(arguments.plan.system, situation));
         let unknown_reasons = summary.reasons_for_unknown();
         Report { arguments, swept, took, without_effect, never_met, unknown_reasons }
     }
@@ -128,7 +128,7 @@ impl<'a> Report<'a> {
         // System-specific situations come last.
         let special = table.situations.keys().copied().filter(|name| !sim::SITUATIONS.contains(name));
         let all = sim::SITUATIONS.into_iter().chain(special);
-        for situation in all.filter(|situation| applies_to(self.arguments.plan.base().simulated(), situation))
+        for situation in all.filter(|situation| applies_to(self.arguments.plan.system, situation))
         {
             if let Some((runs, times)) = table.situations.get(situation).filter(|(runs, _)| *runs > 0) {
                 let _ = writeln!(out, "{situation:21} {:>7} {times:>9}", share(runs));

@@ -17,10 +17,10 @@ pub(super) fn of_failure(
     result: &RunResult,
     failure: &Failure,
 ) -> RunRecord {
-    let base = arguments.plan.base();
+    let plan = &arguments.plan;
     let mut record = RunRecord::new(SavedEngine::Sim, seed, Verdict::Invalid);
     record.case = case(arguments);
-    record.add_role(RunRecord::DEFAULT_ROLE, nemesis::cluster(base.nodes));
+    record.add_role(RunRecord::DEFAULT_ROLE, nemesis::cluster(plan.nodes));
     for AppliedFault { at, until, fault } in &result.faults {
         // Clamp the fault's end to the end of the run, which may have failed while the fault was active.
         let until = Time(result.lasted.saturating_sub(result.began)).min(*until).max(*at);
@@ -28,17 +28,17 @@ pub(super) fn of_failure(
         record.faults.push_mut(recorded).targets = Targets::from(fault);
     }
     record.add_finding(findings::convert(failure, result));
-    record.coverage = series::coverage(base.simulated(), base.nodes, result);
+    record.coverage = series::coverage(plan.system, plan.nodes, result);
     record.commands.repeat = arguments.command_for(only(seed));
     record
 }
 
 /// Returns the settings that all runs of a sweep share.
 pub(super) fn case(arguments: &Arguments) -> Value {
-    let plan = arguments.plan.base();
+    let plan = &arguments.plan;
     json!({
-        "system": plan.system(),
-        "workload": arguments.plan.workload(),
+        "system": plan.system.name(),
+        "workload": plan.workload.name(),
         "nemesis": Kind::join(&arguments.kinds),
         "schedule": arguments.schedule,
         "nodes": plan.nodes,

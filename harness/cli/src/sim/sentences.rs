@@ -6,28 +6,25 @@ use std::path::Path;
 
 use nemesis::Kind;
 use report::words::{program, quote};
-use sim::{AnyPlan, NoVerdict, Plan, SweepResult};
+use sim::{NoVerdict, Plan, SweepResult};
 
 /// The maximum number of example seeds to list for each cause of an unknown verdict.
 const SHOWN: usize = 3;
 
 /// Returns the command that runs `plan` with these seeds. `schedule` is the fault schedule file, if any.
-pub(crate) fn command(plan: &AnyPlan, schedule: Option<&Path>, seeds: Range<u64>) -> String {
+pub(crate) fn command(plan: &Plan, schedule: Option<&Path>, seeds: Range<u64>) -> String {
     format!("{} sim {} --seeds {seeds:?}", program(), flags(plan, schedule))
 }
 
 /// Returns the `sim` flags for a plan, without the seeds.
-pub(crate) fn flags(plan: &AnyPlan, schedule: Option<&Path>) -> String {
-    let workload = plan.workload();
-    let options = plan.options();
-    let plan = plan.base();
-    let Plan { nodes, concurrency, rate, time_limit, kinds, .. } = plan;
+pub(crate) fn flags(plan: &Plan, schedule: Option<&Path>) -> String {
+    let Plan { workload, nodes, concurrency, rate, time_limit, kinds, .. } = plan;
     let faults = match schedule {
         Some(path) => format!("--schedule {}", quote(&path.to_string_lossy())),
-        None if kinds == plan.simulated().faults() => "--nemesis all".to_owned(),
+        None if kinds == plan.system.faults() => "--nemesis all".to_owned(),
         None => format!("--nemesis {}", faults_flag(kinds)),
     };
-    let system = match plan.system() {
+    let system = match plan.system.name() {
         "raft" => String::new(),
         other => format!("--system {other} "),
     };
@@ -35,7 +32,7 @@ pub(crate) fn flags(plan: &AnyPlan, schedule: Option<&Path>) -> String {
         "{system}--workload {workload} {faults} --nodes {nodes} --concurrency {concurrency} --rate {rate} --time-limit {}",
         time_limit.as_secs_f64()
     );
-    for (name, value) in options {
+    for (name, value) in plan.options() {
         let _ = write!(words, " --set {name}={value}");
     }
     for bug in plan.bug_names() {

@@ -20,7 +20,7 @@ pub(super) fn definition(arguments: &Arguments) -> Definition {
     // Use only the schedule's file name, because the parts of a series may have it in different directories.
     let name = schedule.as_deref().and_then(|path| Some(path.file_name()?.as_ref()));
     let files =
-        plan.base().schedule.as_ref().map_or(0, |schedule| crc32c::crc32c(schedule.to_toml().as_bytes()));
+        plan.schedule.as_ref().map_or(0, |schedule| crc32c::crc32c(schedule.to_toml().as_bytes()));
     let mut command = format!("sim {}", sentences::flags(plan, name));
     let mut rule = Rule::default();
     if *strict {
@@ -50,7 +50,7 @@ impl Engine for Arguments {
             faults: run.faults.len() as u64,
             checksum: crc32c::crc32c(&run.digest.to_le_bytes()),
             requested_faults: self.kinds.as_slice().iter().map(ToString::to_string).collect(),
-            coverage: coverage(self.plan.base().simulated(), self.plan.base().nodes, run),
+            coverage: coverage(self.plan.system, self.plan.nodes, run),
             ..Outcome::default()
         };
         outcome.set_findings(findings(checked));

@@ -19,7 +19,8 @@ use report::signals::stop_on_signal;
 use report::words::{program, quote};
 use report::{Folder, Outcome, SavedEngine};
 use serde::{Deserialize, Serialize};
-use sim::{AnyPlan, Plan, ReplayFile, RunOptions, System};
+use sim::{Plan, ReplayFile, RunOptions, System};
+use workload::registry;
 
 use super::arguments::Arguments;
 use super::failure::{REPLAY_FILE, SMALL_SCHEDULE_FILE, investigate};
@@ -137,23 +138,22 @@ pub(super) fn save_finding(
 }
 
 impl Sweep {
-    fn from_plan(plan: &AnyPlan, seed: u64) -> Sweep {
-        let base = plan.base();
+    fn from_plan(plan: &Plan, seed: u64) -> Sweep {
         Sweep {
-            system: base.system().to_owned(),
+            system: plan.system.name().to_owned(),
             options: plan
                 .options()
                 .into_iter()
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .collect(),
-            workload: plan.workload().to_owned(),
-            nodes: base.nodes,
-            concurrency: base.concurrency,
-            rate: base.rate,
-            time_limit: base.time_limit,
-            faults: faults_flag(&base.kinds),
-            schedule: base.schedule.as_ref().map(Schedule::to_toml),
-            bugs: base.bug_names().into_iter().map(str::to_owned).collect(),
+            workload: plan.workload.name().to_owned(),
+            nodes: plan.nodes,
+            concurrency: plan.concurrency,
+            rate: plan.rate,
+            time_limit: plan.time_limit,
+            faults: faults_flag(&plan.kinds),
+            schedule: plan.schedule.as_ref().map(Schedule::to_toml),
+            bugs: plan.bug_names().into_iter().map(str::to_owned).collect(),
             seed,
         }
     }
@@ -196,9 +196,20 @@ impl Sweep {
         };
         let Sweep { nodes, concurrency, rate, time_limit, .. } = *self;
         let bugs = system.bugs(&self.bugs).map_err(|why| wrong(&why))?;
-        let plan = Plan { nodes, concurrency, rate, time_limit, kinds, schedule, bugs, ..Plan::default() };
-        let mut plan =
-            AnyPlan::new(system, &self.workload, plan).ok_or_else(|| wrong(&"unknown workload"))?;
+        let workload = registry::find(&self.workload).filter(|workload| system.supports(workload));
+        let workload = workload.ok_or_else(|| wrong(&"unknown workload"))?;
+        let mut plan = Plan {
+            system,
+            workload,
+            nodes,
+            concurrency,
+            rate,
+            time_limit,
+            kinds,
+            schedule,
+            bugs,
+            ..Plan::default()
+        };
         for (name, value) in &self.options {
             plan.set_option(name, value).map_err(of("--set"))?;
         }

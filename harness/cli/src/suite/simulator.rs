@@ -158,7 +158,7 @@ impl Suite {
             // Rerun the search, because `harness sim` would also apply the white-box checks.
             (Visibility::BlackBox, Some(bug)) => args.command(Method::BlackBox, bug, "--control 0"),
             _ => {
-                sentences::command(&found.plan.clone().into(), None, sentences::only(found.seed))
+                sentences::command(&found.plan, None, sentences::only(found.seed))
                     + &args.out_flag()
             }
         };

@@ -11,7 +11,6 @@
 //! Runs against real processes have the same phases, and use the same generators, schedules and checkers.
 //! Here time is virtual, and the same seed gives the same run.
 
-pub(crate) mod any_plan;
 mod faults;
 mod long_values;
 pub(crate) mod options;

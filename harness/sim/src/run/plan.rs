@@ -7,24 +7,27 @@ use std::time::Duration;
 use nemesis::{Kind, Schedule, Time};
 use raft::Bugs;
 use rand::Rng;
-use workload::Name;
+use workload::registry::{self, Entry};
 
 use crate::clients::cache::CacheSettings;
 use crate::clients::event_store::EventStoreSettings;
 use crate::random::RandomStream;
-use crate::run::any_plan::AnyName;
 use crate::run::options::RunOptions;
 use crate::run::settings::Settings;
-use crate::run::{ObservedRun, RunConfig, RunResult};
-use crate::system::{OpSource, System, simulate};
+use crate::run::variant::{OptionError, Placement, Variant};
+use crate::run::{CheckedRun, ObservedRun, RunConfig, RunResult};
+use crate::system::System;
+use crate::workloads::{OpSource, simulate};
 
 /// The configuration that all runs of a sweep share.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The system, or `None` for the workload's default system.
-    pub system: Option<System>,
-    /// The workload that the clients run.
-    pub workload: Name,
+    /// The system under test.
+    pub system: System,
+    /// The way in which the cache distributes its keys. Always the default for other systems.
+    pub placement: Placement,
+    /// The workload that the clients run. The system must [support](System::supports) it.
+    pub workload: &'static Entry,
     /// The number of nodes.
     pub nodes: u16,
     /// The number of concurrent clients.
@@ -45,8 +48,9 @@ impl Default for Plan {
     /// Five nodes, ten clients and 30 ops per second for a minute, without faults.
     fn default() -> Plan {
         Plan {
-            system: None,
-            workload: Name::Register,
+            system: System::Raft,
+            placement: Placement::default(),
+            workload: registry::default(),
             nodes: 5,
             concurrency: 10,
             rate: 30.0,
@@ -59,21 +63,28 @@ impl Default for Plan {
 }
 
 impl Plan {
-    /// The name of the system.
-    pub fn system(&self) -> &'static str {
-        self.simulated().name()
+    /// Returns the system together with its options.
+    pub(crate) fn variant(&self) -> Variant {
+        Variant { system: self.system, placement: self.placement }
     }
 
-    /// Returns the system to simulate. Falls back to the workload's default system if `system` is unset or
-    /// doesn't support the workload.
-    pub fn simulated(&self) -> System {
-        let planned = self.system.filter(|system| system.workloads().contains(&self.workload));
-        planned.unwrap_or(System::of(self.workload))
+    /// Sets an option of the system, such as the cache's `placement` to `ring`.
+    ///
+    /// # Errors
+    /// The system has no such option, or the value is invalid.
+    pub fn set_option(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
+        self.placement = self.variant().with_option(name, value)?.placement;
+        Ok(())
+    }
+
+    /// Returns the names and values of the options that differ from their defaults.
+    pub fn options(&self) -> Vec<(&'static str, &'static str)> {
+        self.variant().options()
     }
 
     /// The names of the bugs that are switched on.
     pub fn bug_names(&self) -> Vec<&'static str> {
-        self.bugs.names(&self.simulated().known_bugs())
+        self.bugs.names(&self.system.known_bugs())
     }
 
     /// Generates the settings and the fault schedule for this seed.
@@ -91,7 +102,7 @@ impl Plan {
             let settings = settings.for_faults(&self.kinds);
             // Only the event store gets power cuts outside the schedule. For Raft, they would change the runs
             // of published seeds. For the cache, they could destroy a shard's last copy.
-            let settings = match self.simulated() {
+            let settings = match self.system {
                 System::Raft | System::Cache => settings,
                 System::EventStore => {
                     settings.with_power_cuts(&self.kinds, &mut RandomStream::PowerCuts.rng(seed))
@@ -99,7 +110,7 @@ impl Plan {
             };
             (settings, drawn)
         };
-        let settings = match self.simulated() {
+        let settings = match self.system {
             System::Raft => settings,
             System::EventStore => {
                 let own = EventStoreSettings::draw(self.workload, &mut RandomStream::EventStore.rng(seed));
@@ -131,6 +142,11 @@ impl Plan {
         self.run_with(&self.config(seed), RunOptions::none().until(stop))
     }
 
+    /// Runs this seed, stopping early if `stop` is set. Returns the result and all failed checks.
+    pub fn check(&self, seed: u64, stop: &AtomicBool) -> CheckedRun {
+        self.observe(&self.config(seed), RunOptions::none().until(stop)).into()
+    }
+
     /// Runs this plan's workload with `config`, which is typically an adjusted result of [`Plan::config`].
     pub fn run_with(&self, config: &RunConfig, options: RunOptions<'_>) -> RunResult {
         self.observe(config, options).result
@@ -138,12 +154,6 @@ impl Plan {
 
     /// Runs this configuration, and returns the history along with the result.
     pub(crate) fn observe(&self, config: &RunConfig, options: RunOptions<'_>) -> ObservedRun {
-        simulate(
-            self.simulated().into(),
-            AnyName::Listed(self.workload),
-            config,
-            OpSource::Plan(self),
-            options,
-        )
+        simulate(self.variant(), self.workload, config, OpSource::Plan(self), options)
     }
 }

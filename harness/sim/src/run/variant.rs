@@ -6,10 +6,13 @@ use crate::system::System;
 
 /// The way in which the cache distributes its keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum Placement {
+pub enum Placement {
+    /// Each node gets a similar number of shards.
     #[default]
     Balanced,
+    /// Shards are placed on a consistent-hashing ring.
     Ring,
+    /// All keys are in one shard.
     Unsharded,
 }
 
@@ -65,7 +68,7 @@ impl Variant {
     }
 
     /// Applies `--set name=value`. Only the cache has options: `placement` and `unsharded`.
-    pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
+    pub(crate) fn with_option(self, name: &str, value: &str) -> Result<Variant, OptionError> {
         let mut is_ring = self.placement == Placement::Ring;
         let mut is_unsharded = self.placement == Placement::Unsharded;
         match (self.system, name) {
@@ -81,13 +84,13 @@ impl Variant {
             }
             _ => return Err(OptionError::UnknownName),
         }
-        self.placement = match (is_ring, is_unsharded) {
+        let placement = match (is_ring, is_unsharded) {
             (false, false) => Placement::Balanced,
             (true, false) => Placement::Ring,
             (false, true) => Placement::Unsharded,
             (true, true) => return Err(OptionError::UnshardedRing),
         };
-        Ok(())
+        Ok(Variant { placement, ..self })
     }
 
     /// Returns the names and values of the options that differ from their defaults.

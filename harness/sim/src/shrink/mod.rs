@@ -27,15 +27,16 @@ use std::time::Duration;
 
 use engine::{Reducer, Reducible};
 use nemesis::{AppliedFault, Schedule, Step, Time, cluster};
+use workload::registry::Entry;
 
 use crate::checks::outcome::{Reason, RunOutcome};
-use crate::run::any_plan::{AnyName, AnyPlan};
 use crate::run::options::RunOptions;
+use crate::run::plan::Plan;
 use crate::run::settings::Settings;
 use crate::run::variant::Variant;
 use crate::run::{ObservedRun, RunConfig, RunResult, nanoseconds};
 use crate::shrink::recorded_ops::ReplayOp;
-use crate::system::{OpSource, simulate};
+use crate::workloads::{OpSource, simulate};
 
 /// The budget for reducing one failure, in simulated events across all runs.
 const BUDGET: u64 = 100_000_000;
@@ -60,7 +61,7 @@ const SHARE: u64 = 20;
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
     pub(crate) variant: Variant,
-    pub(crate) workload: AnyName,
+    pub(crate) workload: &'static Entry,
     /// The run's configuration. Its schedule is ignored in favor of `faults`.
     config: RunConfig,
     pub(crate) faults: Vec<AppliedFault>,
@@ -69,9 +70,9 @@ pub(crate) struct Case {
 
 impl Case {
     /// Builds the case that replays the ops and faults of an observed run.
-    pub(crate) fn of(plan: &AnyPlan, config: &RunConfig, observed: &ObservedRun) -> Case {
+    pub(crate) fn of(plan: &Plan, config: &RunConfig, observed: &ObservedRun) -> Case {
         Case {
-            variant: plan.variant,
+            variant: plan.variant(),
             workload: plan.workload,
             config: config.clone(),
             faults: observed.result.faults.clone(),

@@ -10,11 +10,10 @@ use std::time::Duration;
 use history::Unreadable;
 use nemesis::{Schedule, Span, Time, cluster};
 use serde::{Deserialize, Serialize};
-use workload::registry::{Definition, Visitor};
-use workload::{Name, Workload};
+use workload::Workload;
+use workload::registry::{self, Definition, Entry, Visitor};
 
 use crate::checks::failure::Failure;
-use crate::run::any_plan::{AnyName, AnyPlan};
 use crate::run::options::RunOptions;
 use crate::run::plan::Plan;
 use crate::run::settings::Settings;
@@ -23,7 +22,8 @@ use crate::run::{CheckedRun, ObservedRun, RunConfig, RunResult};
 use crate::shrink::recorded_ops::ReplayOp;
 use crate::shrink::script::{self, NoScript};
 use crate::shrink::{Case, NotShrunk, shrink};
-use crate::system::{OpSource, System, simulate};
+use crate::system::System;
+use crate::workloads::{OpSource, simulate};
 
 /// A serializable description of a run.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -67,11 +67,11 @@ pub enum ReplayError {
         /// The system that serves the workload.
         needed: &'static str,
         /// The workload that the file names.
-        workload: Name,
+        workload: &'static Entry,
     },
-    /// There is no such workload.
-    #[error("`workload`: {0}")]
-    Workload(#[from] workload::UnknownWorkload),
+    /// No system can be simulated with a workload of this name.
+    #[error("`workload`: unknown workload `{0}`; known: {known}", known = simulated_workloads())]
+    Workload(String),
     /// There is no such bug.
     #[error("`bugs`: {0}")]
     Bug(#[from] raft::UnknownBug),
@@ -91,6 +91,12 @@ pub enum ReplayError {
     /// A value is out of range.
     #[error("{0}")]
     Invalid(&'static str),
+}
+
+/// Lists the workloads that any system can be simulated with.
+fn simulated_workloads() -> String {
+    let simulated = registry::entries().iter().filter(|entry| System::for_workload(entry).is_some());
+    simulated.map(Entry::name).collect::<Vec<_>>().join(", ")
 }
 
 /// A run, with the history of its clients in JSON lines.
@@ -146,7 +152,7 @@ impl ReplayFile {
         let limit = Time::default().after(time_limit).0;
         ReplayFile {
             system: case.variant.name().to_owned(),
-            workload: case.workload.as_str().to_owned(),
+            workload: case.workload.name().to_owned(),
             seed,
             nodes,
             concurrency,
@@ -185,17 +191,15 @@ impl ReplayFile {
 
     fn observe(&self, options: RunOptions<'_>) -> Result<ObservedRun, ReplayError> {
         let config = self.config()?;
-        let (variant, workload) = self.name()?;
+        let (variant, workload) = self.variant_and_workload()?;
         self.check_ops()?;
         Ok(simulate(variant, workload, &config, OpSource::Recorded(&self.ops), options))
     }
 
     /// Checks that every op is valid, and that a replay would issue it.
     fn check_ops(&self) -> Result<(), ReplayError> {
-        let read = match self.name()?.1 {
-            AnyName::Listed(name) => name.entry().visit(Reader),
-            AnyName::Queue | AnyName::PopQueue { .. } => reader(&workload::queue()),
-        };
+        let (_, workload) = self.variant_and_workload()?;
+        let read = workload.visit(Reader);
         let of = self.ops.len();
         for (op, index) in self.ops.iter().zip(1..) {
             let bad = |problem: String| Err(ReplayError::Op { index, of, problem });
@@ -214,18 +218,17 @@ impl ReplayFile {
         Ok(())
     }
 
-    fn name(&self) -> Result<(Variant, AnyName), ReplayError> {
+    /// Looks up the system and the workload, and checks that they fit together.
+    fn variant_and_workload(&self) -> Result<(Variant, &'static Entry), ReplayError> {
+        let unknown = || ReplayError::Workload(self.workload.clone());
+        let workload = registry::find(&self.workload).ok_or_else(unknown)?;
         if let Some(variant) = Variant::from_name(&self.system)
-            && let Some(name) = AnyName::find(variant.system, &self.workload)
+            && variant.system.supports(workload)
         {
-            return Ok((variant, name));
+            return Ok((variant, workload));
         }
-        let workload = self.workload.parse()?;
-        Err(ReplayError::System {
-            system: self.system.clone(),
-            needed: System::of(workload).name(),
-            workload,
-        })
+        let needed = System::for_workload(workload).ok_or_else(unknown)?;
+        Err(ReplayError::System { system: self.system.clone(), needed: needed.name(), workload })
     }
 
     fn config(&self) -> Result<RunConfig, ReplayError> {
@@ -239,7 +242,7 @@ impl ReplayFile {
             return Err(ReplayError::Invalid("`time_limit`: at most a day"));
         }
         check_settings(&self.settings).map_err(ReplayError::Invalid)?;
-        let (variant, _) = self.name()?;
+        let (variant, _) = self.variant_and_workload()?;
         let bugs = variant.system.bugs(&self.bugs)?;
         let schedule = Schedule::parse_simulated(&self.schedule.join("\n"), &cluster(self.nodes))?;
         if schedule.names_clients() {
@@ -267,10 +270,6 @@ impl Visitor for Reader {
     fn visit<W: Workload>(self, _: Definition<W>) -> Self::Out {
         |op| op.read::<W::Op>().map(drop)
     }
-}
-
-fn reader<W: Workload>(_: &W) -> fn(&ReplayOp) -> Result<(), Unreadable> {
-    |op| op.read::<W::Op>().map(drop)
 }
 
 /// The maximum time limit: one day, in nanoseconds.
@@ -336,27 +335,7 @@ impl Plan {
     pub fn replay_file(&self, seed: u64) -> ReplayFile {
         let config = self.config(seed);
         let observed = self.observe(&config, RunOptions::none());
-        ReplayFile::of(&Case::of(&self.clone().into(), &config, &observed))
-    }
-
-    /// Reduces the failed run of `seed`. See [`AnyPlan::shrink`].
-    ///
-    /// # Errors
-    /// Fails if the recorded ops don't reproduce the failure, or if `stop` is set before they do.
-    pub fn shrink(
-        &self,
-        seed: u64,
-        progress: &mut dyn FnMut(usize, usize, u64),
-        stop: &AtomicBool,
-    ) -> Result<Shrunk, NotShrunk> {
-        AnyPlan::from(self.clone()).shrink(seed, progress, stop)
-    }
-}
-
-impl AnyPlan {
-    /// Runs this seed, and returns the result along with the serialized client history.
-    pub fn record(&self, seed: u64, options: RunOptions<'_>) -> RecordedRun {
-        self.observe(&self.config(seed), options).into()
+        ReplayFile::of(&Case::of(self, &config, &observed))
     }
 
     /// Reduces the failed run of this seed. `progress` receives the numbers of remaining ops and faults, and
@@ -373,7 +352,7 @@ impl AnyPlan {
         self.shrink_failure(seed, None, progress, stop)
     }
 
-    /// Reduces a run as [`AnyPlan::shrink`] does, but preserves the given failure. `None` selects the run's
+    /// Reduces a run as [`Plan::shrink`] does, but preserves the given failure. `None` selects the run's
     /// first failure.
     ///
     /// # Errors
@@ -468,6 +447,8 @@ mod tests {
         for (bad, word) in [
             (changed(|file| file.system = "etcd".into()), "etcd"),
             (changed(|file| file.workload = "poker".into()), "poker"),
+            (changed(|file| file.workload = "topic".into()), "unknown workload `topic`; known: register, "),
+            (changed(|file| file.workload = "set-queue".into()), "is simulated with `cache`"),
             (changed(|file| file.nodes = 0), "nodes"),
             (changed(|file| file.concurrency = 0), "clients"),
             (changed(|file| file.time_limit = u64::MAX), "a day"),

@@ -4,13 +4,13 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use nemesis::Kind;
-use sim::{AnyPlan, OptionError, Plan, ReplayFile, RunOptions, System, sweep};
-use workload::Name;
+use sim::{OptionError, Plan, ReplayFile, RunOptions, System, sweep};
+use workload::registry;
 
-fn plan(workload: Name, nodes: u16) -> Plan {
+fn plan(workload: &str, nodes: u16) -> Plan {
     Plan {
-        system: Some(System::Cache),
-        workload,
+        system: System::Cache,
+        workload: registry::get(workload),
         nodes,
         concurrency: 6,
         rate: 60.0,
@@ -25,7 +25,7 @@ fn cache_is_valid_under_all_faults() {
     let seeds = crate::simulator::seeds(32);
     let mut untested = vec![Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Membership];
     for (turn, (workload, nodes)) in
-        (0..).zip([(Name::Register, 3), (Name::CasRegister, 5), (Name::Counter, 3)])
+        (0..).zip([("register", 3), ("cas-register", 5), ("counter", 3)])
     {
         let own_seeds = turn * seeds..(turn + 1) * seeds;
         let swept = sweep(&plan(workload, nodes), own_seeds, &mut |_| {}, &AtomicBool::new(false));
@@ -40,9 +40,8 @@ fn cache_is_valid_under_all_faults() {
     assert_eq!(untested, []);
 }
 
-fn queue_plan(workload: &str, bugs: &[String]) -> AnyPlan {
-    let plan = Plan { bugs: System::Cache.bugs(bugs).expect("the bugs exist"), ..plan(Name::Register, 3) };
-    AnyPlan::new(System::Cache, workload, plan).expect("the cache has this workload")
+fn queue_plan(workload: &str, bugs: &[String]) -> Plan {
+    Plan { bugs: System::Cache.bugs(bugs).expect("the bugs exist"), ..plan(workload, 3) }
 }
 
 #[test]
@@ -69,8 +68,7 @@ fn bugs_of_lists_and_sets_are_detected() {
     }
 }
 
-fn with_option(plan: Plan, name: &str, value: &str) -> AnyPlan {
-    let mut plan = AnyPlan::from(plan);
+fn with_option(mut plan: Plan, name: &str, value: &str) -> Plan {
     plan.set_option(name, value).expect("the cache has this option");
     plan
 }
@@ -78,26 +76,26 @@ fn with_option(plan: Plan, name: &str, value: &str) -> AnyPlan {
 #[test]
 fn ring_is_valid_under_partitions_kills_and_membership_changes() {
     let kinds = vec![Kind::Partition, Kind::Kill, Kind::Membership];
-    let plan = with_option(Plan { kinds, ..plan(Name::CasRegister, 5) }, "placement", "ring");
+    let plan = with_option(Plan { kinds, ..plan("cas-register", 5) }, "placement", "ring");
     assert_survives(&plan, crate::simulator::seeds(24), Kind::Membership);
 }
 
 #[test]
 fn unsharded_cache_is_valid_under_partitions_kills_and_pauses() {
     let kinds = vec![Kind::Partition, Kind::Kill, Kind::Pause];
-    let plan = with_option(Plan { kinds, ..plan(Name::Register, 3) }, "unsharded", "true");
+    let plan = with_option(Plan { kinds, ..plan("register", 3) }, "unsharded", "true");
     assert_survives(&plan, crate::simulator::seeds(12), Kind::Kill);
 }
 
 #[test]
 fn unsharded_option_rejects_the_ring_and_unknown_values() {
-    let mut plan = with_option(plan(Name::Register, 3), "unsharded", "true");
+    let mut plan = with_option(plan("register", 3), "unsharded", "true");
     assert_eq!(plan.set_option("placement", "ring"), Err(OptionError::UnshardedRing));
     assert_eq!(plan.set_option("unsharded", "maybe"), Err(OptionError::NotBoolean));
 }
 
 /// Asserts that seeds `0..seeds` are valid, and that a fault of this kind occurred.
-fn assert_survives(plan: &AnyPlan, seeds: u64, kind: Kind) {
+fn assert_survives(plan: &Plan, seeds: u64, kind: Kind) {
     let mut swept = sim::SweepResult::default();
     let _ = (0..seeds).try_for_each(|seed| swept.add(seed, plan.run_until(seed, &AtomicBool::new(false))));
     if let Some((seed, run)) = &swept.failed {
@@ -119,7 +117,7 @@ fn reduced_failure_keeps_its_options() {
 fn reduced_trace(name: &str, value: &str) -> String {
     let bugs = System::Cache.bugs(&["answer-writes-at-once".to_owned()]).unwrap();
     let plan = with_option(
-        Plan { bugs, time_limit: Duration::from_secs(1), ..plan(Name::Register, 3) },
+        Plan { bugs, time_limit: Duration::from_secs(1), ..plan("register", 3) },
         name,
         value,
     );
@@ -140,7 +138,7 @@ fn random_proposals_do_not_flood_a_slow_log() {
         rate: 100.0,
         time_limit: Duration::from_secs(1),
         kinds: Vec::new(),
-        ..plan(Name::AsyncSet, 5)
+        ..plan("async-set", 5)
     };
     let outcome = plan.run(191).outcome;
     assert!(!outcome.is_failure(), "{outcome}");
@@ -148,7 +146,7 @@ fn random_proposals_do_not_flood_a_slow_log() {
 
 #[test]
 fn run_of_the_cache_is_identical_when_repeated() {
-    let plan = plan(Name::Set, 3);
+    let plan = plan("set", 3);
     let (first, again) = (plan.record(3, RunOptions::traced()), plan.record(3, RunOptions::traced()));
     assert!(first.result.trace.as_ref().is_some_and(|trace| trace.contains("takeover after record")));
     assert_eq!((first.result.trace, first.result.digest), (again.result.trace, again.result.digest));
@@ -159,7 +157,7 @@ fn run_of_the_cache_is_identical_when_repeated() {
 #[test]
 fn cache_failure_is_reduced() {
     let bugs = System::Cache.bugs(&["answer-writes-at-once".to_owned()]).unwrap();
-    let plan = Plan { bugs, time_limit: Duration::from_secs(5), ..plan(Name::Register, 3) };
+    let plan = Plan { bugs, time_limit: Duration::from_secs(5), ..plan("register", 3) };
     let shrunk = plan.shrink(0, &mut |_, _, _| {}, &AtomicBool::new(false)).unwrap();
     assert!(shrunk.ops <= 2 && shrunk.faults == 0, "{} ops, {} faults", shrunk.ops, shrunk.faults);
     let file = ReplayFile::parse(&shrunk.file.to_json()).unwrap();

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use nemesis::Kind;
 use sim::{Plan, ReplayFile, RunOptions};
-use workload::Name;
+use workload::registry;
 
 /// All simulated faults, on five nodes, for this many virtual seconds.
-fn plan(workload: Name, seconds: u64) -> Plan {
+fn plan(workload: &str, seconds: u64) -> Plan {
     Plan {
-        workload,
+        workload: registry::get(workload),
         kinds: Kind::SIMULATED.to_vec(),
         time_limit: Duration::from_secs(seconds),
         ..Plan::default()
@@ -19,7 +19,7 @@ fn plan(workload: Name, seconds: u64) -> Plan {
 /// Running a seed twice must give the same trace, history and digest, for every workload.
 #[test]
 fn run_is_identical_when_repeated() {
-    for (seed, workload) in (0..).zip(Name::ALL) {
+    for (seed, workload) in (0..).zip(["register", "cas-register", "set", "counter", "unique-ids", "bank", "list-append"]) {
         let plan = plan(workload, 8);
         let (first, again) =
             (plan.record(seed, RunOptions::traced()), plan.record(seed, RunOptions::traced()));
@@ -34,7 +34,7 @@ fn run_is_identical_when_repeated() {
 
 #[test]
 fn digest_differs_between_seeds() {
-    let plan = plan(Name::Counter, 2);
+    let plan = plan("counter", 2);
     let mut digests: Vec<u64> = (0..20).map(|seed| plan.run(seed).digest).collect();
     digests.sort_unstable();
     digests.dedup();
@@ -45,7 +45,7 @@ fn digest_differs_between_seeds() {
 /// when you change the simulator's random choices or a system's behavior.
 #[test]
 fn digest_is_same_in_every_build() {
-    let digest = |seed| format!("{:016x}\n", plan(Name::Bank, 5).run(seed).digest);
+    let digest = |seed| format!("{:016x}\n", plan("bank", 5).run(seed).digest);
     let digests: String = (0..4).map(digest).collect();
     assert_eq!(digests, include_str!("../../digests.txt"));
 }
@@ -65,7 +65,7 @@ fn replay_file_repeats_its_run() {
 /// otherwise lose rare failures.
 #[test]
 fn recorded_ops_repeat_the_same_run() {
-    let plan = plan(Name::Register, 10);
+    let plan = plan("register", 10);
     for seed in 0..crate::simulator::seeds(40) {
         let again = plan.replay_file(seed).run(RunOptions::none()).unwrap();
         assert_eq!(again.result.digest, plan.run(seed).digest, "seed {seed}");

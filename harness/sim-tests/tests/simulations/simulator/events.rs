@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use nemesis::Kind;
 use raft::{Bug, Bugs};
-use sim::{AnyPlan, Plan, RunResult, SweepResult, System, sweep};
-use workload::Name;
+use sim::{Plan, RunResult, SweepResult, System, sweep};
+use workload::registry;
 
 use crate::simulator::stored_seeds::replay;
 
-fn plan(workload: Name, bugs: Bugs) -> Plan {
+fn plan(system: System, workload: &str, bugs: Bugs) -> Plan {
     Plan {
-        workload,
+        system,
+        workload: registry::get(workload),
         nodes: 3,
         concurrency: 6,
         rate: 60.0,
@@ -23,14 +24,12 @@ fn plan(workload: Name, bugs: Bugs) -> Plan {
     }
 }
 
-pub(crate) fn swept(workload: Name, bugs: Bugs, seeds: std::ops::Range<u64>) -> SweepResult {
-    sweep(&plan(workload, bugs), seeds, &mut |_| {}, &AtomicBool::new(false))
+pub(crate) fn swept(system: System, workload: &str, bugs: Bugs, seeds: std::ops::Range<u64>) -> SweepResult {
+    sweep(&plan(system, workload, bugs), seeds, &mut |_| {}, &AtomicBool::new(false))
 }
 
 fn run_queue(bugs: Bugs, seed: u64) -> RunResult {
-    let plan =
-        AnyPlan::new(System::EventStore, "queue", plan(Name::Events, bugs)).expect("it has the workload");
-    plan.run_until(seed, &AtomicBool::new(false))
+    plan(System::EventStore, "queue", bugs).run(seed)
 }
 
 #[test]
@@ -58,8 +57,8 @@ fn queue_detects_the_bugs_of_groups_and_appends() {
 #[test]
 fn event_store_is_valid_under_all_faults() {
     let seeds = crate::simulator::seeds(64);
-    for workload in [Name::Events, Name::Subscription, Name::Projection] {
-        is_valid(&swept(workload, Bugs::none(), 0..seeds), seeds);
+    for workload in ["events", "subscription", "projection"] {
+        is_valid(&swept(System::EventStore, workload, Bugs::none(), 0..seeds), seeds);
     }
 }
 
@@ -75,7 +74,7 @@ fn is_valid(swept: &SweepResult, seeds: u64) {
 #[test]
 fn clients_detect_lost_events_and_stale_reads() {
     for bug in [Bug::AckBeforeQuorum, Bug::SkipReadQuorum] {
-        let failure = |seed| swept(Name::Events, Bugs::of([bug]), seed..seed + 1).failed;
+        let failure = |seed| swept(System::EventStore, "events", Bugs::of([bug]), seed..seed + 1).failed;
         replay(&format!("events, {bug}"), failure);
     }
 }

@@ -113,7 +113,7 @@ nodes = ["n1"]
 fn write_that_a_new_cache_member_missed_is_detected() {
     let schedule = Schedule::parse_simulated(FAILOVER_AFTER_COPY, &nemesis::cluster(3)).unwrap();
     let plan = Plan {
-        system: Some(System::Cache),
+        system: System::Cache,
         nodes: 3,
         concurrency: 20,
         rate: 200.0,

@@ -5,12 +5,12 @@ use std::time::Duration;
 use nemesis::Kind;
 use raft::{Bug, Bugs};
 use sim::{Plan, RunOptions, RunResult};
-use workload::Name;
+use workload::registry;
 
 /// Runs the counter workload under all simulated faults, with or without client sessions.
 fn run(seed: u64, sessions: bool, bugs: Bugs) -> RunResult {
     let plan = Plan {
-        workload: Name::Counter,
+        workload: registry::get("counter"),
         kinds: Kind::SIMULATED.to_vec(),
         time_limit: Duration::from_secs(20),
         bugs,

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use nemesis::Kind;
 use sim::{Plan, RunOptions, RunOutcome, System};
-use workload::Name;
+use workload::registry;
 
 use crate::simulator::stored_seeds::replay;
 
 /// Asserts that the stored seed for `bug` produces an invalid client history.
-fn assert_detected(system: System, workload: Name, bug: &str, faults: &[Kind]) {
+fn assert_detected(system: System, workload: &str, bug: &str, faults: &[Kind]) {
     let plan = Plan {
-        system: Some(system),
-        workload,
+        system,
+        workload: registry::get(workload),
         bugs: system.bugs(&[bug.to_owned()]).expect("the system has this bug"),
         kinds: faults.to_vec(),
         rate: 100.0,
@@ -28,14 +28,14 @@ fn assert_detected(system: System, workload: Name, bug: &str, faults: &[Kind]) {
 
 #[test]
 fn lost_writes_are_detected() {
-    for workload in [Name::Register, Name::Set, Name::UniqueIds] {
+    for workload in ["register", "set", "unique-ids"] {
         assert_detected(System::Raft, workload, "ack-before-quorum", &[Kind::Partition]);
     }
 }
 
 #[test]
 fn stale_reads_are_detected() {
-    for workload in [Name::Register, Name::Bank] {
+    for workload in ["register", "bank"] {
         assert_detected(System::Raft, workload, "skip-read-quorum", &[Kind::Partition]);
     }
 }
@@ -44,10 +44,10 @@ fn stale_reads_are_detected() {
 /// execution.
 #[test]
 fn repeated_execution_is_detected_in_a_counter() {
-    assert_detected(System::Raft, Name::Counter, "execute-twice", &[Kind::Kill]);
+    assert_detected(System::Raft, "counter", "execute-twice", &[Kind::Kill]);
 }
 
 #[test]
 fn too_old_losses_are_detected_in_an_async_set() {
-    assert_detected(System::Cache, Name::AsyncSet, "ignore-window", &[Kind::Partition]);
+    assert_detected(System::Cache, "async-set", "ignore-window", &[Kind::Partition]);
 }

@@ -4,7 +4,7 @@ use nemesis::Span;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
-use workload::Name;
+use workload::registry::Entry;
 
 /// Simulation settings that are specific to the cache.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -30,11 +30,11 @@ impl CacheSettings {
         CacheSettings { piece: 60, late_proposals: false, keeps_values: false, window: None };
 
     /// Random settings for this workload.
-    pub(crate) fn draw(workload: Name, rng: &mut ChaCha8Rng) -> CacheSettings {
+    pub(crate) fn draw(workload: &Entry, rng: &mut ChaCha8Rng) -> CacheSettings {
         let piece = if rng.random_bool(0.7) { 1 } else { 60 };
         let late_proposals = rng.random_bool(0.5);
         let window = Span::millis([20, 100, 250][rng.random_range(0..3)]);
-        let is_async = workload == Name::AsyncSet;
+        let is_async = workload.name() == "async-set";
         let keeps_values = rng.random_bool(0.5) && !is_async;
         CacheSettings { piece, late_proposals, keeps_values, window: is_async.then_some(window) }
     }

@@ -3,7 +3,7 @@
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
-use workload::Name;
+use workload::registry::Entry;
 
 /// Simulation settings that are specific to the event store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -20,9 +20,11 @@ pub struct EventStoreSettings {
 
 impl EventStoreSettings {
     /// Random settings for this workload.
-    pub(crate) fn draw(workload: Name, rng: &mut ChaCha8Rng) -> EventStoreSettings {
+    pub(crate) fn draw(workload: &Entry, rng: &mut ChaCha8Rng) -> EventStoreSettings {
         let is_special = rng.random_bool(0.5);
-        let is_projection = workload == Name::Projection;
-        EventStoreSettings { skips: is_special && is_projection, deletes: is_special && !is_projection }
+        EventStoreSettings {
+            skips: is_special && workload.name() == "projection",
+            deletes: is_special && matches!(workload.name(), "events" | "subscription"),
+        }
     }
 }

@@ -8,7 +8,7 @@ use history::Outcome;
 use kv::{Answer, Refusal, Reply, Revision};
 use replica::{Failed, Unknown};
 use workload::store::Asked;
-use workload::{Banks, Counters, ListAppend, Name, Registers, Sets, UniqueIds};
+use workload::{Banks, Counters, ListAppend, Registers, Sets, UniqueIds};
 
 use super::{Asking, Call, answered};
 use crate::system::Machine as _;
@@ -16,105 +16,69 @@ use store::{Sent, StoreBug, play, play_and_watch};
 
 const OPS: usize = 1500;
 
-/// A callback that is generic over the workload type.
-trait Visitor {
-    type Out;
-
-    fn visit<W: Asking>(self, workload: W) -> Self::Out;
-}
-
-/// Runs the visitor for one of the workloads in [`Name::ALL`], with its default settings.
-fn visit<V: Visitor>(name: Name, visitor: V) -> V::Out {
-    match name {
-        Name::Register => visitor.visit(Registers::register()),
-        Name::CasRegister => visitor.visit(Registers::cas_register()),
-        Name::Set => visitor.visit(Sets::default()),
-        Name::Counter => visitor.visit(Counters::default()),
-        Name::UniqueIds => visitor.visit(UniqueIds),
-        Name::Bank => visitor.visit(Banks::default()),
-        Name::ListAppend => visitor.visit(ListAppend::default()),
-        _ => panic!("{name} is not a general key-value workload"),
-    }
-}
-
 /// Runs a workload and checks it with the workload's own checker.
-struct Check {
-    seed: u64,
-    bug: StoreBug,
+fn verdict<W: Asking>(workload: &W, seed: u64, bug: StoreBug) -> &'static str {
+    let history = play(workload, seed, bug, OPS);
+    let [checker] = &workload.checkers()[..] else { panic!("one checker") };
+    checker.check(&history, &Budget::default()).word()
 }
 
-impl Visitor for Check {
-    type Out = &'static str;
-
-    fn visit<W: Asking>(self, workload: W) -> &'static str {
-        let history = play(&workload, self.seed, self.bug, OPS);
-        let [checker] = &workload.checkers()[..] else { panic!("one checker") };
-        checker.check(&history, &Budget::default()).word()
+#[track_caller]
+fn assert_valid<W: Asking>(workload: &W) {
+    for seed in 0..10 {
+        assert_eq!(verdict(workload, seed, StoreBug::None), "valid", "seed {seed}");
     }
-}
-
-fn verdict(name: Name, seed: u64, bug: StoreBug) -> &'static str {
-    visit(name, Check { seed, bug })
 }
 
 #[test]
 fn correct_store_is_valid_for_every_workload() {
-    for name in Name::ALL {
-        for seed in 0..10 {
-            assert_eq!(verdict(name, seed, StoreBug::None), "valid", "{name}, seed {seed}");
-        }
-    }
+    assert_valid(&Registers::register());
+    assert_valid(&Registers::cas_register());
+    assert_valid(&Sets::default());
+    assert_valid(&Counters::default());
+    assert_valid(&UniqueIds);
+    assert_valid(&Banks::default());
+    assert_valid(&ListAppend::default());
 }
 
-/// The store bugs that a workload can detect.
-fn catches(name: Name) -> &'static [StoreBug] {
-    match name {
-        // Executing a write twice has no effect in these workloads, so they can't detect `Duplicates`.
-        Name::Set | Name::Bank | Name::ListAppend => &[StoreBug::OldReads, StoreBug::LostWrites],
-        // This workload never reads, so it can't detect `OldReads`.
-        Name::UniqueIds => &[StoreBug::LostWrites],
-        Name::Register | Name::CasRegister | Name::Counter => {
-            &[StoreBug::OldReads, StoreBug::LostWrites, StoreBug::Duplicates]
+const BUGS: [StoreBug; 3] = [StoreBug::OldReads, StoreBug::LostWrites, StoreBug::Duplicates];
+
+/// Asserts that the workload detects these store bugs, and no others.
+#[track_caller]
+fn assert_detects<W: Asking>(workload: &W, detected: &[StoreBug]) {
+    for bug in BUGS {
+        let expected = if detected.contains(&bug) { "invalid" } else { "valid" };
+        for seed in 0..2 {
+            assert_eq!(verdict(workload, seed, bug), expected, "{bug:?}, seed {seed}");
         }
-        Name::Lock
-        | Name::Watch
-        | Name::Events
-        | Name::Subscription
-        | Name::Projection
-        | Name::CachedReads => {
-            unreachable!("these workloads need another store")
-        }
-        Name::AsyncSet | Name::CacheTransactions => unreachable!("these workloads use the cache"),
     }
 }
 
 #[test]
 fn store_bug_is_found_by_expected_workloads_only() {
-    for name in Name::ALL {
-        for bug in [StoreBug::OldReads, StoreBug::LostWrites, StoreBug::Duplicates] {
-            let expected = if catches(name).contains(&bug) { "invalid" } else { "valid" };
-            for seed in 0..2 {
-                assert_eq!(verdict(name, seed, bug), expected, "{name}, {bug:?}, seed {seed}");
-            }
-        }
-    }
+    assert_detects(&Registers::register(), &BUGS);
+    assert_detects(&Registers::cas_register(), &BUGS);
+    assert_detects(&Counters::default(), &BUGS);
+
+    // Executing a write twice has no effect in these workloads, so they can't detect `Duplicates`.
+    let without_duplicates = [StoreBug::OldReads, StoreBug::LostWrites];
+    assert_detects(&Sets::default(), &without_duplicates);
+    assert_detects(&Banks::default(), &without_duplicates);
+    assert_detects(&ListAppend::default(), &without_duplicates);
+
+    // This workload never reads, so it can't detect `OldReads`.
+    assert_detects(&UniqueIds, &[StoreBug::LostWrites]);
 }
 
-/// A visitor that checks how each call of a workload handles rejections, timeouts and invalid responses.
-struct CallRules;
-
-impl Visitor for CallRules {
-    type Out = ();
-
-    fn visit<W: Asking>(self, workload: W) {
-        let mut calls = 0;
-        play_and_watch(&workload, 1, StoreBug::None, 300, &mut |sent| {
-            refused_call_fails_and_unanswered_write_is_info(&sent);
-            invalid_response_is_reported(&sent);
-            calls += 1;
-        });
-        assert!(calls >= 300);
-    }
+/// Checks how each call of a workload handles rejections, timeouts and invalid responses.
+fn assert_calls_are_classified<W: Asking>(workload: &W) {
+    let mut calls = 0;
+    play_and_watch(workload, 1, StoreBug::None, 300, &mut |sent| {
+        refused_call_fails_and_unanswered_write_is_info(&sent);
+        invalid_response_is_reported(&sent);
+        calls += 1;
+    });
+    assert!(calls >= 300);
 }
 
 fn understood<W: Asking>(sent: &Sent<'_, W>, outcome: replica::Outcome<Reply>) -> Option<Outcome<W::Ret>> {
@@ -148,30 +112,33 @@ fn invalid_response_is_reported<W: Asking>(sent: &Sent<'_, W>) {
 
 #[test]
 fn every_call_classifies_rejection_timeout_and_invalid_response() {
-    for name in Name::ALL {
-        visit(name, CallRules);
-    }
+    assert_calls_are_classified(&Registers::register());
+    assert_calls_are_classified(&Registers::cas_register());
+    assert_calls_are_classified(&Sets::default());
+    assert_calls_are_classified(&Counters::default());
+    assert_calls_are_classified(&UniqueIds);
+    assert_calls_are_classified(&Banks::default());
+    assert_calls_are_classified(&ListAppend::default());
 }
 
-/// A visitor that runs a workload, and returns the percentage of ops that succeed.
-struct SuccessRate;
-
-impl Visitor for SuccessRate {
-    type Out = usize;
-
-    fn visit<W: Asking>(self, workload: W) -> usize {
-        let history = play(&workload, 1, StoreBug::None, OPS);
-        let ok = history.attempts.iter().filter(|attempt| attempt.ret().is_some()).count();
-        100 * ok / history.attempts.len()
-    }
+/// Runs a workload, and asserts that at least this percentage of its ops succeed.
+#[track_caller]
+fn assert_success_rate<W: Asking>(workload: &W, min_percent: usize) {
+    let history = play(workload, 1, StoreBug::None, OPS);
+    let ok = history.attempts.iter().filter(|attempt| attempt.ret().is_some()).count();
+    let percent = 100 * ok / history.attempts.len();
+    assert!(percent >= min_percent, "{percent} of 100");
 }
 
 #[test]
 fn most_ops_succeed_under_contention() {
-    for name in Name::ALL {
-        let blind = !matches!(name, Name::Bank | Name::ListAppend);
-        let least = if blind { 90 } else { 60 };
-        let succeeded = visit(name, SuccessRate);
-        assert!(succeeded >= least, "{name}: {succeeded} of 100");
-    }
+    assert_success_rate(&Registers::register(), 90);
+    assert_success_rate(&Registers::cas_register(), 90);
+    assert_success_rate(&Sets::default(), 90);
+    assert_success_rate(&Counters::default(), 90);
+    assert_success_rate(&UniqueIds, 90);
+
+    // These workloads read before they write, so their transactions can conflict.
+    assert_success_rate(&Banks::default(), 60);
+    assert_success_rate(&ListAppend::default(), 60);
 }
