@@ -117,27 +117,22 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
     if let Some(command) = &args.model_program {
         return context.check_with_program(command, source);
     }
-    let held = |ret| if let register::Ret::Value(value) = ret { Some(value) } else { None };
-    let no_levels = || Refusal::wrong("--isolation: only transactions have an isolation level");
     if args.expect.iter().any(|expected| expected.level().is_some()) {
         return Err(Refusal::wrong("--expect: to check an isolation level, use --isolation"));
     }
     // Look ahead for final reads, which affect model detection. Skip this for a pipe with `--online`, whose
     // last lines may not exist yet.
     let is_complete = !args.online || source.path.is_file();
-    if args.model_name == Model::Auto.name() && is_complete && args.initial.is_none() {
+    if args.model().is_none() && is_complete && args.initial.is_none() {
         source.look_for_final_reads()?;
     }
-    if let Some(workload) = source.workload(&args.model_name)? {
-        return if args.isolation.is_some() { Err(no_levels()) } else { context.check_as(workload, source) };
-    }
-    let model = source.ops(args.model())?;
+    let model = source.model(args.model())?;
     if args.isolation.is_some() && model != Model::Transactions {
-        return Err(no_levels());
+        return Err(Refusal::wrong("--isolation: only transactions have an isolation level"));
     }
     // Look up a CAS register as `register`, because detection reports a CAS register even if the history has
     // no compare-and-set.
-    let name = if model == Model::CasRegister { Model::Register.name() } else { model.name() };
+    let name = if model.name() == "cas-register" { "register" } else { model.name() };
     let has_flags = |workload: &&'static Entry| {
         !args.flags().is_empty() || !source.as_recorded(workload).flags().is_empty()
     };
@@ -149,44 +144,10 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
         return Err(Refusal::wrong(format_args!("{flag} does not apply to the model {name}{hint}")));
     }
     match model {
-        Model::Register => {
-            let checker = initial.of(register::register(), &register::Op::Read, held)?;
-            context.check(&*checker, source, |op| !matches!(op, register::Op::Cas { .. }))
-        }
-        Model::Auto | Model::CasRegister => {
-            context
-                .check(&*initial.of(register::cas_register(), &register::Op::Read, held)?, source, |_| true)
-        }
-        Model::Set => {
-            let all = |ret| if let set::Ret::Elements(all) = ret { Some(all) } else { None };
-            context.check(&*initial.of(set::set(), &set::Op::Read, all)?, source, |_| true)
-        }
-        Model::Counter => {
-            let sum = |ret| if let counter::Ret::Value(sum) = ret { Some(sum) } else { None };
-            context.check(&*initial.of(counter::counter(), &counter::Op::Read, sum)?, source, |_| true)
-        }
-        Model::Bank => {
-            let ours = source.run.as_ref().is_some_and(RunRecord::ran_bank);
-            let model = if ours { workload::Banks::default().bank } else { Bank::UNKNOWN };
-            let known =
-                |ret| if let bank::Ret::Balances(all) = ret { Some(Balances::Known(all)) } else { None };
-            context.check(&*initial.of(bank::bank(model), &bank::Op::Read, known)?, source, |_| true)
-        }
-        Model::CachedReads => {
-            let checker = initial.none(Box::new(cached::CachedReads::default()))?;
-            context.check(&*checker, source, |op| !matches!(op, register::Op::Cas { .. }))
-        }
+        Model::Workload(workload) => context.check_without_flags(workload, source),
         Model::Kv => context.check(&*initial.none(Box::new(kv::kv()))?, source, |_| true),
         Model::Mutex => context.check(&*initial.none(mutex::mutex().into())?, source, |_| true),
         Model::Log => context.check(&*initial.none(log::log().into())?, source, |_| true),
-        Model::AsyncSet
-        | Model::Events
-        | Model::Lock
-        | Model::Projection
-        | Model::UniqueIds
-        | Model::Watch => {
-            context.check_as(registry::find(model.name()).expect("a workload has the same name"), source)
-        }
         Model::Transactions => {
             let of_run = source.run.as_ref().and_then(|run| run.isolation);
             let level = args.isolation.unwrap_or_else(|| of_run.unwrap_or(Isolation::Serializable).into());
@@ -301,6 +262,43 @@ impl Context<'_> {
         })
     }
 
+    /// Checks the history against the model of `workload`. Some data types don't use the workload's checker,
+    /// because a history from another tool may begin in any state.
+    fn check_without_flags(&self, workload: &'static Entry, source: Source) -> Result<Checked, Refusal> {
+        let initial = Initial(self.args.initial.as_deref());
+        let held = |ret| if let register::Ret::Value(value) = ret { Some(value) } else { None };
+        match workload.name() {
+            "register" => {
+                let checker = initial.of(register::register(), &register::Op::Read, held)?;
+                self.check(&*checker, source, |op| !matches!(op, register::Op::Cas { .. }))
+            }
+            "cas-register" => {
+                let checker = initial.of(register::cas_register(), &register::Op::Read, held)?;
+                self.check(&*checker, source, |_| true)
+            }
+            "set" => {
+                let all = |ret| if let set::Ret::Elements(all) = ret { Some(all) } else { None };
+                self.check(&*initial.of(set::set(), &set::Op::Read, all)?, source, |_| true)
+            }
+            "counter" => {
+                let sum = |ret| if let counter::Ret::Value(sum) = ret { Some(sum) } else { None };
+                self.check(&*initial.of(counter::counter(), &counter::Op::Read, sum)?, source, |_| true)
+            }
+            "bank" => {
+                let ours = source.run.as_ref().is_some_and(RunRecord::ran_bank);
+                let model = if ours { workload::Banks::default().bank } else { Bank::UNKNOWN };
+                let known =
+                    |ret| if let bank::Ret::Balances(all) = ret { Some(Balances::Known(all)) } else { None };
+                self.check(&*initial.of(bank::bank(model), &bank::Op::Read, known)?, source, |_| true)
+            }
+            "cached-reads" => {
+                let checker = initial.none(Box::new(cached::CachedReads::default()))?;
+                self.check(&*checker, source, |op| !matches!(op, register::Op::Cas { .. }))
+            }
+            _ => self.check_as(workload, source),
+        }
+    }
+
     /// Checks the history with `workload`'s checker, using both the workload flags that the run recorded and
     /// those on the command line.
     fn check_as(&self, workload: &'static Entry, source: Source) -> Result<Checked, Refusal> {
@@ -315,7 +313,7 @@ impl Context<'_> {
     /// one. `takes` says whether the inferred model supports a flag.
     fn hint_about_model(&self, takes: impl Fn(Flag) -> bool) -> String {
         let flag = self.args.flags().into_iter().find(|flag| !takes(*flag));
-        let flag = flag.filter(|_| self.args.model_name == Model::Auto.name());
+        let flag = flag.filter(|_| self.args.model().is_none());
         let owner = flag.and_then(|flag| registry::entries().iter().find(|entry| entry.takes(flag)));
         owner.map_or_default(|owner| format!("; if the inferred model is wrong, add --model {owner}"))
     }

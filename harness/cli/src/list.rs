@@ -14,7 +14,7 @@ use runner::{Plan, registry};
 use serde_json::{Map, Value, json};
 use strum::IntoStaticStr;
 
-use crate::source::{Model, workloads_without_model};
+use crate::source::Model;
 
 /// The maximum line width of the overview that `harness list` prints without a topic.
 const WIDTH: usize = 80;
@@ -118,12 +118,7 @@ impl Topic {
                 registry::places().iter().map(|one| row(one.name(), one.description())).collect()
             }
             Topic::Faults => faults(),
-            Topic::Models => {
-                let models = Model::ALL.into_iter().map(|model| row(model.name(), model.description()));
-                models
-                    .chain(workloads_without_model().map(|one| row(one.name(), one.description())))
-                    .collect()
-            }
+            Topic::Models => Model::all().map(|model| row(model.name(), model.description())).collect(),
             Topic::Bugs => bugs(),
             Topic::Examples => crate::init::examples().map(|(name, about)| row(name, about)).collect(),
             Topic::Suites => bugs::SUITES.into_iter().map(|(name, about)| row(name, about)).collect(),

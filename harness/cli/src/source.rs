@@ -2,6 +2,7 @@
 
 mod compressed;
 mod infer;
+mod model;
 mod options;
 mod remarks;
 mod stored;
@@ -18,7 +19,8 @@ use checker::{Diagnosis, Leadership, Names};
 use compressed::{COMPRESSIONS, Compression};
 use history::{Flaw, Format, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
 use infer::Inference;
-pub(crate) use options::{FormatArg, Model, SemanticsArg, UnitArg};
+pub(crate) use model::Model;
+pub(crate) use options::{FormatArg, SemanticsArg, UnitArg};
 pub(crate) use remarks::{Remarks, notes};
 use report::exit::Refusal;
 use report::{RecordError, SavedEngine, Verdict};
@@ -26,8 +28,8 @@ use runner::folder::RunSetup;
 use runner::{Observed, RealRun};
 use serde::Deserialize;
 use stored::SimulatedFailure;
+use workload::Isolation;
 use workload::registry::{self, Choice, Entry};
-use workload::{Isolation, Name};
 
 /// A history that was opened, and read far enough to know its format and data type.
 pub(crate) struct Source {
@@ -49,8 +51,8 @@ pub(crate) struct Source {
     unit: Option<TimeUnit>,
     /// Remarks collected while opening the files.
     remarks: Remarks,
-    /// The name of the eventually consistent model that [`Source::look_for_final_reads`] selected, if any.
-    eventual: Option<&'static str>,
+    /// The eventually consistent model that [`Source::look_for_final_reads`] selected, if any.
+    eventual: Option<Model>,
 }
 
 /// Finds the history file in a run directory or a Jepsen test directory.
@@ -135,7 +137,6 @@ pub(crate) struct RunRecord {
     /// True if the run found no violation in the history and its checker didn't give up. An invalid or
     /// unknown verdict then has a cause that checking the history again can't reveal.
     beyond_history: bool,
-    workload: Option<String>,
     /// The names of the workload's flags that were given.
     workload_flags: Vec<String>,
     /// The model for the run's workload, or `None` if the model must be inferred from the ops.
@@ -198,7 +199,7 @@ impl RunRecord {
 
     /// Whether the clients ran the workload `bank`, whose initial balances are known.
     pub(crate) fn ran_bank(&self) -> bool {
-        self.model == Some(Model::Bank)
+        self.model == Some(Model::workload("bank"))
     }
 
     /// Returns the run's verdict if it is invalid or unknown for a reason that checking the history can't
@@ -306,7 +307,7 @@ impl Source {
             }
             _ => return Ok(()),
         };
-        self.eventual = Some(model);
+        self.eventual = Some(Model::workload(model));
         let strict = model.trim_start_matches("eventual-");
         let note = format!(
             "{why}, so only the final reads must be up to date; use --model {strict} to check all reads"
@@ -315,42 +316,25 @@ impl Source {
         Ok(())
     }
 
-    /// Returns the model to check the history against. If `chosen` is `Auto`, the model comes from the run's
-    /// workload, or is inferred from the ops.
-    pub(crate) fn ops(&self, chosen: Model) -> Result<Model, Refusal> {
-        if self.is_untimed() {
-            if !matches!(chosen, Model::Auto | Model::Transactions) {
-                self.require_real_time(&format!("checked as {}", chosen.name()))?;
+    /// Returns the model to check the history against. Unless the user has `chosen` one, the model comes from
+    /// the run's workload, or is inferred from the ops.
+    pub(crate) fn model(&self, chosen: Option<Model>) -> Result<Model, Refusal> {
+        if let Some(model) = chosen {
+            if model != Model::Transactions {
+                self.require_real_time(&format!("checked as {model}"))?;
             }
-            return Ok(Model::Transactions);
+            return Ok(model);
         }
-        if chosen != Model::Auto {
-            return Ok(chosen);
+        if self.is_untimed() {
+            return Ok(Model::Transactions);
         }
         // Prefer the model of the recorded workload to inference, because several data types share the same
         // ops.
-        if let Some(model) = self.run.as_ref().and_then(|run| run.model) {
+        let recorded = self.run.as_ref().and_then(|run| run.model);
+        if let Some(model) = recorded.or(self.eventual) {
             return Ok(model);
         }
-        self.inference.ops().map_err(|why| refuse(&self.path, why))
-    }
-
-    /// Returns the workload whose checker applies, if it is a workload without a [`Model`] variant.
-    ///
-    /// `model_name` is the value of `--model`. If it is `auto`, uses the recorded or detected workload. If
-    /// there is neither, looks for a workload that has the history's first unrecognized op.
-    pub(crate) fn workload(&self, model_name: &str) -> Result<Option<&'static Entry>, Refusal> {
-        let recorded = self.run.as_ref().and_then(|run| run.workload.as_deref());
-        let name =
-            if model_name == Model::Auto.name() { recorded.or(self.eventual) } else { Some(model_name) };
-        let found = workloads_without_model().find(|entry| match name {
-            Some(name) => entry.name() == name,
-            None => self.inference.unknown_op().is_some_and(|f| entry.has_op(f)),
-        });
-        if let Some(entry) = found {
-            self.require_real_time(&format!("checked as {entry}"))?;
-        }
-        Ok(found)
+        self.inference.model().map_err(|why| refuse(&self.path, why))
     }
 
     /// Returns `workload` configured with the flags of the run that recorded the history.
@@ -369,13 +353,10 @@ impl Source {
     /// Reads the whole history with ops of type `O`, as the format's own checker would. In EDN, that ignores
     /// reads of `nil`, so use the result only to compare checkers.
     #[cfg(feature = "full")]
-    fn read<O: Operation>(mut self, chosen: Model) -> Result<history::History<O, O::Ret>, Refusal> {
+    fn read<O: Operation>(mut self, model: Model) -> Result<history::History<O, O::Ret>, Refusal> {
         self.keeps_nil_reads = false;
         let (path, format) = (self.path.clone(), self.format);
-        self.reader()
-            .ahead()
-            .read_all()
-            .map_err(|error| unfit_ops(&path, format, chosen.name(), chosen, &error))
+        self.reader().ahead().read_all().map_err(|error| unfit_ops(&path, format, model.name(), None, &error))
     }
 
     /// Returns a reader that parses the history line by line, with ops of type `O`.
@@ -454,9 +435,8 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
         verdict: record.verdict.to_string(),
         reason,
         beyond_history: !has_contradiction && !gave_up,
-        workload: workload.map(str::to_owned),
         workload_flags: setup.workload_flags,
-        model: workload.and_then(|name| name.parse().ok()).and_then(model_of),
+        model: workload.and_then(registry::find).and_then(|workload| Model::find(workload.model())),
         isolation: isolation.or((workload == Some("list-append")).then_some(Isolation::StrictSerializable)),
         names_folder,
         summary: runner::results::html_summary(&record),
@@ -464,30 +444,6 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
         clients: setup.concurrency,
         record,
     }))
-}
-
-/// Returns the workloads that have no [`Model`] variant. Their names are accepted as model names.
-pub(crate) fn workloads_without_model() -> impl Iterator<Item = &'static Entry> {
-    registry::entries().iter().filter(|entry| entry.name().parse::<Name>().is_err())
-}
-
-/// Returns the model that checks a workload, or `None` if it should be inferred from the ops.
-fn model_of(workload: Name) -> Option<Model> {
-    match workload {
-        Name::Set => Some(Model::Set),
-        Name::Counter => Some(Model::Counter),
-        Name::UniqueIds => Some(Model::UniqueIds),
-        Name::Bank | Name::CacheTransactions => Some(Model::Bank),
-        Name::Events | Name::Subscription => Some(Model::Events),
-        Name::Projection => Some(Model::Projection),
-        Name::CachedReads => Some(Model::CachedReads),
-        Name::AsyncSet => Some(Model::AsyncSet),
-        Name::Register => Some(Model::Register),
-        Name::CasRegister => Some(Model::CasRegister),
-        Name::ListAppend => None,
-        Name::Lock => Some(Model::Lock),
-        Name::Watch => Some(Model::Watch),
-    }
 }
 
 /// The error for a history that cannot be parsed.
@@ -500,14 +456,16 @@ pub(crate) fn unfit_ops(
     path: &Path,
     format: Format,
     model: &str,
-    chosen: Model,
+    chosen: Option<Model>,
     error: &ReadError,
 ) -> Refusal {
-    match error.what {
-        Flaw::Unreadable(_) if chosen != Model::Auto => {
-            refuse(path, format_args!("as {format} for the model {}: {error}", chosen.name()))
+    // Only name the chosen model if it is a data type. Other workloads get the general hint.
+    let chosen = chosen.filter(|model| model.data_type().is_some());
+    match (&error.what, chosen) {
+        (Flaw::Unreadable(_), Some(chosen)) => {
+            refuse(path, format_args!("as {format} for the model {chosen}: {error}"))
         }
-        Flaw::Unreadable(_) => refuse(
+        (Flaw::Unreadable(_), None) => refuse(
             path,
             format_args!(
                 "as {format}: {error} (its first ops match the model {model}; use --model to choose another)"
@@ -528,10 +486,13 @@ pub(crate) fn read_for_benchmark(path: &Path) -> Result<Option<bench::TypedHisto
     use bench::TypedHistory;
 
     let source = Source::open(path, FormatArg::Auto, SemanticsArg::Auto)?;
-    Ok(match source.ops(Model::Auto)? {
-        Model::Kv => Some(TypedHistory::Kv(source.read(Model::Auto)?)),
-        Model::Lock | Model::Mutex => Some(TypedHistory::Mutex(source.read(Model::Auto)?)),
-        Model::Transactions | Model::Set | Model::Counter | Model::UniqueIds | Model::Bank => None,
-        _ => Some(TypedHistory::CasRegister(source.read(Model::Auto)?)),
+    let model = source.model(None)?;
+    Ok(match model.name() {
+        "kv" => Some(TypedHistory::Kv(source.read(model)?)),
+        "lock" | "lease" | "mutex" => Some(TypedHistory::Mutex(source.read(model)?)),
+        "transactions" | "set" | "eventual-set" | "counter" | "eventual-counter" | "unique-ids" | "bank" => {
+            None
+        }
+        _ => Some(TypedHistory::CasRegister(source.read(model)?)),
     })
 }

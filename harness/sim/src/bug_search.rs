@@ -45,8 +45,7 @@ use crate::sweep::{SweepResult, sweep_by};
 use crate::system::System;
 
 /// The workloads that searches for Raft bugs cycle through.
-const WORKLOADS: [&str; 6] =
-    ["register", "cas-register", "set", "counter", "bank", "unique-ids"];
+const WORKLOADS: [&str; 6] = ["register", "cas-register", "set", "counter", "bank", "unique-ids"];
 
 /// The information that a search may use to detect failures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -256,7 +255,8 @@ mod tests {
         let plans = plans(Visibility::WhiteBox);
         for workload in WORKLOADS {
             for nodes in [3, 5] {
-                let stormy = plans.iter().filter(|plan| plan.workload.name() == workload && plan.nodes == nodes);
+                let stormy =
+                    plans.iter().filter(|plan| plan.workload.name() == workload && plan.nodes == nodes);
                 assert_eq!(stormy.filter(|plan| !plan.kinds.is_empty()).count(), 2, "{workload} on {nodes}");
             }
         }

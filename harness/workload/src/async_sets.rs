@@ -15,7 +15,7 @@ use crate::generator::{Generator, Next, Now, Workload};
 use crate::keys::Keys;
 use crate::per_key::{PerKey, Subject, per_key};
 use crate::redis::{Command, Commands, Dialect, Reply};
-use crate::registry::Definition;
+use crate::registry::{DataType, Definition};
 use crate::store::{InvalidResponse, object};
 
 /// The history key for the lost-writes query, which covers all sets.
@@ -28,7 +28,12 @@ pub struct AsyncSets(pub Sets);
 pub(crate) fn definition() -> Definition<AsyncSets> {
     let description = "like set, on a cache with --replication async; checks that only the most recent acknowledged adds \
          are lost, and that the cache counts them";
-    Definition::new("async-set", description, |_| AsyncSets::default()).for_redis()
+    let data_type = DataType {
+        help: "Sets that may lose their most recent elements",
+        description: "like set, but the most recent elements may be lost, and losses are counted; \
+            initially empty",
+    };
+    Definition::new("async-set", description, |_| AsyncSets::default()).for_redis().with_data_type(data_type)
 }
 
 impl Workload for AsyncSets {

@@ -12,7 +12,7 @@ use rand_chacha::ChaCha8Rng;
 use crate::generator::{Generator, Workload};
 use crate::keys::{Keys, Share, Spread};
 use crate::per_key::{Subject, per_key};
-use crate::registry::Definition;
+use crate::registry::{DataType, Definition};
 use crate::sql::Table;
 
 /// A workload over banks.
@@ -45,11 +45,16 @@ impl Default for Banks {
 pub(crate) fn bank() -> Definition<Banks> {
     let description = "transfers between accounts in rotating banks, and reads of all balances; checks linearizability \
          per bank";
+    let data_type = DataType {
+        help: "Transfers between accounts that are never overdrawn, and reads of all balances",
+        description: "transfers between accounts that are never overdrawn; a read returns all balances",
+    };
     Definition::new("bank", description, |_| Banks::default())
         .for_programs()
         .for_stores()
         .for_redis()
         .for_sql(|banks| Table::Accounts(banks.bank))
+        .with_data_type(data_type)
 }
 
 pub(crate) fn cache_transactions() -> Definition<Banks> {
@@ -57,6 +62,7 @@ pub(crate) fn cache_transactions() -> Definition<Banks> {
          per bank";
     Definition::new("cache-transactions", description, |_| Banks { as_strings: true, ..Banks::default() })
         .for_redis()
+        .checked_as("bank")
 }
 
 impl Workload for Banks {

@@ -12,7 +12,7 @@ use crate::generator::{Generator, Workload};
 use crate::keys::{Keys, Share, Spread};
 use crate::per_key::{Subject, per_key};
 use crate::redis::{Command, Commands, Dialect, Reply};
-use crate::registry::Definition;
+use crate::registry::{DataType, Definition};
 use crate::store::InvalidResponse;
 
 /// A read-heavy workload with unique writes and client-side caching. It requires the Redis protocol.
@@ -37,7 +37,13 @@ impl Default for CachedReads {
 pub(crate) fn definition() -> Definition<CachedReads> {
     let description = "like register, with client-side caching and invalidation by the server; checks that no read is \
          stale by more than 0.25 s";
-    Definition::new("cached-reads", description, |_| CachedReads::default()).for_redis()
+    let data_type = DataType {
+        help: "Reads and writes with client-side caching",
+        description: "a register whose reads may be stale by up to 0.25 s; every value is written once",
+    };
+    Definition::new("cached-reads", description, |_| CachedReads::default())
+        .for_redis()
+        .with_data_type(data_type)
 }
 
 impl Workload for CachedReads {

@@ -12,7 +12,7 @@ use rand_chacha::ChaCha8Rng;
 use crate::generator::{Generator, Workload};
 use crate::keys::{Keys, Share, Spread};
 use crate::per_key::{Subject, per_key};
-use crate::registry::Definition;
+use crate::registry::{DataType, Definition};
 use crate::sql::Table;
 
 /// A workload over counters.
@@ -36,11 +36,16 @@ impl Default for Counters {
 pub(crate) fn definition() -> Definition<Counters> {
     let description = "additions of small numbers to rotating counters, and reads of the sum; checks linearizability per \
          counter";
+    let data_type = DataType {
+        help: "Additions to a counter, and reads of its value",
+        description: "clients add numbers, and a read returns the sum; initially 0",
+    };
     Definition::new("counter", description, |_| Counters::default())
         .for_programs()
         .for_stores()
         .for_redis()
         .for_sql(|_| Table::Counters)
+        .with_data_type(data_type)
 }
 
 impl Workload for Counters {

@@ -18,7 +18,7 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::generator::{Generator, Next, Now, Workload};
 use crate::keys::{Keys, Share, Spread};
-use crate::registry::Definition;
+use crate::registry::{DataType, Definition};
 
 /// The maximum number of attempts at each node's final read.
 const MAX_ATTEMPTS: u32 = 3;
@@ -55,13 +55,17 @@ impl Default for Events {
 pub(crate) fn events() -> Definition<Events> {
     let description = "conditional appends with retries, and reads, on rotating streams of an event store; checks \
          linearizability of the whole store, and one order of all events";
-    Definition::new("events", description, |_| Events::default())
+    let data_type = DataType {
+        help: "Appends to the streams of an event store, and reads of them",
+        description: "events are appended to streams, in one global order; initially empty",
+    };
+    Definition::new("events", description, |_| Events::default()).with_data_type(data_type)
 }
 
 pub(crate) fn subscription() -> Definition<Events> {
     let description = "like events, plus subscriptions that resume where they stopped; checks that no event is skipped \
          or repeated";
-    Definition::new("subscription", description, |_| Events::subscription())
+    Definition::new("subscription", description, |_| Events::subscription()).checked_as("events")
 }
 
 impl Workload for Events {

@@ -54,6 +54,7 @@ pub(crate) fn definition() -> Definition<ListAppend> {
         .for_stores()
         .for_redis()
         .for_sql(|_| Table::Lists)
+        .checked_as("transactions")
 }
 
 impl Workload for ListAppend {

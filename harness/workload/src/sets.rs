@@ -12,7 +12,7 @@ use rand_chacha::ChaCha8Rng;
 use crate::generator::{Generator, Workload};
 use crate::keys::{Keys, Share, Spread};
 use crate::per_key::{Subject, per_key};
-use crate::registry::Definition;
+use crate::registry::{DataType, Definition};
 use crate::sql::Table;
 
 /// A workload over sets.
@@ -33,11 +33,16 @@ impl Default for Sets {
 pub(crate) fn definition() -> Definition<Sets> {
     let description = "additions of unique values to rotating sets, and reads of whole sets; checks linearizability per \
          set";
+    let data_type = DataType {
+        help: "Additions to a set, and reads of the whole set",
+        description: "clients add elements, and a read returns all of them; initially empty",
+    };
     Definition::new("set", description, |_| Sets::default())
         .for_programs()
         .for_stores()
         .for_redis()
         .for_sql(|_| Table::Sets)
+        .with_data_type(data_type)
 }
 
 impl Workload for Sets {

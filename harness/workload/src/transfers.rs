@@ -13,7 +13,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::generator::{Generator, Next, Now, Workload};
-use crate::registry::Definition;
+use crate::registry::{DataType, Definition};
 
 /// The maximum number of attempts for a final query.
 const MAX_ATTEMPTS: u32 = 3;
@@ -36,7 +36,11 @@ impl Default for Transfers {
 pub(crate) fn definition() -> Definition<Transfers> {
     let description = "appends of transfers, and queries of balances that event-store computes from them; checks that \
          each balance is the sum of the transfers up to its position";
-    Definition::new("projection", description, |_| Transfers::default())
+    let data_type = DataType {
+        help: "Transfers in an event store, and the balances that a projection computes from them",
+        description: "each balance is the sum of all transfers up to its position; initially 0",
+    };
+    Definition::new("projection", description, |_| Transfers::default()).with_data_type(data_type)
 }
 
 impl Workload for Transfers {

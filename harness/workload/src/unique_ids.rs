@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::generator::{Generator, Next, Now, Workload};
-use crate::registry::Definition;
+use crate::registry::{DataType, Definition};
 use crate::sql::Table;
 
 /// A workload that requests unique IDs.
@@ -19,11 +19,13 @@ pub struct UniqueIds;
 
 pub(crate) fn definition() -> Definition<UniqueIds> {
     let description = "requests for new IDs; checks that no ID is issued twice";
+    let data_type = DataType { help: "Requests for new IDs", description: "every generated ID is unique" };
     Definition::new("unique-ids", description, |_| UniqueIds)
         .for_programs()
         .for_stores()
         .for_redis()
         .for_sql(|_| Table::Ids)
+        .with_data_type(data_type)
 }
 
 impl Workload for UniqueIds {

@@ -30,7 +30,7 @@ pub(crate) struct CheckArgs {
 
     /// Data type to check against [see: harness list models]
     #[arg(long = "model", value_name = "MODEL", value_parser = super::registered::models(), default_value = "auto")]
-    pub(crate) model_name: String,
+    model_name: String,
 
     /// Check linearizability against your own model, which this shell command starts [see:
     /// docs/testing/applications.md]
@@ -102,9 +102,9 @@ impl CheckArgs {
         self.workload_flags.0.iter().copied().chain(guarantees).collect()
     }
 
-    /// The chosen model. It is `Auto` if `--model` names a workload instead.
-    pub(crate) fn model(&self) -> Model {
-        Model::from_str(&self.model_name, false).unwrap_or(Model::Auto)
+    /// Returns the model that the user chose, or `None` for `auto`.
+    pub(crate) fn model(&self) -> Option<Model> {
+        Model::find(&self.model_name)
     }
 }
 

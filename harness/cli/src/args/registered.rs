@@ -6,7 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueEnum as _};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use itertools::Itertools as _;
 use report::flags::in_seconds;
 use runner::registry;
@@ -17,7 +17,7 @@ use transactions::Isolation;
 use workload::registry::{Flag, Form, flags};
 
 use super::values::Network;
-use crate::source::{Model, workloads_without_model};
+use crate::source::Model;
 
 /// The workload-specific flags that the user gave.
 ///
@@ -182,9 +182,7 @@ pub(super) fn network() -> impl TypedValueParser<Value = Network> {
 
 /// The values of `--model`.
 pub(super) fn models() -> PossibleValuesParser {
-    let models = Model::value_variants().iter().filter_map(Model::to_possible_value);
-    let workloads = workloads_without_model().map(|entry| {
-        PossibleValue::new(entry.name()).help(format!("Histories of `--workload {}`", entry.name()))
-    });
-    PossibleValuesParser::new(models.chain(workloads))
+    let auto = PossibleValue::new("auto").help("Detect the model from the ops in the history");
+    let models = Model::all().map(|model| PossibleValue::new(model.name()).help(model.help()));
+    PossibleValuesParser::new(std::iter::once(auto).chain(models))
 }

@@ -10,11 +10,11 @@ use transactions::Level;
 
 use super::found::the_model;
 use crate::args::CheckArgs;
-use crate::source::{self, Model, Remarks};
+use crate::source::{self, Remarks};
 
 /// True if the model was inferred and has an eventually consistent variant with the same ops.
 pub(super) fn may_be_eventual(model: &str, args: &CheckArgs) -> bool {
-    args.model_name == Model::Auto.name() && ["set", "counter"].contains(&model)
+    args.model().is_none() && ["set", "counter"].contains(&model)
 }
 
 /// Returns a message if a violation may be a false alarm, because the model ignored a field that could change

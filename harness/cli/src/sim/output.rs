@@ -128,8 +128,7 @@ impl<'a> Report<'a> {
         // System-specific situations come last.
         let special = table.situations.keys().copied().filter(|name| !sim::SITUATIONS.contains(name));
         let all = sim::SITUATIONS.into_iter().chain(special);
-        for situation in all.filter(|situation| applies_to(self.arguments.plan.system, situation))
-        {
+        for situation in all.filter(|situation| applies_to(self.arguments.plan.system, situation)) {
             if let Some((runs, times)) = table.situations.get(situation).filter(|(runs, _)| *runs > 0) {
                 let _ = writeln!(out, "{situation:21} {:>7} {times:>9}", share(runs));
             }

@@ -19,8 +19,7 @@ pub(super) fn definition(arguments: &Arguments) -> Definition {
     let Arguments { plan, schedule, seeds, strict, has_named_kinds, .. } = arguments;
     // Use only the schedule's file name, because the parts of a series may have it in different directories.
     let name = schedule.as_deref().and_then(|path| Some(path.file_name()?.as_ref()));
-    let files =
-        plan.schedule.as_ref().map_or(0, |schedule| crc32c::crc32c(schedule.to_toml().as_bytes()));
+    let files = plan.schedule.as_ref().map_or(0, |schedule| crc32c::crc32c(schedule.to_toml().as_bytes()));
     let mut command = format!("sim {}", sentences::flags(plan, name));
     let mut rule = Rule::default();
     if *strict {

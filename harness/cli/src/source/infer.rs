@@ -10,7 +10,7 @@ use itertools::Itertools as _;
 use serde_json::Value;
 use workload::registry::{self, Entry};
 
-use super::{Model, workloads_without_model};
+use super::Model;
 
 /// The clues about a history's data type, collected from the lines read so far.
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(crate) struct Inference {
     reads: bool,
     /// The kind of value that a read returned.
     read: Option<Shape>,
-    /// The name of an op that no [`Model`] supports, if one was seen.
+    /// The name of an op that no data type supports, if one was seen.
     unknown: Option<String>,
 }
 
@@ -50,6 +50,13 @@ fn known_ops() -> Vec<&'static str> {
     words.filter(|word| !matches!(*word, "" | "and")).unique().collect()
 }
 
+/// Finds a workload by one of its op names. Skips the workloads with a data type, because they share op
+/// names. [`Inference::observe`] tells them apart.
+fn workload_with_op(f: &str) -> Option<&'static Entry> {
+    let has_no_data_type = |entry: &&Entry| entry.data_type().is_none() && entry.model() == entry.name();
+    registry::entries().iter().filter(has_no_data_type).find(|entry| entry.has_op(f))
+}
+
 /// True if the line's value is a list of transaction steps, such as `[["r", 1, 2]]`.
 fn has_steps(line: Glimpse<'_>) -> bool {
     // In JSON, the steps may be wrapped in a `[key, steps]` pair, so try both forms.
@@ -63,33 +70,35 @@ impl Inference {
     /// Processes a line. Returns true if no more lines are needed, because the model is identified or the op
     /// is unknown.
     pub(crate) fn observe(&mut self, line: Glimpse<'_>) -> bool {
-        let of = Some::<Model>;
+        let workload = |name| Some(Model::workload(name));
         // Some workloads wrap their own ops in a `txn`. Classify such a transaction by the name of its first
         // step.
         let step = line.value[0][0].as_str().filter(|_| line.f == "txn");
-        let is_op = |step: &&str| workloads_without_model().any(|entry| entry.has_op(step));
+        let is_op = |step: &&str| workload_with_op(step).is_some();
         self.found = match step.filter(is_op).unwrap_or(line.f) {
-            "read" | "write" if has_steps(line) => of(Model::Transactions),
-            "write" | "cas" => of(Model::CasRegister),
-            "append" if line.value.is_number() || line.result.is_some_and(Value::is_number) => of(Model::Log),
-            "append" if line.value.is_object() => of(Model::Events),
-            "delete" | "set-metadata" => of(Model::Events),
+            "read" | "write" if has_steps(line) => Some(Model::Transactions),
+            "write" | "cas" => workload("cas-register"),
+            "append" if line.value.is_number() || line.result.is_some_and(Value::is_number) => {
+                Some(Model::Log)
+            }
+            "append" if line.value.is_object() => workload("events"),
+            "delete" | "set-metadata" => workload("events"),
             // Wait for a result to tell the models apart: an append to a log returns an offset, and an append
             // to a key-value store returns nothing.
             "append" if !line.answered => {
                 self.appends = true;
                 None
             }
-            "get" | "put" | "append" => of(Model::Kv),
-            "acquire" | "release" if line.value.is_string() => of(Model::Mutex),
-            "acquire" | "release" => of(Model::Lock),
-            "change" | "watch" | "compact" => of(Model::Watch),
-            "generate" => of(Model::UniqueIds),
-            "transfer" if line.value.get("event").is_some() => of(Model::Projection),
-            "transfer" => of(Model::Bank),
-            "query" => of(Model::Projection),
-            "losses" => of(Model::AsyncSet),
-            "txn" => of(Model::Transactions),
+            "get" | "put" | "append" => Some(Model::Kv),
+            "acquire" | "release" if line.value.is_string() => Some(Model::Mutex),
+            "acquire" | "release" => workload("lock"),
+            "change" | "watch" | "compact" => workload("watch"),
+            "generate" => workload("unique-ids"),
+            "transfer" if line.value.get("event").is_some() => workload("projection"),
+            "transfer" => workload("bank"),
+            "query" => workload("projection"),
+            "losses" => workload("async-set"),
+            "txn" => Some(Model::Transactions),
             "add" => {
                 self.adds = true;
                 None
@@ -107,8 +116,8 @@ impl Inference {
             }
         };
         self.found = self.found.or(match (self.adds, self.read) {
-            (true, Some(Shape::List)) => of(Model::Set),
-            (true, Some(Shape::One)) => of(Model::Counter),
+            (true, Some(Shape::List)) => workload("set"),
+            (true, Some(Shape::One)) => workload("counter"),
             _ => None,
         });
         self.found.is_some()
@@ -116,21 +125,19 @@ impl Inference {
 
     /// Returns the name of the eventually consistent variant of the inferred model, if there is one.
     pub(crate) fn eventual_model(&self) -> Option<&'static str> {
-        match self.found? {
-            Model::Set => Some("eventual-set"),
-            Model::Counter => Some("eventual-counter"),
+        match self.found?.name() {
+            "set" => Some("eventual-set"),
+            "counter" => Some("eventual-counter"),
             _ => None,
         }
     }
 
-    /// Returns the name of the unrecognized op that ended inference, if any.
-    pub(crate) fn unknown_op(&self) -> Option<&str> {
-        self.unknown.as_deref()
-    }
-
     /// Returns the inferred model, or explains why there is none.
-    pub(crate) fn ops(&self) -> Result<Model, String> {
+    pub(crate) fn model(&self) -> Result<Model, String> {
         if let Some(unknown) = &self.unknown {
+            if let Some(workload) = workload_with_op(unknown) {
+                return Ok(Model::Workload(workload));
+            }
             let known = known_ops();
             let hint = match meant_by(unknown, &known) {
                 Some(near) => format!("did you mean `{near}`?"),
@@ -139,7 +146,7 @@ impl Inference {
             return Err(format!("has an unknown op `{}`; {hint}", printable(unknown)));
         }
         match (self.found, self.adds, self.read) {
-            (Some(ops), ..) => Ok(ops),
+            (Some(model), ..) => Ok(model),
             (None, ..) if self.appends => Ok(if self.reads { Model::Log } else { Model::Kv }),
             (None, true, _) => {
                 Err("`add` could be a set op or a counter op: choose --model set or --model counter"
@@ -149,10 +156,10 @@ impl Inference {
                 Err("its reads could come from a set or a bank: choose --model set or --model bank"
                     .to_owned())
             }
-            (None, false, Some(Shape::Map)) => Ok(Model::Bank),
+            (None, false, Some(Shape::Map)) => Ok(Model::workload("bank")),
             // Default to a register if the history is empty or only reads single values. If the file is
             // invalid, the parser reports that later.
-            (None, false, Some(Shape::One) | None) => Ok(Model::CasRegister),
+            (None, false, Some(Shape::One) | None) => Ok(Model::workload("cas-register")),
         }
     }
 }
@@ -180,15 +187,12 @@ mod tests {
         let _ = lines
             .iter()
             .any(|(f, value)| inference.observe(Glimpse { f, value, answered: true, result: None }));
-        inference.ops()
+        inference.model()
     }
 
     #[test]
     fn every_known_op_is_recognized_and_suggested() {
-        // Skip the ops of workloads without a `Model`. They are looked up in the registry instead of being
-        // inferred.
-        let has_model = |f: &&str| !workloads_without_model().any(|entry| entry.has_op(f));
-        for f in known_ops().into_iter().filter(has_model) {
+        for f in known_ops() {
             assert!(!ops(&[(f, Value::Null)]).is_err_and(|why| why.contains("unknown op")), "{f}");
         }
         for (wrong, right) in [("tx", "txn"), ("wach", "watch"), ("compcat", "compact"), ("loses", "losses")]
@@ -202,17 +206,17 @@ mod tests {
     fn model_is_inferred_from_the_first_specific_op() {
         let read = |value| ("read", value);
         for (lines, model) in [
-            (vec![], Model::CasRegister),
-            (vec![read(json!(1)), ("cas", json!([1, 2]))], Model::CasRegister),
-            (vec![read(json!([10, 10])), ("transfer", json!({}))], Model::Bank),
-            (vec![read(json!({ "0": 10 }))], Model::Bank),
-            (vec![read(json!(null)), read(json!([])), ("add", json!(1))], Model::Set),
-            (vec![("add", json!(1)), read(json!(1))], Model::Counter),
+            (vec![], Model::workload("cas-register")),
+            (vec![read(json!(1)), ("cas", json!([1, 2]))], Model::workload("cas-register")),
+            (vec![read(json!([10, 10])), ("transfer", json!({}))], Model::workload("bank")),
+            (vec![read(json!({ "0": 10 }))], Model::workload("bank")),
+            (vec![read(json!(null)), read(json!([])), ("add", json!(1))], Model::workload("set")),
+            (vec![("add", json!(1)), read(json!(1))], Model::workload("counter")),
             (vec![("append", json!("x"))], Model::Kv),
             (vec![("append", json!(1))], Model::Log),
-            (vec![read(json!([])), ("delete", json!({ "event": 1 }))], Model::Events),
-            (vec![("set-metadata", json!({ "event": 1 }))], Model::Events),
-            (vec![("acquire", json!(null))], Model::Lock),
+            (vec![read(json!([])), ("delete", json!({ "event": 1 }))], Model::workload("events")),
+            (vec![("set-metadata", json!({ "event": 1 }))], Model::workload("events")),
+            (vec![("acquire", json!(null))], Model::workload("lock")),
             (vec![("acquire", json!("anyone"))], Model::Mutex),
             (vec![("txn", json!([]))], Model::Transactions),
             (vec![read(json!([["r", 1, 2]]))], Model::Transactions),

@@ -1,8 +1,7 @@
-//! Command-line options for reading a history: its format, its data type, and the meaning of ambiguous lines.
+//! Command-line options for reading a history: its format, its time unit, and the meaning of ambiguous lines.
 
 use clap::ValueEnum;
 use history::{Format, Reading, TimeUnit};
-use strum::{IntoStaticStr, VariantArray};
 
 /// How to interpret a line where its format is ambiguous.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,88 +21,6 @@ impl SemanticsArg {
             SemanticsArg::Auto => None,
             SemanticsArg::Literal => Some(Reading::Literal),
             SemanticsArg::Knossos => Some(Reading::Knossos),
-        }
-    }
-}
-
-/// The data types that a history can be checked against.
-#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr, VariantArray)]
-#[strum(serialize_all = "kebab-case")]
-pub(crate) enum Model {
-    /// Detect the model from the ops in the history
-    Auto,
-    /// Reads and writes
-    Register,
-    /// Reads, writes and compare-and-sets. A compare-and-set that found another value is checked as well
-    CasRegister,
-    /// Gets, puts and appends of strings; a missing key is the empty string
-    Kv,
-    /// Acquires and releases of a lock
-    Lock,
-    /// Like lock, but any client may release it
-    Mutex,
-    /// Appends that return their offset, and reads from an offset to the end
-    Log,
-    /// Additions to a set, and reads of the whole set
-    Set,
-    /// Additions to a counter, and reads of its value
-    Counter,
-    /// Requests for new IDs
-    UniqueIds,
-    /// Transfers between accounts that are never overdrawn, and reads of all balances
-    Bank,
-    /// Appends to the streams of an event store, and reads of them
-    Events,
-    /// Transfers in an event store, and the balances that a projection computes from them
-    Projection,
-    /// Reads and writes with client-side caching
-    CachedReads,
-    /// Sets that may lose their most recent elements
-    AsyncSet,
-    /// Transactions, checked against the level given by --isolation
-    Transactions,
-    /// Key changes with revisions, and watches on those keys
-    Watch,
-}
-
-impl Model {
-    /// All variants except `Auto`. This relies on `Auto` being declared first.
-    pub(crate) const ALL: [Model; 16] = *Model::VARIANTS.last_chunk().unwrap();
-
-    /// The name on the command line.
-    pub(crate) fn name(self) -> &'static str {
-        self.into()
-    }
-
-    /// A description for `harness list`.
-    pub(crate) fn description(self) -> &'static str {
-        match self {
-            Model::Auto => "detected from the ops",
-            Model::Register => "one value per key, with reads and writes; initially unset",
-            Model::CasRegister => "a register with compare-and-set; failed compare-and-sets are checked too",
-            Model::Kv => "one string per key, with get, put and append; initially empty",
-            Model::Lock => "a lock that only one client can hold at a time; initially free",
-            Model::Mutex => "a lock that any client may release; initially free",
-            Model::Log => {
-                "an append returns its offset, and a read returns all entries from a given offset; \
-                 initially empty"
-            }
-            Model::Set => "clients add elements, and a read returns all of them; initially empty",
-            Model::Counter => "clients add numbers, and a read returns the sum; initially 0",
-            Model::UniqueIds => "every generated ID is unique",
-            Model::Bank => "transfers between accounts that are never overdrawn; a read returns all balances",
-            Model::Events => "events are appended to streams, in one global order; initially empty",
-            Model::Projection => "each balance is the sum of all transfers up to its position; initially 0",
-            Model::CachedReads => {
-                "a register whose reads may be stale by up to 0.25 s; every value is written once"
-            }
-            Model::AsyncSet => {
-                "like set, but the most recent elements may be lost, and losses are counted; initially empty"
-            }
-            Model::Transactions => {
-                "transactions that read and append to lists, or read and write registers; initially empty"
-            }
-            Model::Watch => "each watch receives every change to its keys exactly once, in revision order",
         }
     }
 }

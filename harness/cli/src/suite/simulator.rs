@@ -157,10 +157,7 @@ impl Suite {
         let repeat = match (self.visibility, found.plan.bug_names().first()) {
             // Rerun the search, because `harness sim` would also apply the white-box checks.
             (Visibility::BlackBox, Some(bug)) => args.command(Method::BlackBox, bug, "--control 0"),
-            _ => {
-                sentences::command(&found.plan, None, sentences::only(found.seed))
-                    + &args.out_flag()
-            }
+            _ => sentences::command(&found.plan, None, sentences::only(found.seed)) + &args.out_flag(),
         };
         Detection {
             kind: found.kind.to_string(),

@@ -25,7 +25,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::generator::{Generator, Next, Now, Remark, Workload};
-use crate::registry::{Definition, Flag};
+use crate::registry::{DataType, Definition, Flag};
 use crate::sql::Table;
 
 const FENCING: Flag = Flag::new(
@@ -38,12 +38,17 @@ pub(crate) fn definition() -> Definition<Locks> {
     let description = "clients acquire and release a few locks, and the pause fault also pauses clients; checks that no \
          two clients hold a lock at the same time, or with --fencing, that tokens only increase and no \
          write with an old token succeeds";
+    let data_type = DataType {
+        help: "Acquires and releases of a lock",
+        description: "a lock that only one client can hold at a time; initially free",
+    };
     Definition::new("lock", description, |choice| Locks { fencing: choice.has(FENCING), ..Locks::default() })
         .with_flags(&[FENCING])
         .for_programs()
         .for_stores()
         .for_redis()
         .for_sql(|locks| Table::Locks { expiry_ms: locks.expiry_ms, fencing: locks.fencing })
+        .with_data_type(data_type)
 }
 
 /// The parameters of the lock workload.

@@ -17,7 +17,7 @@ use rand_chacha::ChaCha8Rng;
 use crate::generator::{Generator, Workload};
 use crate::keys::{Keys, Share, Spread};
 use crate::per_key::{Subject, per_key};
-use crate::registry::Definition;
+use crate::registry::{DataType, Definition};
 use crate::sql::Table;
 
 /// A workload over registers.
@@ -58,6 +58,10 @@ impl Registers {
 
 pub(crate) fn register() -> Definition<Registers> {
     let description = "reads and writes of unique values on rotating keys; checks linearizability per key";
+    let data_type = DataType {
+        help: "Reads and writes",
+        description: "one value per key, with reads and writes; initially unset",
+    };
     Definition::new("register", description, |_| Registers::register())
         .with_flags(&[sessions::MONOTONIC_READS, sessions::READ_YOUR_WRITES])
         .with_other_checker(sessions::checker)
@@ -65,16 +69,23 @@ pub(crate) fn register() -> Definition<Registers> {
         .for_stores()
         .for_redis()
         .for_sql(|_| Table::Registers)
+        .with_data_type(data_type)
 }
 
 pub(crate) fn cas_register() -> Definition<Registers> {
     let description =
         "reads, writes and compare-and-sets of a few values on rotating keys; checks linearizability per key";
+    let data_type = DataType {
+        help: "Reads, writes and compare-and-sets. A compare-and-set that found another value is checked \
+            as well",
+        description: "a register with compare-and-set; failed compare-and-sets are checked too",
+    };
     Definition::new("cas-register", description, |_| Registers::cas_register())
         .for_programs()
         .for_stores()
         .for_redis()
         .for_sql(|_| Table::Registers)
+        .with_data_type(data_type)
 }
 
 impl Workload for Registers {

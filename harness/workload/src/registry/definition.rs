@@ -26,6 +26,16 @@ pub enum Via {
     Sql,
 }
 
+/// The description of a common data type, such as a set, whose histories may also come from other tools.
+/// `harness check` detects these types by its own rules, because several of them share the same op names.
+#[derive(Clone, Copy, Debug)]
+pub struct DataType {
+    /// A short description of the ops, for the help of `--model`.
+    pub help: &'static str,
+    /// The type's rules and initial state, for `harness list models`.
+    pub description: &'static str,
+}
+
 /// A registered workload, with its op and result types erased.
 #[derive(Debug)]
 pub struct Entry {
@@ -33,6 +43,8 @@ pub struct Entry {
     description: &'static str,
     flags: &'static [Flag],
     has_levels: bool,
+    model: &'static str,
+    data_type: Option<DataType>,
     forms: Vec<Via>,
     has_op: fn(&str) -> bool,
     ops: &'static str,
@@ -62,6 +74,17 @@ impl Entry {
     /// True if the workload is checked against an isolation level.
     pub fn has_levels(&self) -> bool {
         self.has_levels
+    }
+
+    /// The value of `harness check --model` for the workload's histories. It is the workload's own name,
+    /// unless the workload shares a model. For example, `subscription` is checked as `events`.
+    pub fn model(&self) -> &'static str {
+        self.model
+    }
+
+    /// Describes the workload's model, if that model is a common data type.
+    pub fn data_type(&self) -> Option<DataType> {
+        self.data_type
     }
 
     /// True if the workload supports this interface.
@@ -111,8 +134,17 @@ impl<W: Workload> Definition<W> {
     pub(crate) fn new(name: &'static str, description: &'static str, build: fn(&Choice) -> W) -> Self {
         let has_op = has_op::<W::Op>;
         let ops = names_of_ops::<W::Op>();
-        let entry =
-            Entry { name, description, flags: &[], has_levels: false, forms: Vec::new(), has_op, ops };
+        let entry = Entry {
+            name,
+            description,
+            flags: &[],
+            has_levels: false,
+            model: name,
+            data_type: None,
+            forms: Vec::new(),
+            has_op,
+            ops,
+        };
         Definition { entry, build, translations: Translations::NONE, other_checker: |_| None }
     }
 
@@ -128,6 +160,17 @@ impl<W: Workload> Definition<W> {
 
     pub(crate) fn with_levels(mut self) -> Self {
         self.entry.has_levels = true;
+        self
+    }
+
+    pub(crate) fn with_data_type(mut self, data_type: DataType) -> Self {
+        self.entry.data_type = Some(data_type);
+        self
+    }
+
+    /// Names the [model](Entry::model) of a workload that has no model of its own.
+    pub(crate) fn checked_as(mut self, model: &'static str) -> Self {
+        self.entry.model = model;
         self
     }
 

@@ -14,7 +14,7 @@ mod translations;
 use std::sync::LazyLock;
 
 pub use self::choice::Choice;
-pub use self::definition::{Definition, Entry, OtherChecker, Via};
+pub use self::definition::{DataType, Definition, Entry, OtherChecker, Via};
 pub use self::flag::{Flag, Form};
 pub use self::translations::{Exchange, Translations};
 use crate::generator::Workload;
@@ -135,7 +135,6 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::Name;
 
     struct CountCheckers(Choice);
 
@@ -148,10 +147,9 @@ mod tests {
     }
 
     #[test]
-    fn names_are_unique_and_include_every_variant_of_the_enum() {
+    fn names_are_unique() {
         let names: BTreeSet<&str> = entries().iter().map(Entry::name).collect();
         assert_eq!(names.len(), entries().len());
-        assert!(Name::EVERY.iter().all(|name| names.contains(name.as_str())));
     }
 
     /// A workload must have exactly one checker, because `harness check` reports a single verdict per

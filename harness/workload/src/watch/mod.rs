@@ -20,7 +20,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::generator::{Generator, Next, Now, Workload};
-use crate::registry::{Definition, Flag};
+use crate::registry::{DataType, Definition, Flag};
 use store::{GROUPS, Shape};
 
 /// The number of watchers: one per group of keys, plus a second on the first group so that two event streams
@@ -50,12 +50,17 @@ const NO_COMPACTION_AT_DELETIONS: Flag = Flag::new(
 pub(crate) fn definition() -> Definition<Watches> {
     let description = "puts, deletes, and watches that resume on other nodes; checks that each watch receives every \
          change once and in order, and no progress notification arrives early";
+    let data_type = DataType {
+        help: "Key changes with revisions, and watches on those keys",
+        description: "each watch receives every change to its keys exactly once, in revision order",
+    };
     Definition::new("watch", description, |choice| Watches {
         requests_progress: !choice.has(NO_PROGRESS_REQUESTS),
         compacts_at_deletions: !choice.has(NO_COMPACTION_AT_DELETIONS),
     })
     .with_flags(&[NO_PROGRESS_REQUESTS, NO_COMPACTION_AT_DELETIONS])
     .for_stores()
+    .with_data_type(data_type)
 }
 
 /// A workload of watches.

@@ -11,8 +11,8 @@ use checker::unique_ids::{Generate, Id};
 use checker::{Budget, async_set, bank, counter, lock, set};
 use history::{History, Key, Kind, Line, MicroOp, Observation, Outcome, Pairing, Seen, Txn, TxnRead};
 use workload::{
-    AsyncSets, Banks, Counters, Generator, ListAppend, Locks, Name, Next, Now, Sets, UniqueIds,
-    UnknownWorkload, Workload, stagger, until,
+    AsyncSets, Banks, Counters, Generator, ListAppend, Locks, Next, Now, Sets, UniqueIds, Workload, stagger,
+    until,
 };
 
 use crate::support::{Run, drive, mostly};
@@ -275,20 +275,6 @@ fn generators_are_deterministic() {
     };
     assert_eq!(lines(7), lines(7));
     assert_ne!(lines(7), lines(8));
-}
-
-#[test]
-fn unknown_name_error_lists_known_workloads() {
-    for name in Name::ALL {
-        assert_eq!(name.to_string().parse(), Ok(name));
-        assert!(!name.description().is_empty());
-    }
-    let error = "banks".parse::<Name>().unwrap_err();
-    assert_eq!(error, UnknownWorkload { asked: "banks".into() });
-    assert_eq!(
-        error.to_string(),
-        "unknown workload `banks`; known: register, cas-register, set, counter, unique-ids, bank, list-append, lock, events, subscription, projection, cached-reads, async-set, cache-transactions, watch"
-    );
 }
 
 /// A generator wrapper that publishes the virtual time to the model system.

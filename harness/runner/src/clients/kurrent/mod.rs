@@ -67,14 +67,11 @@ pub(crate) struct Kurrent {
 
 impl Kurrent {
     /// The protocol of `event-store`, including its own projections API.
-    pub(crate) const EVENT_STORE: Kurrent = Kurrent {
-        workloads: &["events", "subscription", "projection"],
-        has_audit: true,
-    };
+    pub(crate) const EVENT_STORE: Kurrent =
+        Kurrent { workloads: &["events", "subscription", "projection"], has_audit: true };
     /// The protocol for third-party servers, which excludes `event-store`'s projections API and data
     /// verification.
-    pub(crate) const KURRENT: Kurrent =
-        Kurrent { workloads: &["events", "subscription"], has_audit: false };
+    pub(crate) const KURRENT: Kurrent = Kurrent { workloads: &["events", "subscription"], has_audit: false };
 }
 
 pub(crate) const CLIENT: ClientEntry = ClientEntry {
@@ -101,8 +98,7 @@ impl Protocol for Kurrent {
     }
 
     fn serves(&self, workload: &Entry) -> bool {
-        matches!(workload.name(), "topic" | "queue")
-            || self.workloads.contains(&workload.name())
+        matches!(workload.name(), "topic" | "queue") || self.workloads.contains(&workload.name())
     }
 
     fn workload_flags(&self) -> &'static [Flag] {

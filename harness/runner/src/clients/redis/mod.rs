@@ -114,8 +114,7 @@ impl Protocol for Redis {
 
 async fn obstacle(nodes: &BTreeMap<NodeId, SocketAddr>, plan: &Plan, login: &Login) -> Option<String> {
     let why = "Redis Cluster can't run the workload list-append, because its transactions span hash slots";
-    let is_unsupported =
-        plan.workload.name() == "list-append" && replicas::is_cluster(nodes, login).await;
+    let is_unsupported = plan.workload.name() == "list-append" && replicas::is_cluster(nodes, login).await;
     is_unsupported.then(|| why.to_owned())
 }
 

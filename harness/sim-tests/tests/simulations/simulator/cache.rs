@@ -24,9 +24,7 @@ fn plan(workload: &str, nodes: u16) -> Plan {
 fn cache_is_valid_under_all_faults() {
     let seeds = crate::simulator::seeds(32);
     let mut untested = vec![Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Membership];
-    for (turn, (workload, nodes)) in
-        (0..).zip([("register", 3), ("cas-register", 5), ("counter", 3)])
-    {
+    for (turn, (workload, nodes)) in (0..).zip([("register", 3), ("cas-register", 5), ("counter", 3)]) {
         let own_seeds = turn * seeds..(turn + 1) * seeds;
         let swept = sweep(&plan(workload, nodes), own_seeds, &mut |_| {}, &AtomicBool::new(false));
         if let Some((seed, run)) = &swept.failed {
@@ -116,11 +114,8 @@ fn reduced_failure_keeps_its_options() {
 #[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 fn reduced_trace(name: &str, value: &str) -> String {
     let bugs = System::Cache.bugs(&["answer-writes-at-once".to_owned()]).unwrap();
-    let plan = with_option(
-        Plan { bugs, time_limit: Duration::from_secs(1), ..plan("register", 3) },
-        name,
-        value,
-    );
+    let plan =
+        with_option(Plan { bugs, time_limit: Duration::from_secs(1), ..plan("register", 3) }, name, value);
     let reduced = plan.shrink(0, &mut |_, _, _| {}, &AtomicBool::new(false)).unwrap();
     let file = ReplayFile::parse(&reduced.file.to_json()).unwrap();
     let replayed = file.run(RunOptions::traced()).unwrap().result;

@@ -19,7 +19,9 @@ fn plan(workload: &str, seconds: u64) -> Plan {
 /// Running a seed twice must give the same trace, history and digest, for every workload.
 #[test]
 fn run_is_identical_when_repeated() {
-    for (seed, workload) in (0..).zip(["register", "cas-register", "set", "counter", "unique-ids", "bank", "list-append"]) {
+    for (seed, workload) in
+        (0..).zip(["register", "cas-register", "set", "counter", "unique-ids", "bank", "list-append"])
+    {
         let plan = plan(workload, 8);
         let (first, again) =
             (plan.record(seed, RunOptions::traced()), plan.record(seed, RunOptions::traced()));

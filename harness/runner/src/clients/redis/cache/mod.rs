@@ -103,9 +103,7 @@ impl System for Cache {
         }
         if map.nodes.len() > 1 {
             flags.extend(bundled::of_cluster(node, map, plan));
-            if plan.workload.name() == "async-set"
-                && !plan.settings_of(node).contains_key("replication")
-            {
+            if plan.workload.name() == "async-set" && !plan.settings_of(node).contains_key("replication") {
                 flags.push(("replication".into(), "async".into()));
             }
         } else {
