@@ -3,20 +3,35 @@
 //! To keep client overhead low, each benchmark uses its protocol's connections directly. No history is
 //! recorded or checked.
 
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use runner::cluster::Cluster;
-use runner::folder::Folder;
-use runner::{Error, Overrides, Plan};
+use runner::systems::{Lookup, find};
+use runner::{Error, Plan};
 
 /// A callback that reports progress.
 pub(crate) type Progress<'a> = &'a (dyn Fn(&str) + Send + Sync);
 
+/// Plans a cluster of this system without proxies, whose directory is created under `out`.
+pub(crate) fn plan(
+    system: &str,
+    nodes: u16,
+    settings: BTreeMap<String, String>,
+    out: &Path,
+) -> Result<Plan, Error> {
+    let mut plan = Plan::new(find(system, &Lookup::default())?, Some(nodes), settings)?;
+    plan.network.direct = true;
+    out.clone_into(&mut plan.output.directory);
+    Ok(plan)
+}
+
 /// Validates `plan`, creates its run directory, and starts its cluster.
 pub(crate) async fn start(plan: &Plan) -> Result<Cluster, Error> {
-    let system = plan.check(&Overrides::default())?;
-    let folder = Folder::create(plan, &*system, SystemTime::now())?;
-    Cluster::start(system, plan, &folder).await
+    plan.check()?;
+    let folder = plan.create_folder(SystemTime::now())?;
+    Cluster::start(plan, &folder).await
 }
 
 /// Returns the order of the systems in a round. It alternates so that leftover background work does not

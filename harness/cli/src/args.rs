@@ -14,7 +14,7 @@ mod simulation;
 mod values;
 
 #[cfg(feature = "full")]
-pub(crate) use common::Common;
+pub(crate) use common::{Common, DEFAULT_SYSTEM};
 pub(crate) use common::{left_out_of_all, parse_schedule};
 pub(crate) use histories::{CheckArgs, ConvertArgs, Target};
 #[cfg(feature = "full")]

@@ -1,5 +1,6 @@
 //! `harness list`: prints the available systems, workloads, faults, models, bugs, examples and suites.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use clap::{Args, ValueEnum};
@@ -9,7 +10,7 @@ use rayon::prelude::*;
 use report::bugs::{self, KnownBug};
 use report::exit::{Exit, Refusal};
 use report::render;
-use runner::systems::catalogue;
+use runner::systems::{Lookup, catalogue};
 use runner::{Plan, registry};
 use serde_json::{Map, Value, json};
 use strum::IntoStaticStr;
@@ -66,19 +67,16 @@ type Row = (String, String);
 /// Returns the reason why a catalog system can't run on this machine, if any. This can be slow, because its
 /// dependency checks may start an interpreter.
 fn missing(name: &str) -> Option<String> {
-    let system =
-        runner::systems::find(name, &runner::Overrides::default()).expect("the system is in the catalog");
-    let workload = workload::registry::Choice::new(system.protocol().default_workload());
-    let plan = Plan { system: name.to_owned(), nodes: system.usual_nodes(), workload, ..Plan::default() };
-    let why = system.check(&plan).err()?.to_string();
+    let system = runner::systems::find(name, &Lookup::default()).expect("the system is in the catalog");
+    let plan = Plan::new(system, None, BTreeMap::new());
+    let why = plan.and_then(|plan| plan.system.check(&plan)).err()?.to_string();
     Some(why.strip_prefix(&format!("{name}: ")).unwrap_or(&why).to_owned())
 }
 
 fn systems() -> Vec<Row> {
     let row = |name: String| {
-        let system = runner::systems::find(&name, &runner::Overrides::default())
-            .expect("the system is in the catalog");
-        (name, system.description().to_owned())
+        let system = runner::systems::find(&name, &Lookup::default()).expect("the system is in the catalog");
+        (name, system.spec().description.clone())
     };
     catalogue::names().into_iter().map(row).collect()
 }
@@ -140,8 +138,8 @@ impl Topic {
 fn faults() -> Vec<Row> {
     let systems = catalogue::names()
         .into_iter()
-        .filter_map(|name| runner::systems::find(&name, &runner::Overrides::default()).ok());
-    let real: Vec<Kind> = systems.flat_map(|system| system.allowed_faults()).collect();
+        .filter_map(|name| runner::systems::find(&name, &Lookup::default()).ok());
+    let real: Vec<Kind> = systems.flat_map(|system| system.spec().allowed_faults()).collect();
     let row = |kind: Kind| {
         // List the commands that can inject this fault.
         let commands = match (kind.is_simulated(), real.contains(&kind)) {

@@ -17,7 +17,7 @@ use report::words::{program, quote};
 use report::{Board, Output, Synopsis, TerminalSummary, memory, render, threads};
 use serde_json::{Value, json};
 
-use crate::args::ModelArgs;
+use crate::args::{DEFAULT_SYSTEM, ModelArgs};
 
 /// A protocol to model-check, with its profiles and bugs.
 trait Core {
@@ -262,7 +262,8 @@ impl Search<'_> {
 
     /// Returns the shell command that searches `profiles`. An empty list selects all profiles of `--bounds`.
     fn command(&self, profiles: &[impl AsRef<str>]) -> String {
-        let system = if self.core.name() == "raft" { "" } else { " --system cache" };
+        let name = self.core.name();
+        let system = if name == DEFAULT_SYSTEM { String::new() } else { format!(" --system {name}") };
         let mut words = format!("{} model{system} --bounds {}", program(), self.bounds);
         for profile in profiles {
             let _ = write!(words, " --profile {}", quote(profile.as_ref()));

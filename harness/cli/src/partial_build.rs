@@ -72,10 +72,11 @@ pub(crate) fn command(words: &[String]) -> Option<&str> {
 
 /// Returns the name of a server or client that the plan needs and this build lacks, if any.
 pub(crate) fn server(plan: &Plan) -> Option<&str> {
-    if plan.bin.is_none() && ["cache", "event-store"].contains(&plan.system.as_str()) {
-        return Some(&plan.system);
+    let spec = plan.system.spec();
+    if plan.nodes.bin.is_none() && spec.needs_full_build {
+        return Some(&spec.name);
     }
-    runner::systems::find(&plan.system, &runner::Overrides::default()).ok()?.missing_feature()
+    spec.missing_feature
 }
 
 /// Builds the full program with Cargo, and executes it with the same arguments. Returns only on failure.
@@ -142,6 +143,8 @@ fn cargo_command(cargo: &OsStr, subcommand: &str, build: Build, package: &OsStr)
 
 #[cfg(test)]
 mod tests {
+    use runner::systems::Lookup;
+
     use super::*;
 
     fn words(line: &str) -> Vec<String> {
@@ -158,10 +161,11 @@ mod tests {
         {
             assert_eq!(asked(line), None, "{line}");
         }
-        let plan = |system: &str, bin: Option<&str>| Plan {
-            system: system.to_owned(),
-            bin: bin.map(Into::into),
-            ..Plan::default()
+        let plan = |system: &str, bin: Option<&str>| {
+            let system = runner::systems::find(system, &Lookup::default()).unwrap();
+            let mut plan = Plan::new(system, None, [].into()).unwrap();
+            plan.nodes.bin = bin.map(Into::into);
+            plan
         };
         assert_eq!(server(&plan("event-store", None)), Some("event-store"));
         assert_eq!([server(&plan("raft", None)), server(&plan("cache", Some("/opt/cache")))], [None, None]);
@@ -177,9 +181,9 @@ mod tests {
                     invariant = [{ name = 'holds', command = ['true'] }]\n\
                     role.db = { system = 'mariadb' }\nrole.api = { start = ['api', '{host}', '{port}'] }";
         std::fs::write(&file, text).unwrap();
-        let system = runner::systems::find(file.to_str().unwrap(), &runner::Overrides::default()).unwrap();
+        let system = runner::systems::find(file.to_str().unwrap(), &Lookup::default()).unwrap();
         let is_missing = !cfg!(feature = "full");
-        assert_eq!(system.missing_feature(), is_missing.then_some("mysql"));
+        assert_eq!(system.spec().missing_feature, is_missing.then_some("mysql"));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use report::exit::Refusal;
-use runner::systems::FROM_ENVIRONMENT;
+use runner::systems::{FROM_ENVIRONMENT, Lookup};
 use runner::{Classifier, Password};
 
 use crate::case::{Case, variable_for};
@@ -69,7 +69,7 @@ pub(crate) fn move_secret_settings(words: &[String]) -> Result<(), Refusal> {
     let of_case = case.chosen.common.system.as_deref();
     let mut names = values_of("--system").map(|(_, name)| name).chain(of_case);
     let file = names.find(|name| runner::systems::is_file(name));
-    let system = file.and_then(|file| runner::systems::find(file, &runner::Overrides::default()).ok());
+    let system = file.and_then(|file| runner::systems::find(file, &Lookup::default()).ok());
 
     let mut hidden = words.to_vec();
     let mut variables = Vec::new();
@@ -77,7 +77,7 @@ pub(crate) fn move_secret_settings(words: &[String]) -> Result<(), Refusal> {
         let Some((name, value)) = setting.split_once('=') else { continue };
         let mut classifier = Classifier::default();
         classifier.scan_value(name, value);
-        let is_declared = system.as_ref().is_some_and(|system| system.is_secret_setting(name));
+        let is_declared = system.as_ref().is_some_and(|system| system.spec().is_secret_setting(name));
         if (is_declared || !classifier.secrets().is_empty()) && !value.starts_with(FROM_ENVIRONMENT) {
             let variable = variable_for(name);
             let start = words[position].strip_suffix(value).expect("the value ends the word");

@@ -19,11 +19,12 @@ use report::words::{program, quote};
 use report::{Board, Output, render};
 use runner::{Password, Plan, RealRun};
 
-pub(crate) use self::executor::{Executor, Job};
+pub(crate) use self::executor::Executor;
 pub(crate) use self::finished::{Failure, Finished};
 pub(crate) use self::full_disk::exit_after_error;
 use crate::args::{KeepArg, RunArgs};
 use crate::case::Case;
+use crate::plan::Job;
 use crate::{run_summary, saved_findings};
 
 /// Runs `harness run`. `argv` is its command line, which the run records.
@@ -46,8 +47,10 @@ pub(crate) fn run(args: &RunArgs, argv: Vec<String>, password: Option<Password>)
         interval::fit_to_time_limit(&mut case)?;
     }
     let keep = args.keep.unwrap_or(KeepArg::UnlessValid);
-    let job = Job { is_trial: args.check, argv, ..Job::new(case, args.destination.out.clone(), keep) };
-    let (executor, plan) = Executor::prepare(job, password)?;
+    let job =
+        Job { is_trial: args.check, argv, password, ..Job::new(case, args.destination.out.clone(), keep) };
+    let executor = Executor::prepare(job)?;
+    let plan = executor.job.plan()?;
     match seeds {
         Some(seeds) => series::run(&executor, &plan, seeds, part, output),
         None if args.check => run_trial(&executor, &plan),
@@ -58,14 +61,12 @@ pub(crate) fn run(args: &RunArgs, argv: Vec<String>, password: Option<Password>)
 fn run_once(executor: &Executor, plan: &Plan, output: &Output) -> Result<Exit, Refusal> {
     let board = Board::new();
     if !output.json {
-        describe::announce(plan, &executor.settings, output.verbose)
-            .lines()
-            .for_each(|line| board.line(line));
+        describe::announce(plan, output.verbose).lines().for_each(|line| board.line(line));
     }
-    for warning in describe::warnings(plan, &executor.settings) {
+    for warning in describe::warnings(plan) {
         board.line(&format!("warning: {warning}"));
     }
-    let title = describe::title(plan, &executor.settings);
+    let title = describe::title(plan);
     match executor.execute_with_progress(plan) {
         Ok(mut finished) => {
             finished.record.details.recheck = recheck_after_divergence(&executor.job.case, &finished.record);

@@ -420,11 +420,10 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
     // may still reach a verdict.
     let gave_up = record.details.checker_gave_up.unwrap_or_else(|| stored::gave_up(reason.as_deref()));
 
-    // The redelivery time of our event store is known, but simulated and old runs don't record it.
-    let is_event_store = setup.as_ref().is_none_or(|setup| setup.system == "event-store");
+    let has_group_redelivery = stored::has_group_redelivery(setup.as_ref());
     let mut setup = setup.unwrap_or_default();
     let is_queue = workload.as_deref().or(setup.workload.as_deref()) == Some("queue");
-    if is_event_store && is_queue {
+    if has_group_redelivery && is_queue {
         setup.workload_flags.push(workload::GROUP_REDELIVERY.to_record());
     }
     let workload = workload.as_deref().or(setup.workload.as_deref());

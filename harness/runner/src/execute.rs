@@ -34,8 +34,8 @@ use report::run_log::RunKind;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::cleanup::Cleanup;
-use crate::cluster::places::Capabilities;
 use crate::cluster::places::traced::{Inspection, RUN_FOLDER, Request};
+use crate::cluster::plan::Plan;
 use crate::cluster::start::log;
 use crate::error::Error;
 use crate::execution::outcome::Outcome;
@@ -47,106 +47,90 @@ use crate::logs::Growth;
 use crate::paths::is_file;
 use crate::registry;
 use crate::results::{RealRun, commands, conclude, write_for_startup_crash};
-use crate::settings::Settings;
 use crate::settings::layout::Layout;
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::Plan;
 use crate::systems::{saved_file, supplied_secrets};
 
-/// Executes a plan, and returns the record that it has saved. Canceling ends the run early. In any case, no
-/// node that it started outlives the call.
+/// Executes a plan that has passed its [check](Plan::check), and returns the record that it has saved.
+/// Canceling ends the run early. In any case, no node that it started outlives the call.
 ///
 /// Needs a multi-threaded async runtime with blocking threads.
 pub fn execute(
-    plan: Plan,
-    overrides: Overrides,
+    plan: &Plan,
     progress: Arc<dyn Progress>,
     cancel: CancellationToken,
-) -> BoxFuture<'static, Result<RealRun, Error>> {
+) -> BoxFuture<'_, Result<RealRun, Error>> {
     // Box the future, because an `async fn` would be compiled again in each crate that awaits it.
-    Box::pin(start(plan, overrides, progress, cancel))
+    Box::pin(start(plan, progress, cancel))
 }
 
 async fn start(
-    mut requested: Plan,
-    mut overrides: Overrides,
+    plan: &Plan,
     progress: Arc<dyn Progress>,
     cancel: CancellationToken,
 ) -> Result<RealRun, Error> {
-    // Look up the system, and apply the user's settings on top of its defaults.
-    requested.move_password(&mut overrides)?;
-    let system = requested.check(&overrides)?;
-    let layout = requested.layout(&*system)?;
-    let plan = requested.clone().settled(&*system);
-    supplied_secrets::learn(&plan, &layout);
-    let has_chosen_level = requested.expect.is_some();
-    let settings = Settings { has_chosen_level, ..Settings::new(plan, overrides, layout) };
+    supplied_secrets::learn(plan);
 
     // Create the run directory and the cleanup list.
-    let name = system.name().to_owned();
     let lasting_path = OnceLock::new();
     let create_folder = |started| {
-        let folder = Folder::create_for(&settings.plan, &name, &settings.fault_names(), started)?;
+        let folder = plan.create_folder(started)?;
         lasting_path.get_or_init(|| folder.path().to_owned());
         Ok::<_, Error>(folder)
     };
-    let is_in_machine = Capabilities::of(&settings.overrides).has_own_machine();
-    let folder =
-        if is_in_machine { begin_in_machine(&settings.plan)? } else { create_folder(SystemTime::now())? };
-    let cleanup = Cleanup::new(folder.clone(), registry::client, Arc::clone(&settings.layout.secrets));
+    let is_in_machine = plan.place.has_own_machine();
+    let folder = if is_in_machine { begin_in_machine(plan)? } else { create_folder(SystemTime::now())? };
+    let cleanup = Cleanup::new(folder.clone(), registry::client, Arc::clone(&plan.layout.secrets));
     let privacy_guard = (!is_in_machine).then(|| PrivacyGuard::start(folder.path())).transpose();
     let privacy_guard =
         privacy_guard.map_err(|source| Error::Machine { what: "a helper process", source })?;
     // In virtual time, the parent process saves the case instead, so that the case file's formatting can't
     // affect the deterministic run.
     if !is_in_machine {
-        if let Some(case) = &settings.overrides.case_file {
+        if let Some(case) = &plan.output.case_file {
             folder.write("case.json", case)?;
         }
-        save_system_file(&settings, &folder)?;
-        progress.begun(settings.plan.seed, folder.path());
+        save_system_file(plan, &folder)?;
+        progress.begun(plan.seed, folder.path());
     }
-    let run = Run::new(system, settings.clone(), folder.clone(), cleanup.clone(), progress, cancel);
+    let run = Run::new(plan.clone(), folder.clone(), cleanup.clone(), progress, cancel);
     let whole = async {
         let outcome = Box::pin(run.run_phases()).await;
         let outcome =
-            outcome.map_err(|error| error.redacted(&|text| settings.layout.secrets.concealed_message(text)));
+            outcome.map_err(|error| error.redacted(&|text| plan.layout.secrets.concealed_message(text)));
         reserve::release(&folder.file("history.jsonl"));
         folder.write_deferred();
-        settings.layout.output.finish();
-        let output = output_of_nodes(&settings, &folder);
+        plan.layout.output.finish();
+        let output = output_of_nodes(plan, &folder);
         let (outcome, folder) = if is_in_machine {
             let (outcome, lasting) = leave_machine(outcome, &folder, create_folder)?;
-            save_system_file(&settings, &lasting)?;
+            save_system_file(plan, &lasting)?;
             (outcome, lasting)
         } else {
             (outcome?, folder.clone())
         };
         // Add any overtime, such as waits for failovers, to the time limit of the replay commands. The
         // recorded schedule includes those waits.
-        requested.time_limit += Duration::from_secs_f64(outcome.recorder.overtime().as_secs_f64().ceil());
-        let mut settings = settings.clone();
+        let overtime = Duration::from_secs_f64(outcome.recorder.overtime().as_secs_f64().ceil());
+        let commands = commands::of_run(plan, plan.load.time_limit + overtime, folder.path());
+        let mut case_file = plan.output.case_file.clone();
         // A run in virtual time is deterministic, so its replay makes the same retries anyway.
-        if !is_in_machine {
-            outcome.ending.played.retries.save_in_case(&mut settings, &folder);
+        if !is_in_machine && let Some(case_file) = &mut case_file {
+            outcome.ending.played.retries.save_in_case(case_file, &folder);
         }
-        let commands = commands::of_run(&settings, requested.time_limit, folder.path());
-        conclude(outcome, &output, &settings, &folder, commands)
+        conclude(outcome, &output, plan, &folder, case_file.as_deref(), commands)
     };
     let ended = AssertUnwindSafe(whole).catch_unwind().await;
     let ended = ended.map(|result| match result {
-        Err(error) if settings.overrides.fails_on_crash => {
-            write_for_startup_crash(&error, &name, &settings).and(Err(error))
-        }
+        Err(error) if plan.checks.fails_on_crash => write_for_startup_crash(&error, plan).and(Err(error)),
         other => other,
     });
 
     // Clean up after an error or a panic. A run that ended normally has already done so.
     let had_faults = cleanup.has_faults();
     let left = cleanup.finish().await;
-    settings.layout.output.finish();
+    plan.layout.output.finish();
     if let Some(path) = lasting_path.get() {
-        protect_files(path, &|log| settings.layout.output.redact_other_file(log).is_ok());
+        protect_files(path, &|log| plan.layout.output.redact_other_file(log).is_ok());
     }
     if let Some(guard) = privacy_guard {
         guard.dismiss();
@@ -168,11 +152,11 @@ async fn start(
     }
 }
 
-fn save_system_file(settings: &Settings, folder: &Folder) -> Result<(), Error> {
-    if !is_file(&settings.plan.system) {
+fn save_system_file(plan: &Plan, folder: &Folder) -> Result<(), Error> {
+    if !is_file(plan.source()) {
         return Ok(());
     }
-    saved_file::save(Path::new(&settings.plan.system), &settings.layout.secrets, folder)
+    saved_file::save(Path::new(plan.source()), &plan.layout.secrets, folder)
 }
 
 /// Begins a run in virtual time, and returns the temporary run directory that is used under the tracer.
@@ -218,8 +202,8 @@ fn machine_failed(source: io::Error) -> Error {
 }
 
 /// Returns the standard output and standard error of each node.
-fn output_of_nodes(settings: &Settings, folder: &Folder) -> Vec<Growth> {
-    let Layout { roles, output, .. } = &settings.layout;
+fn output_of_nodes(plan: &Plan, folder: &Folder) -> Vec<Growth> {
+    let Layout { roles, output, .. } = &plan.layout;
     let of_node = |node| folder.output_of(node).map(|path| Growth::new(node, output.transcript(&path)));
     roles.nodes().into_iter().flat_map(of_node).collect()
 }

@@ -7,11 +7,11 @@
 //! The modules form layers, which `docs/contributing/architecture.md` lists and a test enforces. From the
 //! bottom up:
 //!
-//! * `capture` receives the output of programs and redacts it. `settings` holds the configuration of a run,
+//! * `capture` receives the output of programs and redacts it. `settings` holds the options of a run,
 //!   [`folder`] manages its files, and `logs` merges and searches the nodes' output.
 //! * [`cluster`] starts, kills and connects nodes. Faults act on the cluster through this module. It also
-//!   defines the interfaces for a system and a protocol. A protocol's client sends each operation
-//!   once, and records `fail` only if the error proves that the operation had no effect.
+//!   defines the [`Plan`], and the interfaces for a system and a protocol. A protocol's client sends each
+//!   operation once, and records `fail` only if the error proves that the operation had no effect.
 //! * `execution` runs the phases of a test. `drive` hands operations to clients, `recorder` writes the
 //!   history, and `play` injects the faults. Code that is generic over the workload is confined to `ops.rs`
 //!   and `open_op.rs`, because it is compiled once per workload.
@@ -51,6 +51,7 @@ pub mod virtual_time;
 pub use capture::is_disk_nearly_full;
 pub use classifier::Classifier;
 pub use cluster::places::Capabilities;
+pub use cluster::plan::Plan;
 pub use containers::{ComposeVariable, ComposeVariables};
 pub use error::Error;
 pub use execute::execute;
@@ -58,7 +59,9 @@ pub use execution::progress::{Live, Phase, Progress, Silent};
 pub use execution::{ModelError, model_of, time_for_faults};
 pub use heal::{heal, helper};
 pub use results::record::{Observed, RealRun};
-pub use settings::overrides::{Overrides, ScriptedOp};
-pub use settings::plan::{Disk, Keep, MOST_CLIENTS, MOST_NODES, NetworkKind, Plan, Reads};
+pub use settings::options::{
+    CheckOptions, Disk, DiskOptions, InjectionOptions, Keep, LoadOptions, MOST_CLIENTS, MOST_NODES,
+    NetworkKind, NetworkOptions, NodeOptions, OutputOptions, Reads, ScriptedOp,
+};
 pub use system_file::url::Password;
 pub use system_file::{Timeouts, Variation};

@@ -36,6 +36,11 @@ pub(crate) fn client(name: &str) -> Option<&'static ClientEntry> {
     CLIENTS.iter().find(|entry| entry.name == name)
 }
 
+/// True if the client with this name speaks SQL.
+pub(crate) fn speaks_sql(name: &str) -> bool {
+    client(name).is_some_and(|client| client.for_sql.is_some())
+}
+
 /// Creates a client that sends the HTTP requests defined in a system file. `primary` is the node that is
 /// assumed to be the leader.
 pub(crate) fn http_client(service: HttpService, primary: NodeId, options: OptionsOf) -> Box<dyn Protocol> {
@@ -57,7 +62,11 @@ pub(crate) fn program_client(
 
 /// Returns the built-in servers. Third-party systems are in [`crate::systems::catalogue`].
 pub(crate) fn bundled() -> [Arc<dyn System>; 3] {
-    [Arc::new(etcd::system::Raft), Arc::new(redis::cache::Cache), Arc::new(kurrent::EventStore)]
+    [
+        Arc::new(etcd::system::Raft::new()),
+        Arc::new(redis::cache::Cache::new()),
+        Arc::new(kurrent::EventStore::new()),
+    ]
 }
 
 /// Returns the network environments that `--network` can select: a private network, or proxies.

@@ -1,15 +1,29 @@
-//! Pauses and advances Tokio's clock in tests of clients that use real sockets and processes.
+//! Helpers for tests: plans, and a clock for tests of clients that use real sockets and processes.
 //!
 //! An op times out after a second, and a busy machine can stall a server for longer. Tests therefore stop the
 //! clock, and advance it explicitly to test a timeout.
 
+use std::collections::BTreeMap;
 use std::sync::mpsc;
 use std::time::Duration;
 
 use workload::PATIENCE;
 
+use crate::cluster::plan::Plan;
+use crate::systems::{Lookup, find};
+
 /// The time after which a test is considered hung.
 pub(crate) const DEADLINE: Duration = Duration::from_mins(2);
+
+/// Plans a run of this system without faults.
+pub(crate) fn plan(system: &str, nodes: u16) -> Plan {
+    Plan::new(find(system, &Lookup::default()).unwrap(), Some(nodes), BTreeMap::new()).unwrap()
+}
+
+/// Plans a run of three `raft` nodes without faults.
+pub(crate) fn raft_plan() -> Plan {
+    plan("raft", 3)
+}
 
 /// A guard that keeps Tokio's paused clock from auto-advancing, until it is dropped or `DEADLINE` has passed.
 pub(crate) struct StoppedClock {

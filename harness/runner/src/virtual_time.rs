@@ -1,8 +1,8 @@
 //! Executes a run in virtual time.
 //!
 //! The [`Machine`] is the tracer process. It traces a second copy of the current executable, which performs
-//! the run with [`Overrides::is_virtual`](crate::Overrides::is_virtual) and starts the nodes. The machine
-//! advances the virtual clock, and handles the run's requests to change the network, disks and clocks.
+//! the run and starts the nodes. The machine advances the virtual clock, and handles the run's requests to
+//! change the network, disks and clocks.
 
 use std::io::{self, Write as _};
 use std::net::Ipv4Addr;
@@ -26,9 +26,9 @@ use virtual_time::{Cluster, Cut, Disks, End, OneCore, Process, Program, Stopped,
 use crate::cluster::disks::damage::{Damage, choose_pattern};
 use crate::cluster::disks::traced::DiskRequest;
 use crate::cluster::places::traced::{Inspection, REQUEST, RUN_FOLDER, Request};
+use crate::cluster::plan::Plan;
 use crate::folder::{copy_without_data, protect_files};
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::{MOST_NODES, Plan};
+use crate::settings::options::MOST_NODES;
 
 /// `start_afresh` advances the virtual clock to a multiple of this interval, so that the run's start time
 /// doesn't depend on earlier work.
@@ -65,16 +65,16 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Takes the tracer's settings from a run's plan and overrides.
-    pub fn new(plan: &Plan, overrides: &Overrides) -> Machine {
+    /// Takes the tracer's settings from a run's plan.
+    pub fn new(plan: &Plan) -> Machine {
         Machine {
             seed: plan.seed,
-            link_delay: plan.link_delay,
-            sync_time: overrides.disks.sync_delay,
-            has_small_sectors: overrides.disks.rules.sector == Sector::Small,
-            has_posix_names: overrides.disks.rules.names == NameModel::Posix,
-            disk_capacity: overrides.disks.capacity,
-            rescue: plan.out.join(format!("unfinished-{}", plan.seed)),
+            link_delay: plan.network.link_delay,
+            sync_time: plan.disks.faulty.sync_delay,
+            has_small_sectors: plan.disks.faulty.rules.sector == Sector::Small,
+            has_posix_names: plan.disks.faulty.rules.names == NameModel::Posix,
+            disk_capacity: plan.disks.faulty.capacity,
+            rescue: plan.output.directory.join(format!("unfinished-{}", plan.seed)),
         }
     }
 

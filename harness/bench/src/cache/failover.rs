@@ -17,10 +17,10 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use history::text::count;
 use nemesis::{NodeId, Target as _};
+use runner::Error;
 use runner::clients::redis::{Connection, cache};
 use runner::cluster::Cluster;
 use runner::results::figures::median;
-use runner::{Error, Plan};
 use serde::Serialize;
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
@@ -87,7 +87,7 @@ pub(crate) fn failover<'a>(
 ) -> BoxFuture<'a, Result<Outages, Error>> {
     Box::pin(async move {
         progress("starting 3 nodes");
-        let plan = Plan { nodes: NODES, ..System::Cache.plan(asked.out.clone(), None) };
+        let plan = System::Cache.plan(NODES, &asked.out, None)?;
         let mut subject = Subject::start(System::Cache, &plan).await?;
         let addresses = subject.cluster().addresses();
         let watched = Arc::new(Watched::default());

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use runner::Error;
 use runner::clients::redis::Connection;
-use runner::{Error, Plan};
 use serde::Serialize;
 use tokio::time::timeout;
 use workload::redis::Answer;
@@ -62,7 +62,7 @@ pub(crate) fn invalidations<'a>(
 ) -> BoxFuture<'a, Result<Delays, Error>> {
     Box::pin(async move {
         progress("starting 3 nodes");
-        let plan = Plan { nodes: NODES, ..System::Cache.plan(asked.out.clone(), None) };
+        let plan = System::Cache.plan(NODES, &asked.out, None)?;
         let mut subject = Subject::start(System::Cache, &plan).await?;
         let addresses: Vec<_> = subject.cluster().addresses().into_values().collect();
         progress(&format!("changing {} values", asked.changes));

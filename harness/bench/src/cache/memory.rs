@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use runner::{Error, Overrides};
+use runner::Error;
 use serde::Serialize;
 
 use super::{Subject, System};
@@ -53,10 +53,9 @@ pub(crate) fn memory<'a>(
     progress: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Memories, Error>> {
     Box::pin(async move {
-        let both =
-            [System::Cache, System::Redis].map(|system| (system, system.plan(asked.out.clone(), None)));
-        for (_, plan) in &both {
-            plan.check(&Overrides::default())?;
+        let mut both = Vec::new();
+        for system in [System::Cache, System::Redis] {
+            both.push((system, system.plan(1, &asked.out, None)?));
         }
         let mut systems = Vec::new();
         for (system, plan) in both {

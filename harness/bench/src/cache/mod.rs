@@ -19,14 +19,12 @@ use std::time::Duration;
 use failover::{Failover, failover};
 use futures_util::future::BoxFuture;
 use invalidations::{Invalidations, invalidations};
-use load::Command;
-use load::Load;
+use load::{Command, Load};
 use memory::{Memory, memory};
 use nemesis_net::Cores;
-use runner::{Error, Overrides, Plan};
+use runner::Error;
 use subject::{Subject, System};
-use table::VALUE;
-use table::{Row, Table};
+use table::{Row, Table, VALUE};
 
 use crate::turns::order;
 
@@ -77,13 +75,10 @@ fn compare<'a>(
 ) -> BoxFuture<'a, Result<Table, Error>> {
     Box::pin(async move {
         let (servers, clients) = cores()?;
-        let plan = |system: &System| match system {
-            System::Redis => system.plan(bench.out.clone(), Some(servers)),
-            _ => Plan { nodes: bench.nodes, ..system.plan(bench.out.clone(), Some(servers)) },
-        };
-        let plans: Vec<Plan> = systems.iter().map(plan).collect();
-        for plan in &plans {
-            plan.check(&Overrides::default())?;
+        let mut plans = Vec::new();
+        for system in systems {
+            let nodes = if *system == System::Redis { 1 } else { bench.nodes };
+            plans.push(system.plan(nodes, &bench.out, Some(servers))?);
         }
         let mut subjects = Vec::new();
         for (system, plan) in systems.iter().zip(plans) {

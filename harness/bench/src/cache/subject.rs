@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use nemesis_net::Cores;
@@ -14,7 +14,7 @@ use tokio::task::block_in_place;
 use super::keys::{self, Routes};
 use super::load::Load;
 use super::table::{Sample, VALUE};
-use crate::turns::{Progress, start};
+use crate::turns::{self, Progress, start};
 
 /// The timeout for a Redis replica to connect, or for a `cache-server` cluster to assign all its shards.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,16 +47,18 @@ impl System {
         }
     }
 
-    /// Builds a single-node plan. Redis persistence is disabled to match `cache-server`.
-    pub(super) fn plan(self, out: PathBuf, cores: Option<Cores>) -> Plan {
+    /// Builds and validates a plan. Redis persistence is disabled to match `cache-server`.
+    pub(super) fn plan(self, nodes: u16, out: &Path, cores: Option<Cores>) -> Result<Plan, Error> {
         let (system, settings): (_, &[(&str, &str)]) = match self {
             System::Cache | System::Sharded => ("cache", &[]),
             System::Unsharded | System::Relayed => ("cache", &[("unsharded", "true")]),
             System::Redis => ("redis", &[("save", "\"\""), ("appendonly", "no")]),
         };
         let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        let settings = settings.collect();
-        Plan { system: system.to_owned(), nodes: 1, direct: true, cores, settings, out, ..Plan::default() }
+        let mut plan = turns::plan(system, nodes, settings.collect(), out)?;
+        plan.nodes.cores = cores;
+        plan.check()?;
+        Ok(plan)
     }
 }
 
@@ -77,15 +79,15 @@ impl Subject {
     /// Starts Redis with one replica, and waits for the replica to connect.
     pub(super) async fn start_redis_pair(plan: &Plan) -> Result<Subject, Error> {
         let with = |name: &str, value: String| {
-            let mut plan = plan.clone();
-            plan.settings.insert(name.to_owned(), value);
-            plan
+            let mut own = System::Redis.plan(1, &plan.output.directory, plan.nodes.cores)?;
+            own.nodes.settings.insert(name.to_owned(), value);
+            Ok::<_, Error>(own)
         };
         // Disable the delay before the initial sync, during which Redis would wait for more replicas.
         let mut subject =
-            Subject::start(System::Redis, &with("repl-diskless-sync-delay", "0".to_owned())).await?;
+            Subject::start(System::Redis, &with("repl-diskless-sync-delay", "0".to_owned())?).await?;
         let primary = subject.address();
-        let replica = with("replicaof", format!("{} {}", primary.ip(), primary.port()));
+        let replica = with("replicaof", format!("{} {}", primary.ip(), primary.port()))?;
         subject.replica = Some(start(&replica).await?);
         let deadline = Instant::now() + READY_TIMEOUT;
         while keys::replicas(primary).await.map_err(|error| subject.failed(&error))? == 0 {

@@ -5,6 +5,7 @@
 
 pub(crate) mod flags;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -13,12 +14,12 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::{BoxFuture, join_all};
 use history::text::count;
+use runner::Error;
 use runner::clients::etcd::channel;
 use runner::clients::kurrent;
 use runner::clients::redis::resp;
 use runner::cluster::Cluster;
 use runner::results::figures::median;
-use runner::{Error, Overrides, Plan};
 use serde::Serialize;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -32,7 +33,6 @@ use wire::event_store::client::streams::{
 };
 use wire::event_store::client::{Empty, StreamIdentifier, Uuid, uuid};
 use workload::redis::Answer;
-use workload::registry::{self, Choice};
 
 /// The size of an event's data, in bytes.
 const DATA: usize = 256;
@@ -109,15 +109,9 @@ impl fmt::Display for Table {
 }
 
 async fn start(bench: &Bench, system: &str, nodes: u16) -> Result<(Cluster, SocketAddr), Error> {
-    let plan =
-        Plan { system: system.to_owned(), nodes, direct: true, out: bench.out.clone(), ..Plan::default() };
-    let plan = match system {
-        "event-store" => Plan { workload: Choice::new(registry::get("events")), ..plan },
-        _ => plan,
-    };
-    // Apply the default settings for test runs, which make Redis fsync before each response.
-    let system = plan.check(&Overrides::default())?;
-    let cluster = crate::turns::start(&plan.settled(&*system)).await?;
+    // The system's settings for tests apply, which make Redis fsync before each response.
+    let plan = crate::turns::plan(system, nodes, BTreeMap::new(), &bench.out)?;
+    let cluster = crate::turns::start(&plan).await?;
     let leader = cluster.probes().current_leader().await.map(|seen| seen.leader);
     let addresses = cluster.addresses();
     let address = leader.and_then(|leader| addresses.get(&leader)).or(addresses.values().next());

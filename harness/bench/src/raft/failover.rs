@@ -16,11 +16,11 @@ use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use nemesis::Target as _;
+use runner::Error;
 use runner::clients::etcd;
 use runner::clients::grpc::PUT;
 use runner::cluster::Cluster;
 use runner::results::figures::median;
-use runner::{Error, Plan};
 use serde::Serialize;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
@@ -80,16 +80,10 @@ pub fn failover<'a>(
     Box::pin(async move {
         let mut subjects = Vec::new();
         for contender in &asked.systems {
-            let plan = Plan {
-                system: contender.system.clone(),
-                bin: contender.bin.clone(),
-                nodes: asked.nodes,
-                direct: true,
-                settings: contender.settings.clone(),
-                out: asked.out.clone(),
-                ..Plan::default()
-            };
-            progress(&format!("starting {}", plan.system));
+            progress(&format!("starting {}", contender.system));
+            let mut plan =
+                crate::turns::plan(&contender.system, asked.nodes, contender.settings.clone(), &asked.out)?;
+            plan.nodes.bin.clone_from(&contender.bin);
             subjects.push((start(&plan).await?, Vec::new()));
         }
         for round in 0..asked.kills {

@@ -33,9 +33,7 @@ pub use load::Kind;
 use load::{Done, Load};
 use runner::cluster::Cluster;
 use runner::cluster::probe::TermLeader;
-use runner::folder::Folder;
-use runner::systems::System;
-use runner::{Error, Overrides, Plan};
+use runner::{Error, Plan};
 use serde::Serialize;
 pub use table::{DiscardedTurn, Ratio, Row, Sample, Table};
 use tokio::task::block_in_place;
@@ -94,27 +92,18 @@ const POLL: Duration = Duration::from_millis(100);
 /// use shorter timers, so that elections finish between faults.
 const TIMERS: [(&str, &str); 2] = [("heartbeat-interval", "100"), ("election-timeout", "1000")];
 
-/// A system and its settings.
-type Planned = (Arc<dyn System>, Plan);
-
 impl Bench {
     /// Builds and validates a plan for each system, so that bad settings fail before anything starts.
-    fn plans(&self) -> Result<Vec<Planned>, Error> {
+    fn plans(&self) -> Result<Vec<Plan>, Error> {
         let plan = |contender: &Contender| {
             let timers = TIMERS.map(|(key, value)| (key.to_owned(), value.to_owned()));
             let mut settings = BTreeMap::from(timers);
             settings.extend(contender.settings.clone());
-            let plan = Plan {
-                system: contender.system.clone(),
-                bin: contender.bin.clone(),
-                nodes: self.nodes,
-                concurrency: self.clients.iter().max().copied(),
-                direct: true,
-                settings,
-                out: self.out.clone(),
-                ..Plan::default()
-            };
-            plan.check(&Overrides::default()).map(|system| (system, plan))
+            let mut plan = crate::turns::plan(&contender.system, self.nodes, settings, &self.out)?;
+            plan.nodes.bin.clone_from(&contender.bin);
+            plan.load.concurrency = self.clients.iter().max().copied();
+            plan.check()?;
+            Ok(plan)
         };
         self.systems.iter().map(plan).collect()
     }
@@ -127,15 +116,15 @@ pub fn bench<'a>(
 ) -> BoxFuture<'a, Result<Table, Error>> {
     Box::pin(async move {
         let mut subjects = Vec::new();
-        for (system, plan) in bench.plans()? {
-            progress(&format!("starting {}", plan.system));
-            subjects.push(Subject::start(system, plan, bench.keys).await?);
+        for plan in bench.plans()? {
+            progress(&format!("starting {}", plan.source()));
+            subjects.push(Subject::start(plan, bench.keys).await?);
         }
         let rows = measure(bench, &mut subjects, &progress).await;
         let contender = |subject: &Subject| Contender {
-            system: subject.plan.system.clone(),
-            bin: subject.plan.bin.clone(),
-            settings: subject.plan.settings.clone(),
+            system: subject.plan.source().to_owned(),
+            bin: subject.plan.nodes.bin.clone(),
+            settings: subject.plan.nodes.settings.clone(),
         };
         let systems = subjects.iter().map(contender).collect();
         for mut subject in subjects {
@@ -154,7 +143,7 @@ async fn measure(bench: &Bench, subjects: &mut [Subject], progress: Progress<'_>
             for round in 0..bench.rounds {
                 for at in order(round, subjects.len()) {
                     let subject = &mut subjects[at];
-                    let system = subject.plan.system.clone();
+                    let system = subject.plan.source().to_owned();
                     let note = |why: String| {
                         progress(&format!("{system}: a turn was discarded: {why}"));
                         discarded.push(DiscardedTurn { system: system.clone(), round: round + 1, why });
@@ -175,15 +164,15 @@ struct Subject {
 }
 
 impl Subject {
-    async fn start(system: Arc<dyn System>, plan: Plan, keys: u64) -> Result<Subject, Error> {
-        let folder = Folder::create(&plan, &*system, SystemTime::now())?;
-        let cluster = Cluster::start(system, &plan, &folder).await?;
+    async fn start(plan: Plan, keys: u64) -> Result<Subject, Error> {
+        let folder = plan.create_folder(SystemTime::now())?;
+        let cluster = Cluster::start(&plan, &folder).await?;
         let mut subject = Subject { plan, cluster };
         let address = subject.cluster.addresses()
-            [&await_leader(&mut subject.cluster, &subject.plan.system).await?.leader];
-        let system = subject.plan.system.clone();
+            [&await_leader(&mut subject.cluster, subject.plan.source()).await?.leader];
+        let system = subject.plan.source().to_owned();
         load::fill(address, keys, VALUE).await.map_err(|what| Error::Fill { system, what })?;
-        all_alive(&mut subject.cluster, &subject.plan.system)?;
+        all_alive(&mut subject.cluster, subject.plan.source())?;
         Ok(subject)
     }
 
@@ -213,7 +202,7 @@ impl Subject {
         clients: usize,
         bench: &Bench,
     ) -> Result<Result<Sample, String>, Error> {
-        let before = await_leader(&mut self.cluster, &self.plan.system).await?;
+        let before = await_leader(&mut self.cluster, self.plan.source()).await?;
         let pids: Vec<u32> = self.cluster.table().filter_map(|node| node.pid).collect();
         let pids = Arc::new(pids);
         let load = Load {
@@ -227,10 +216,10 @@ impl Subject {
             drain: bench.patience,
         };
         let (done, began, ended) = load.run(move || Usage::of(&pids)).await;
-        all_alive(&mut self.cluster, &self.plan.system)?;
+        all_alive(&mut self.cluster, self.plan.source())?;
         let machine = |source: io::Error| Error::Machine { what: "the resource usage of a node", source };
         let (began, ended) = (began.map_err(machine)?, ended.map_err(machine)?);
-        let after = await_leader(&mut self.cluster, &self.plan.system).await?;
+        let after = await_leader(&mut self.cluster, self.plan.source()).await?;
         Ok(why_discarded(before, after, &done).map_or_else(|| Ok(sample(&done, began, ended)), Err))
     }
 }

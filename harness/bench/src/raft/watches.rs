@@ -98,9 +98,9 @@ pub(crate) fn watches<'a>(
 ) -> BoxFuture<'a, Result<Vec<WatchFigures>, Error>> {
     Box::pin(async move {
         let mut all = Vec::new();
-        for (system, plan) in bench.plans()? {
-            progress(&format!("measuring the watches of {}", plan.system));
-            let mut subject = Subject::start(system, plan, 0).await?;
+        for plan in bench.plans()? {
+            progress(&format!("measuring the watches of {}", plan.source()));
+            let mut subject = Subject::start(plan, 0).await?;
             let figures = measure(&mut subject, bench).await;
             block_in_place(|| subject.cluster.stop());
             all.push(figures?);
@@ -110,7 +110,7 @@ pub(crate) fn watches<'a>(
 }
 
 async fn measure(subject: &mut Subject, bench: &Bench) -> Result<WatchFigures, Error> {
-    let system = subject.plan.system.clone();
+    let system = subject.plan.source().to_owned();
     let failed =
         |status: Status| Error::Machine { what: "measuring watches", source: std::io::Error::other(status) };
     let leader = await_leader(&mut subject.cluster, &system).await?.leader;

@@ -11,10 +11,14 @@ use nemesis::{FaultList, Kind, Roles, Schedule, Step, Time};
 use report::exit::Refusal;
 use report::flags::{in_seconds, seconds, unknown};
 use report::{Output, bugs};
+use runner::systems::Lookup;
 use serde::{Deserialize, Serialize};
 use workload::registry::{self, Entry};
 
 use super::values::NodeCount;
+
+/// The system that a command tests without `--system`.
+pub(crate) const DEFAULT_SYSTEM: &str = "raft";
 
 /// The flags that decide both a real and a simulated run.
 #[derive(Args, Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
@@ -96,7 +100,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 impl Common {
     pub(crate) fn system(&self) -> &str {
-        self.system.as_deref().unwrap_or("raft")
+        self.system.as_deref().unwrap_or(DEFAULT_SYSTEM)
     }
 
     pub(crate) fn nemesis(&self) -> FaultList {
@@ -110,8 +114,8 @@ impl Common {
             return registry::find(name).ok_or_else(|| unknown("--workload", "workload", name, &known));
         }
         // Ignore an unknown system here, because it is reported when the system is validated.
-        let system = runner::systems::find(self.system(), &runner::Overrides::default()).ok();
-        let default = system.map(|system| system.protocol().default_workload());
+        let system = runner::systems::find(self.system(), &Lookup::default()).ok();
+        let default = system.map(|system| system.protocol().spec().default_workload());
         Ok(default.unwrap_or_else(registry::default))
     }
 

@@ -9,7 +9,7 @@ use report::Output;
 use report::flags::in_seconds;
 use report::series::PartArgs;
 
-use super::common::{Common, Destination};
+use super::common::{Common, DEFAULT_SYSTEM, Destination};
 
 /// Simulate clusters deterministically, one run per seed, and check each run.
 ///
@@ -106,7 +106,7 @@ Example:   harness model --bounds ci"
 )]
 pub(crate) struct ModelArgs {
     /// Protocol to check: raft or cache
-    #[arg(long, value_name = "SYSTEM", default_value = "raft")]
+    #[arg(long, value_name = "SYSTEM", default_value = DEFAULT_SYSTEM)]
     pub(crate) system: String,
 
     /// Set of profiles to check: ci (under a minute on two cores) or deep (about 15 minutes and 5 GB of

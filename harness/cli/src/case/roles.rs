@@ -11,8 +11,8 @@ use std::path::Path;
 
 use nemesis::{NodeId, Nodes, Roles, Schedule};
 use report::exit::Refusal;
-use runner::systems::Layout;
-use runner::{Observed, Overrides, RealRun};
+use runner::systems::{Layout, Lookup};
+use runner::{Observed, RealRun};
 
 use super::bug_report::ReportFiles;
 use super::{Case, resolved_value};
@@ -70,8 +70,8 @@ impl Case {
     /// Returns the layout of a system with the node counts and settings of this case.
     pub(super) fn layout_of(&self, system: &str) -> Result<Layout, Refusal> {
         let flags = self.flags();
-        let overrides = Overrides { role_nodes: flags.common.role_nodes(), ..Overrides::default() };
-        let system = runner::systems::find(system, &overrides).map_err(Refusal::wrong)?;
+        let lookup = Lookup { role_nodes: flags.common.role_nodes(), ..Lookup::default() };
+        let system = runner::systems::find(system, &lookup).map_err(Refusal::wrong)?;
         let mut settings = BTreeMap::new();
         for setting in &flags.settings {
             // Keep the unresolved value if a secret's variable is not set, because secrets don't affect the

@@ -10,7 +10,7 @@ use std::env;
 
 use report::exit::Refusal;
 use runner::folder::RunSetup;
-use runner::systems::{FROM_ENVIRONMENT, System};
+use runner::systems::{FROM_ENVIRONMENT, Lookup, System};
 use runner::{Classifier, Password};
 
 use super::Case;
@@ -41,7 +41,7 @@ pub(crate) fn resolved_value(
     system: &dyn System,
 ) -> Result<String, Refusal> {
     let variable = variable_for(name);
-    if value.strip_prefix(FROM_ENVIRONMENT) != Some(&variable) || system.is_secret_setting(name) {
+    if value.strip_prefix(FROM_ENVIRONMENT) != Some(&variable) || system.spec().is_secret_setting(name) {
         return Ok(value.clone());
     }
     env::var(&variable)
@@ -66,8 +66,9 @@ impl Case {
     pub(super) fn resolve_secrets(&mut self) -> Result<(), Refusal> {
         let Some(file) = self.file.clone() else { return Ok(()) };
         // Skip the options that the system file declares secret, because the runner resolves those itself.
-        let system = runner::systems::find(self.chosen.common.system(), &runner::Overrides::default()).ok();
-        let is_declared = |name: &str| system.as_ref().is_some_and(|system| system.is_secret_setting(name));
+        let system = runner::systems::find(self.chosen.common.system(), &Lookup::default()).ok();
+        let is_declared =
+            |name: &str| system.as_ref().is_some_and(|system| system.spec().is_secret_setting(name));
 
         for Setting { name, value } in &mut self.chosen.settings {
             let variable = variable_for(name);

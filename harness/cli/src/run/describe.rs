@@ -12,7 +12,6 @@ use transactions::Isolation;
 use workload::registry::Form;
 
 use crate::args::left_out_of_all;
-use crate::plan::Settings;
 
 /// The maximum number of ops printed with their requests, and of requests printed per op.
 const MAX_REQUESTS: usize = 32;
@@ -20,28 +19,28 @@ const MAX_REQUESTS: usize = 32;
 const MAX_VIOLATIONS: usize = 3;
 
 /// A short title: system, workload and faults.
-pub(super) fn title(plan: &Plan, settings: &Settings) -> String {
-    format!("{}, {}, faults: {}", plan.system, settings.workload, settings.overrides.faults_of(plan))
+pub(super) fn title(plan: &Plan) -> String {
+    format!("{}, {}, faults: {}", plan.source(), plan.workload, plan.faults)
 }
 
 /// Describes the run that is about to start.
-pub(super) fn announce(plan: &Plan, settings: &Settings, is_verbose: bool) -> String {
-    let failover = if is_verbose { failover_wait(plan, settings) } else { String::new() };
-    format!("seed: {}\n{}{failover}", plan.seed, conditions(plan, settings))
+pub(super) fn announce(plan: &Plan, is_verbose: bool) -> String {
+    let failover = if is_verbose { failover_wait(plan) } else { String::new() };
+    format!("seed: {}\n{}{failover}", plan.seed, conditions(plan))
 }
 
 /// Warns about a run that is too short for its faults, before the user has waited for it.
-pub(super) fn warnings(plan: &Plan, settings: &Settings) -> Vec<String> {
-    let requested = settings.overrides.requested_faults(plan);
+pub(super) fn warnings(plan: &Plan) -> Vec<String> {
+    let requested = &plan.faults;
     if !requested.are_drawn() {
         return Vec::new();
     }
-    let rhythm = &plan.rhythm;
+    let rhythm = &plan.injection.rhythm;
     let kinds = requested.names().len();
     let earlier_faults = u32::try_from(kinds.saturating_sub(1)).unwrap_or(u32::MAX);
     let first_ends = rhythm.calm + rhythm.on;
     let last_ends = first_ends.saturating_add((rhythm.on + rhythm.off).saturating_mul(earlier_faults));
-    let (problem, needed) = match plan.time_limit {
+    let (problem, needed) = match plan.load.time_limit {
         limit if limit < first_ends => ("this run is too short for any fault".to_owned(), last_ends),
         limit if limit < last_ends => {
             ("this run is too short for one fault of each kind".to_owned(), last_ends)
@@ -51,10 +50,11 @@ pub(super) fn warnings(plan: &Plan, settings: &Settings) -> Vec<String> {
     vec![format!("{problem}; use --time-limit {} or more, or a shorter --interval", needed.as_secs_f64())]
 }
 
-fn failover_wait(plan: &Plan, Settings { layout, overrides, .. }: &Settings) -> String {
-    let are_drawn = overrides.requested_faults(plan).are_drawn();
-    let waits = layout.can_show_failover() && are_drawn && !overrides.keeps_fault_durations;
-    match overrides.timeouts.failover.or(layout.failover_timeout()) {
+fn failover_wait(plan: &Plan) -> String {
+    let layout = &plan.layout;
+    let are_drawn = plan.faults.are_drawn();
+    let waits = layout.can_show_failover() && are_drawn && !plan.injection.keeps_durations;
+    match layout.failover_timeout() {
         Some(limit) if waits => {
             format!("the first fault of each kind at the leader waits up to {limit:?} for a failover\n")
         }
@@ -63,31 +63,33 @@ fn failover_wait(plan: &Plan, Settings { layout, overrides, .. }: &Settings) -> 
 }
 
 /// Describes the series of runs that is about to start.
-pub(super) fn announce_many(plan: &Plan, settings: &Settings, seeds: &Range<u64>) -> String {
-    let warnings = warnings(plan, settings).into_iter().map(|warning| format!("warning: {warning}\n"));
-    format!("seeds: {seeds:?}\n{}{}", conditions(plan, settings), itertools::join(warnings, ""))
+pub(super) fn announce_many(plan: &Plan, seeds: &Range<u64>) -> String {
+    let warnings = warnings(plan).into_iter().map(|warning| format!("warning: {warning}\n"));
+    format!("seeds: {seeds:?}\n{}{}", conditions(plan), itertools::join(warnings, ""))
 }
 
-fn conditions(plan: &Plan, settings: &Settings) -> String {
-    let bugs = if plan.bugs.is_empty() { String::new() } else { format!(", with {}", plan.bugs.join(", ")) };
-    let disk = if plan.disk == Disk::Lossy { ", lossy disks" } else { "" };
-    let reads = if plan.reads == Reads::Local { ", local reads" } else { "" };
-    let network = if plan.is_private() { " in a private network" } else { "" };
-    let network = if settings.place.has_own_clock() { " in virtual time" } else { network };
-    let level = if runner::systems::find(&plan.system, &runner::Overrides::default())
-        .is_ok_and(|system| system.protocol().isolates())
-    {
-        format!(" at {}", plan.isolation)
+fn conditions(plan: &Plan) -> String {
+    let bugs = if plan.nodes.bugs.is_empty() {
+        String::new()
+    } else {
+        format!(", with {}", plan.nodes.bugs.join(", "))
+    };
+    let disk = if plan.disks.kind == Disk::Lossy { ", lossy disks" } else { "" };
+    let reads = if plan.load.reads == Reads::Local { ", local reads" } else { "" };
+    let network = if plan.network.is_private() { " in a private network" } else { "" };
+    let network = if plan.place.has_own_clock() { " in virtual time" } else { network };
+    let level = if plan.system.protocol().isolates() {
+        format!(" at {}", plan.load.isolation)
     } else {
         String::new()
     };
-    let guarantees = settings.workload.flags().iter().filter(|flag| flag.form() == Form::Guarantee);
+    let guarantees = plan.workload.flags().iter().filter(|flag| flag.form() == Form::Guarantee);
     let expected = itertools::join(
-        plan.expect.map(Isolation::name).into_iter().chain(guarantees.map(|flag| flag.name())),
+        plan.checks.expect.map(Isolation::name).into_iter().chain(guarantees.map(|flag| flag.name())),
         " and ",
     );
     let expected = if expected.is_empty() { expected } else { format!(", checked for {expected}") };
-    let Settings { layout, overrides, .. } = settings;
+    let layout = &plan.layout;
     let roles = if layout.roles().as_slice().len() > 1 {
         format!("roles: {}\n", layout.roles())
     } else {
@@ -95,13 +97,13 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
     };
     format!(
         "{} on {}{network}{disk}{reads}{bugs}; {}{level}{expected} with {} for {} s; faults: {}\n{roles}{}",
-        plan.system,
+        plan.source(),
         count(layout.roles().nodes().len(), "node"),
-        settings.workload,
+        plan.workload,
         count(plan.concurrency(), "client"),
-        plan.time_limit.as_secs_f64(),
-        overrides.faults_of(plan),
-        left_out_of_all(&settings.left_out, plan.nodes),
+        plan.load.time_limit.as_secs_f64(),
+        plan.faults,
+        left_out_of_all(&plan.injection.left_out, plan.node_count()),
     )
 }
 

@@ -42,12 +42,12 @@ pub(crate) struct Failure {
 impl Finished {
     pub(super) fn from_record(executor: &Executor, plan: &Plan, record: RealRun) -> Finished {
         let (text, can_be_tested) = if executor.job.is_trial {
-            let (text, exit) = trial::report(plan, &executor.settings, &record);
+            let (text, exit) = trial::report(plan, &record);
             (text, exit == Exit::Valid)
         } else {
             (describe::details(&record), false)
         };
-        let mut outcome = series::outcome(&executor.settings, plan, &record);
+        let mut outcome = series::outcome(plan, &record);
         outcome.set_findings(findings(&record));
         Finished { record, outcome, text, can_be_tested, took: Duration::ZERO }
     }
@@ -55,8 +55,7 @@ impl Finished {
     /// Returns the result of a run that ended with this finding before there was a history to check.
     pub(super) fn without_history(executor: &Executor, plan: &Plan, finding: Finding) -> Finished {
         let case = executor.case_of(plan).with_absolute_paths();
-        let mut record =
-            Observed::default().into_record(&executor.settings.layout, plan.seed, finding.verdict());
+        let mut record = Observed::default().into_record(&plan.layout, plan.seed, finding.verdict());
         record.reason = Some(finding.sentence.clone());
         record.case = case.to_json().parse().expect("a case is JSON");
         record.commands.repeat = case.run_command(&case.words());
@@ -71,7 +70,7 @@ impl Finished {
         }
         // With `--check`, add the conclusion here, because no summary is printed after this text.
         if executor.job.is_trial {
-            text.add(format_args!("{}", trial::conclusion(plan, &executor.settings, &record, false)));
+            text.add(format_args!("{}", trial::conclusion(plan, &record, false)));
         }
         Finished { record, outcome, text: text.to_string(), can_be_tested: false, took: Duration::ZERO }
     }

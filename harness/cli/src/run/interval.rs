@@ -22,29 +22,28 @@ pub(super) fn fit_to_time_limit(case: &mut Case) -> Result<(), Refusal> {
     if !common.is_limited() || common.nemesis().entries.len() < 2 {
         return Ok(());
     }
-    let (plan, settings) = resolve(case)?;
-    let overrides = &settings.overrides;
-    let faults = overrides.requested_faults(&plan);
+    let plan = resolve(case)?;
+    let faults = &plan.faults;
     // Keep the durations that the user has chosen, and those that a failover needs.
-    let awaits_failover = overrides.timeouts.failover.or(settings.layout.failover_timeout()).is_some();
-    if !faults.are_drawn() || overrides.keeps_fault_durations || awaits_failover {
+    let awaits_failover = plan.layout.failover_timeout().is_some();
+    if !faults.are_drawn() || plan.injection.keeps_durations || awaits_failover {
         return Ok(());
     }
 
-    let system = plan.check(overrides).map_err(Refusal::wrong)?;
     // A kind needs one round for each of its entries, as in `kill:api,kill:db`.
-    let entries = overrides.fault_entries.iter().counts_by(|entry| &entry.name);
+    let entries = plan.injection.entries.iter().counts_by(|entry| &entry.name);
     let rounds = u32::try_from(entries.into_values().max().unwrap_or(1)).unwrap_or(u32::MAX);
     let time_for = |rhythm: Rhythm| {
-        let round = runner::time_for_faults(&*system, &faults, rhythm).saturating_sub(rhythm.calm);
+        let round = runner::time_for_faults(&*plan.system, faults, rhythm).saturating_sub(rhythm.calm);
         round.saturating_mul(rounds).saturating_add(rhythm.calm)
     };
     // The default also does if the run ends right after the last fault.
-    if time_for(plan.rhythm).saturating_sub(plan.rhythm.off) <= plan.time_limit {
+    let default = plan.injection.rhythm;
+    if time_for(default).saturating_sub(default.off) <= plan.load.time_limit {
         return Ok(());
     }
-    let intervals = (1..).map(|steps: u32| STEP * steps).take_while(|interval| *interval < plan.rhythm.on);
-    let fits = |on: &Duration| time_for(Rhythm { on: *on, off: *on, ..plan.rhythm }) <= plan.time_limit;
+    let intervals = (1..).map(|steps: u32| STEP * steps).take_while(|interval| *interval < default.on);
+    let fits = |on: &Duration| time_for(Rhythm { on: *on, off: *on, ..default }) <= plan.load.time_limit;
     if let Some(interval) = intervals.filter(fits).max() {
         case.generated.interval = Some(interval.as_secs_f64().to_string());
     }

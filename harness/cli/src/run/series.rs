@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::ops::{ControlFlow, Range};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use itertools::Itertools as _;
 use report::exit::{Exit, Refusal};
@@ -11,19 +11,18 @@ use report::render::{self, Lines};
 use report::series::{Definition, Engine, Inputs, Part, Series};
 use report::words::quote;
 use report::{Outcome, Output, Rule, Totals, Verdict};
-use runner::{Overrides, Plan, RealRun};
+use runner::{Plan, RealRun};
 use serde_json::json;
 
 use super::{Executor, Finished, describe, test_case_of_error};
 use crate::args::RunFlags;
-use crate::plan::Settings;
 
 struct Processes<'a> {
     executor: &'a Executor,
-    plan: &'a Plan,
 }
 
-/// Makes one run for each seed. An error ends the series, since it would most likely repeat.
+/// Makes one run for each seed. `plan` shows what the runs have in common. An error ends the series, since
+/// it would most likely repeat.
 pub(super) fn run(
     executor: &Executor,
     plan: &Plan,
@@ -31,14 +30,14 @@ pub(super) fn run(
     part: Option<Part>,
     output: &Output,
 ) -> Result<Exit, Refusal> {
-    let Executor { settings, cancel, .. } = executor;
+    let cancel = &executor.cancel;
     let definition = definition(executor, plan, seeds.clone());
-    let mut series = Series::open(&plan.out, definition, part, &|| inputs(plan, settings))?;
+    let mut series = Series::open(&plan.output.directory, definition, part, &|| inputs(plan))?;
     series.set_command(command(executor, &seeds));
-    output.print(&(describe::announce_many(plan, settings, &seeds) + &series.announcement()))?;
+    output.print(&(describe::announce_many(plan, &seeds) + &series.announcement()))?;
 
     let mut finished = Vec::new();
-    let ended = series.run(&Processes { executor, plan }, &mut |_, run| {
+    let ended = series.run(&Processes { executor }, &mut |_, run| {
         output.print(&line(&run.outcome))?;
         let left = run.check_cleanup();
         if part.is_none() {
@@ -74,8 +73,8 @@ pub(super) fn run(
     } else {
         output.print_summary(&summary.details(), &summary.terminal())?;
     }
-    let exit = output.report(&describe::title(plan, settings), cases, Ok(summary.verdict().into()))?;
-    Ok(error.map_or(exit, |error| super::exit_after_error(exit, error, &plan.out)))
+    let exit = output.report(&describe::title(plan), cases, Ok(summary.verdict().into()))?;
+    Ok(error.map_or(exit, |error| super::exit_after_error(exit, error, &plan.output.directory)))
 }
 
 /// Returns the line to print after each run of a series, such as `seed 2: invalid: stale read of k0`.
@@ -106,7 +105,7 @@ impl Engine for Processes<'_> {
     const IS_PARALLEL: bool = false;
 
     fn run(&self, seed: u64, out: &Path) -> Result<Finished, Refusal> {
-        self.executor.execute_with_progress(&Plan { seed, out: out.to_owned(), ..self.plan.clone() })
+        self.executor.execute_with_progress(&self.executor.job.plan_for(seed, out)?)
     }
 
     fn outcome(&self, _: u64, finished: &Finished) -> Option<Outcome> {
@@ -117,7 +116,7 @@ impl Engine for Processes<'_> {
 }
 
 /// Extracts a run's statistics and coverage for the totals of a series of runs. The caller adds the findings.
-pub(super) fn outcome(settings: &Settings, plan: &Plan, record: &RealRun) -> Outcome {
+pub(super) fn outcome(plan: &Plan, record: &RealRun) -> Outcome {
     let observed = &record.details;
     let ops = observed.figures.ops;
 
@@ -125,14 +124,14 @@ pub(super) fn outcome(settings: &Settings, plan: &Plan, record: &RealRun) -> Out
         seed: record.seed,
         ops: ops.ok + ops.fail + ops.info,
         faults: record.faults.len() as u64,
-        requested_faults: requested_faults(settings, plan),
+        requested_faults: requested_faults(plan),
         coverage: record.coverage.clone(),
         repeat: record.commands.repeat.clone(),
         folder: record.folder.clone(),
         ..Outcome::default()
     };
     outcome.situations.insert("leader change".to_owned(), observed.figures.leader_changes);
-    if observed.has_hit_leader && settings.layout.can_show_failover() {
+    if observed.has_hit_leader && plan.layout.can_show_failover() {
         outcome.situations.insert(Totals::LEADER_FAULT.to_owned(), 1);
     }
     if has_takeover(record) {
@@ -160,15 +159,15 @@ fn has_takeover(record: &RealRun) -> bool {
 }
 
 /// The kinds of fault that a run asks for, built in or the user's own.
-pub(crate) fn requested_faults(settings: &Settings, plan: &Plan) -> BTreeSet<String> {
-    settings.overrides.requested_faults(plan).names().into_iter().map(str::to_owned).collect()
+pub(crate) fn requested_faults(plan: &Plan) -> BTreeSet<String> {
+    plan.faults.names().into_iter().map(str::to_owned).collect()
 }
 
 /// Returns the definition of a series: its command, files and seeds. These must match across all `--part`
 /// processes.
 fn definition(executor: &Executor, plan: &Plan, seeds: Range<u64>) -> Definition {
     let command = portable_command("run", plan, executor.job.case.flags());
-    let files = checksum_of_files(plan, &executor.settings.overrides);
+    let files = checksum_of_files(plan);
 
     // Make the series unknown if any run is inconclusive. A series of real runs is short, and each run is
     // reported separately.
@@ -179,8 +178,7 @@ fn definition(executor: &Executor, plan: &Plan, seeds: Range<u64>) -> Definition
 /// Returns a command line that identifies a series on any machine. It omits the seed and local paths. Files
 /// are compared by their [checksum](checksum_of_files) instead.
 pub(crate) fn portable_command(command: &str, plan: &Plan, mut flags: RunFlags) -> String {
-    let system = runner::systems::find(&plan.system, &Overrides::default());
-    flags.common.system = Some(system.map_or_else(|_| plan.system.clone(), |found| found.name().to_owned()));
+    flags.common.system = Some(plan.system.spec().name.clone());
     flags.bin.clear();
     flags.toxiproxy = None;
     flags.seed = None;
@@ -190,32 +188,30 @@ pub(crate) fn portable_command(command: &str, plan: &Plan, mut flags: RunFlags) 
 }
 
 /// A checksum of the system file, the programs and the schedule.
-pub(crate) fn checksum_of_files(plan: &Plan, overrides: &Overrides) -> u32 {
-    let paths =
-        [runner::systems::is_file(&plan.system).then_some(Path::new(&plan.system)), plan.bin.as_deref()];
-    let contents = paths
+pub(crate) fn checksum_of_files(plan: &Plan) -> u32 {
+    let system_file = runner::systems::is_file(plan.source()).then_some(Path::new(plan.source()));
+    let contents = system_file
         .into_iter()
-        .flatten()
-        .chain(overrides.role_programs.values().map(PathBuf::as_path))
-        .chain(overrides.upgrade_to.as_deref())
+        .chain(plan.chosen_programs())
         .map(|path| fs::read(path).unwrap_or_else(|_| path.as_os_str().as_encoded_bytes().into()));
-    let contents = contents.chain([overrides.requested_faults(plan).fingerprint().into_bytes()]);
+    let contents = contents.chain([plan.faults.fingerprint().into_bytes()]);
     contents.fold(0, |sum, content| crc32c::crc32c_append(sum, &content))
 }
 
 /// Returns the files, programs and container images that the system consists of.
-pub(crate) fn inputs(plan: &Plan, Settings { overrides, layout, .. }: &Settings) -> Result<Inputs, Refusal> {
+pub(crate) fn inputs(plan: &Plan) -> Result<Inputs, Refusal> {
+    let Plan { system, layout, .. } = plan;
     let mut inputs = Inputs::default();
     if layout.has_running_nodes() {
         inputs.add_external_system();
     }
-    if runner::systems::is_file(&plan.system) {
-        inputs.add_system_file(Path::new(&plan.system));
+    if runner::systems::is_file(plan.source()) {
+        inputs.add_system_file(Path::new(plan.source()));
     }
-    for program in plan.bin.iter().chain(overrides.role_programs.values()).chain(&overrides.upgrade_to) {
+    for program in plan.chosen_programs() {
         inputs.add_program(program);
     }
-    for file in plan.settings.values().map(Path::new).filter(|path| path.is_file()) {
+    for file in plan.nodes.settings.values().map(Path::new).filter(|path| path.is_file()) {
         inputs.add_file(file);
     }
     for (path, is_private) in layout.compose_paths() {
@@ -225,9 +221,8 @@ pub(crate) fn inputs(plan: &Plan, Settings { overrides, layout, .. }: &Settings)
         }
     }
 
-    let system = runner::systems::find(&plan.system, overrides).map_err(Refusal::wrong)?;
     if layout.has_containers() {
-        system.prepare(plan).map_err(Refusal::broken)?.into_values().for_each(|image| inputs.add_id(image));
+        plan.prepare_images().map_err(Refusal::broken)?.into_values().for_each(|image| inputs.add_id(image));
     } else {
         system
             .programs(plan)
@@ -245,13 +240,13 @@ mod tests {
     #[test]
     fn upgrade_is_identified_by_its_contents() {
         let directory = tempfile::tempdir().unwrap();
-        let plan = Plan::default();
         let identify = |name: &str, contents: &str| {
             let program = directory.path().join(name);
             fs::write(&program, contents).unwrap();
-            let overrides = Overrides { upgrade_to: Some(program.clone()), ..Overrides::default() };
+            let mut plan = crate::plan::resolve(&crate::case::Case::default()).unwrap();
+            plan.nodes.upgrade_to = Some(program.clone());
             let flags = RunFlags { upgrade_to: Some(program), ..RunFlags::default() };
-            (portable_command("run", &plan, flags), checksum_of_files(&plan, &overrides))
+            (portable_command("run", &plan, flags), checksum_of_files(&plan))
         };
         assert_eq!(identify("here", "v2"), identify("there", "v2"));
         assert_ne!(identify("here", "v2"), identify("here", "v3"));

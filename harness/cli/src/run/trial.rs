@@ -8,34 +8,22 @@ use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::time::Duration;
 
 use history::printable;
 use history::text::count;
-use nemesis::Faults;
 use report::Verdict;
 use report::exit::Exit;
-use runner::{Keep, Overrides, Plan, RealRun};
+use runner::{Plan, RealRun};
 use serde_json::Value;
 use workload::application::{Finding, Ruling};
-
-use crate::plan::Settings;
 
 /// The number of empty reads of previously written keys at which `--check` reports that reads don't work.
 /// Only applies if no read has returned a value.
 const EMPTY_READS: u64 = 3;
 
-/// The plan for a short run without faults.
-pub(super) fn plan(plan: Plan, overrides: &mut Overrides) -> Plan {
-    overrides.faults = Some(Faults::default());
-    let time_limit = Duration::from_secs(4);
-    Plan { nemesis: Vec::new(), schedule: None, time_limit, keep: Keep::Never, ..plan }
-}
-
 /// Returns the text of the `--check` report, and the exit code. The check passes if every kind of op works
 /// and every invariant could be evaluated.
-pub(super) fn report(plan: &Plan, settings: &Settings, record: &RealRun) -> (String, Exit) {
-    let Settings { layout, .. } = settings;
+pub(super) fn report(plan: &Plan, record: &RealRun) -> (String, Exit) {
     let nodes = record.nodes.len() as u64;
     let mut out = format!("{} of {}: started and ready\n", count(nodes, "node"), record.details.program);
     let (ops, reads) = ops(&record.folder.clone().unwrap_or_default().join("history.jsonl"));
@@ -59,7 +47,7 @@ pub(super) fn report(plan: &Plan, settings: &Settings, record: &RealRun) -> (Str
     works &= !reads.find_nothing();
     // Fail the check if an op of the system file was never invoked. Random sampling can't be the cause,
     // because the run deliberately tries rare ops too.
-    for sentence in layout.missing_ops(&|f| ops.contains_key(f)) {
+    for sentence in plan.layout.missing_ops(&|f| ops.contains_key(f)) {
         let _ = writeln!(out, "{}", printable(&sentence));
         works = false;
     }
@@ -73,15 +61,15 @@ pub(super) fn report(plan: &Plan, settings: &Settings, record: &RealRun) -> (Str
         let _ = writeln!(out, "invariant \"{}\": {state}", printable(name));
         works &= *verdict != Ruling::Unknown;
     }
-    let _ = writeln!(out, "{}", conclusion(plan, settings, record, works));
+    let _ = writeln!(out, "{}", conclusion(plan, record, works));
     (out, if works { Exit::Valid } else { Exit::Wrong })
 }
 
 /// Returns the last line of the report. If the check failed and the verdict is unknown, includes the reason,
 /// since there may be no ops to explain the failure.
-pub(super) fn conclusion(plan: &Plan, settings: &Settings, record: &RealRun, works: bool) -> String {
+pub(super) fn conclusion(plan: &Plan, record: &RealRun, works: bool) -> String {
     let can = if works { "can" } else { "cannot" };
-    let line = format!("{} {can} be tested with {}", plan.system, settings.workload);
+    let line = format!("{} {can} be tested with {}", plan.source(), plan.workload);
     match &record.reason {
         Some(reason) if !works && record.verdict == Verdict::Unknown => {
             format!("{line}: {}", printable(reason))

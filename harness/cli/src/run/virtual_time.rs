@@ -28,9 +28,10 @@ use runner::results::VirtualTime;
 use runner::virtual_time::{FILES, Machine, programs, start_afresh};
 use serde::{Deserialize, Serialize};
 
-use super::{Executor, Failure, Finished, Job, executor};
+use super::{Executor, Failure, Finished, executor};
 use crate::args::KeepArg;
 use crate::case::{self, Case, Environment, Variables, variables_for_run};
+use crate::plan::Job;
 use crate::run::live::Screen;
 
 const MACHINE: &str = "harness-machine";
@@ -55,9 +56,13 @@ type Ended = Result<(Finished, Vec<PathBuf>), String>;
 pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Failure> {
     reject_hidden_paths(plan)?;
     let case = executor.case_of(plan);
-    let job =
-        Job { case: case.clone(), out: plan.out.clone(), argv: plan.argv.clone(), ..executor.job.clone() };
-    let request = Request { machine: Machine::new(plan, &executor.settings.overrides), job };
+    let job = Job {
+        case: case.clone(),
+        out: plan.output.directory.clone(),
+        argv: plan.output.argv.clone(),
+        ..executor.job.clone()
+    };
+    let request = Request { machine: Machine::new(plan), job };
     let save = |case: &Case, folder: &Folder| case.save(folder).map_err(|error| broken(error.why()));
 
     // A run that can't finish under the tracer says nothing about the system, so its verdict is unknown.
@@ -115,7 +120,9 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
 /// Rejects paths under [`FILES`]. The tracer replaces that directory with a private one, which hides any
 /// files that the user has there.
 fn reject_hidden_paths(plan: &Plan) -> Result<(), Failure> {
-    let paths = [Path::new("."), &plan.out, Path::new(&plan.system)].into_iter().chain(plan.bin.as_deref());
+    let paths = [Path::new("."), &plan.output.directory, Path::new(plan.source())]
+        .into_iter()
+        .chain(plan.nodes.bin.as_deref());
     match paths.filter_map(|path| path::absolute(path).ok()).find(|path| path.starts_with(FILES)) {
         Some(path) => {
             let why =
@@ -301,14 +308,18 @@ fn run_machine() -> Result<Option<String>, Failure> {
 }
 
 fn run_traced(job: Job) -> Result<Ended, Failure> {
-    let prepared = Executor::prepare(job, None);
-    let (executor, plan) = prepared.map_err(|error| Failure::new(error.why(), error.is_wrong()))?;
-    let Executor { runtime, cancel, settings, job } = executor;
+    let failure = |error: Refusal| Failure::new(error.why(), error.is_wrong());
+    let Executor { runtime, cancel, job } = Executor::prepare(job).map_err(failure)?;
     drop(runtime);
+    // Validating a plan runs the commands in `needs`, which use up process IDs. The history records the IDs
+    // of the nodes, so the checksums of saved cases depend on three validations before the first node starts.
+    job.plan().map_err(failure)?;
     let ended = start_afresh(|| {
         let runtime = executor::runtime().map_err(broken)?;
-        let executor = Executor { runtime, cancel, settings, job };
-        executor.execute_here(&plan, Arc::new(Screen::new(plan.time_limit)))
+        let executor = Executor { runtime, cancel, job };
+        // Resolve the plan on this thread, so that its random values depend only on the seed.
+        let plan = executor.job.plan().map_err(failure)?;
+        executor.execute_here(&plan, Arc::new(Screen::new(plan.load.time_limit)))
     });
     match ended.map_err(broken)? {
         // The tracer may be the reason why the system failed to start, so don't blame the system.

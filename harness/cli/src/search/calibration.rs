@@ -19,7 +19,7 @@ use super::mix::Mix;
 use super::process::{Ended, Launcher};
 use super::recorded::record_of;
 use crate::args::KeepArg;
-use crate::run::Job;
+use crate::plan::Job;
 
 /// The lower bound on how long the calibration run waits for a failover. Without a failover timeout, the wait
 /// is the search's `--for` time, clamped between `MIN_WAIT` and `MAX_WAIT`.
@@ -66,8 +66,8 @@ pub(super) fn calibrate(
     launcher: &Launcher,
     budget: Duration,
 ) -> Result<Option<(Calibration, Vec<Link>)>, Refusal> {
-    let layout = &mix.settings().layout;
-    let timeout = mix.settings().overrides.timeouts.failover.or(layout.failover_timeout());
+    let layout = &mix.plan().layout;
+    let timeout = layout.failover_timeout();
     let wait = timeout.unwrap_or(budget.clamp(MIN_WAIT, MAX_WAIT));
     let leader_fault =
         LEADER_FAULTS.into_iter().find(|kind| layout.can_show_failover() && mix.has_fault(*kind));

@@ -49,7 +49,7 @@ use report::flags::{LONGEST, seconds, writable_folder};
 use report::series::{Series, seeds};
 use report::words::{program, quote};
 use report::{Board, Folder, Rule, threads};
-use runner::Password;
+use runner::{Password, Plan};
 
 use self::calibration::Calibration;
 use self::known::KnownFindings;
@@ -61,7 +61,6 @@ use self::runs::Search;
 pub(crate) use self::variations::RunVariations;
 use crate::args::{RunArgs, SearchArgs};
 use crate::case::Case;
-use crate::plan::Settings;
 
 /// The number of seeds when `--seeds` is not given. It is large enough that the time budget always runs out
 /// first.
@@ -88,7 +87,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let launcher = Launcher::new(case.take_password(password));
     let mut mix = Mix::new(case.clone())?;
     // Set the size of the thread pool now, because reading the known findings may start the pool.
-    use_threads(args.threads, mix.settings())?;
+    use_threads(args.threads, mix.plan())?;
     let known = KnownFindings::read(&args.known)?;
     // With `--known` or `--ignore`, a run continues after its first violation. That violation may be one that
     // the user has listed, and stopping the run there would hide new violations.
@@ -127,7 +126,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let Some(directory) = directory else { return series.conclude_part(ended, output) };
 
     let mut attempts = real_time::Attempts::new();
-    if ended.is_ok() && mix.settings().place.has_own_clock() {
+    if ended.is_ok() && mix.plan().place.has_own_clock() {
         ended = real_time::try_findings(series.totals(), &mix.plain_case(), &launcher)
             .map(|found| attempts = found);
     }
@@ -173,18 +172,17 @@ fn calibrate(mix: &mut Mix, launcher: &Launcher, budget: Duration) -> Result<Opt
 }
 
 /// Sets how many runs may be active concurrently. `given` is the value of `--threads`.
-fn use_threads(given: Option<usize>, settings: &Settings) -> Result<(), Refusal> {
+fn use_threads(given: Option<usize>, plan: &Plan) -> Result<(), Refusal> {
     // Concurrent runs would interfere with each other on an external cluster, because they would share its
     // nodes.
-    let count =
-        if settings.layout.has_running_nodes() { 1 } else { given.unwrap_or(default_threads(settings)) };
+    let count = if plan.layout.has_running_nodes() { 1 } else { given.unwrap_or(default_threads(plan)) };
     threads::use_threads(Some(count))
 }
 
-fn default_threads(settings: &Settings) -> usize {
+fn default_threads(plan: &Plan) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     // A run in virtual time never idles, so it needs a whole core.
-    let usual = if settings.place.has_own_clock() { cores } else { cores * RUNS_PER_CORE };
+    let usual = if plan.place.has_own_clock() { cores } else { cores * RUNS_PER_CORE };
     usual.min(threads::MOST)
 }
 

@@ -11,6 +11,7 @@ use engine::Reducer;
 use itertools::Itertools as _;
 use nemesis::{Aim, Step, Who};
 use report::Outcome;
+use runner::Plan;
 use runner::systems::Layout;
 
 use super::candidate::{Candidate, MAX_GAP};
@@ -18,7 +19,7 @@ use super::ops;
 use super::recorded::{duration, record_of};
 use super::tries::Tries;
 use crate::args::NodeCount;
-use crate::plan::{Settings, resolve};
+use crate::plan::resolve;
 
 /// In virtual time, any change to a case changes its timing. So each list of operations is tried with this
 /// many seeds.
@@ -28,19 +29,19 @@ const SEEDS: u64 = 2;
 const MIN_TIME_WITHOUT_FAULTS: Duration = Duration::from_secs(10);
 
 /// Applies the passes that follow [`drop_faults`], as far as the run's environment supports them.
-pub(super) fn run_others(reducer: &mut Reducer<'_, Tries<'_>>, settings: &Settings) {
-    let repeats_exactly = settings.place.repeats_exactly();
+pub(super) fn run_others(reducer: &mut Reducer<'_, Tries<'_>>, plan: &Plan) {
+    let repeats_exactly = plan.place.repeats_exactly();
     // Don't change targets or settings on an external cluster, because that could affect nodes or data that
     // the user excluded from the test.
-    if !settings.layout.has_running_nodes() {
+    if !plan.layout.has_running_nodes() {
         // A deterministic run always elects the same leader, so its faults can keep their fixed targets.
         if !repeats_exactly {
-            aim_at_leader(reducer, &settings.layout);
+            aim_at_leader(reducer, &plan.layout);
         }
         drop_sampled_flags(reducer);
         shrink_cluster(reducer);
     }
-    if repeats_exactly && ops::REDUCIBLE.contains(&settings.workload.name()) {
+    if repeats_exactly && ops::REDUCIBLE.contains(&plan.workload.name()) {
         drop_ops(reducer);
     }
 }
@@ -176,7 +177,7 @@ pub(super) fn drop_sampled_flags(reducer: &mut Reducer<'_, Tries<'_>>) {
 fn shrink_cluster(reducer: &mut Reducer<'_, Tries<'_>>) {
     let chosen = reducer.case().base.chosen.common.clone();
     let size = |candidate: &Candidate| {
-        resolve(&candidate.to_case()).map(|(plan, _)| (plan.nodes, plan.concurrency()))
+        resolve(&candidate.to_case()).map(|plan| (plan.node_count(), plan.concurrency()))
     };
     let Ok((nodes, _)) = size(reducer.case()) else { return };
     if chosen.chosen_nodes().is_none() {

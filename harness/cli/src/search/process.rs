@@ -20,7 +20,8 @@ use runner::{Password, Silent};
 use serde::{Deserialize, Serialize};
 
 use super::cpu::Sample;
-use crate::run::{Executor, Failure, Job};
+use crate::plan::Job;
+use crate::run::{Executor, Failure};
 
 /// The `argv[0]` that makes this program act as the child process for one case.
 pub(crate) const NAME: &str = "harness-case";
@@ -149,7 +150,8 @@ fn execute() -> Result<Response, Refusal> {
     let mut line = String::new();
     io::stdin().read_line(&mut line).map_err(Refusal::broken)?;
     let Request { job, password } = serde_json::from_str(&line).map_err(Refusal::broken)?;
-    let (executor, plan) = Executor::prepare(job, password.map(Password::from))?;
+    let executor = Executor::prepare(Job { password: password.map(Password::from), ..job })?;
+    let plan = executor.job.plan()?;
     let cancel = executor.cancel.clone();
     thread::spawn(move || {
         drop(io::copy(&mut io::stdin(), &mut io::sink()));
@@ -169,8 +171,7 @@ fn execute() -> Result<Response, Refusal> {
     let outcome = finished.outcome;
     let has_timeout =
         outcome.findings().any(|finding| finding.is_timeout && finding.verdict() == Verdict::Invalid);
-    let was_overloaded =
-        !executor.settings.place.has_own_clock() && Sample::now().was_overloaded_since(&began);
+    let was_overloaded = !plan.place.has_own_clock() && Sample::now().was_overloaded_since(&began);
     Ok(Response { ended: Ended::Outcome(Box::new(outcome)), may_be_overload: has_timeout && was_overloaded })
 }
 

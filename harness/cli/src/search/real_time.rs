@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::process::{Ended, Launcher};
 use crate::args::{KeepArg, RunFlags};
 use crate::case::Case;
-use crate::run::Job;
+use crate::plan::Job;
 
 const MAX_RUNS: u64 = 3;
 

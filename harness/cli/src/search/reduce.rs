@@ -40,7 +40,7 @@ use crate::args::{ReduceArgs, RunFlags};
 use crate::case::{Case, schedule_of_run};
 use crate::conditions;
 use crate::fault_sentences::{instruction, stated_start};
-use crate::plan::{Settings, resolve};
+use crate::plan::resolve;
 
 /// The maximum number of runs for measuring the reduced case's failure rate. Measuring also stops after
 /// `MIN_MEASURING_TIME` or the reducer's time budget, whichever is longer.
@@ -89,7 +89,7 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
     let (target, kind) = choose_target(&recorded, args.finding.as_deref())?;
     // Stop each run at its first violation to save time, but only if that can't hide the finding to reduce.
     case.generated.fail_fast |= kind == Kind::History && recorded.findings.len() <= 1;
-    use_threads(args.threads, &resolve(&case)?.1)?;
+    use_threads(args.threads, &resolve(&case)?)?;
 
     let original = Original { case, folder: &args.folder, target, must_report: false };
     // Mark the run as in use, so that `harness clean` doesn't delete it during the reduction.
@@ -136,7 +136,7 @@ pub(super) fn reduce_run(
     let Original { mut case, folder: run, target, must_report } = original;
     case.generated.fail_on_crash = true;
     let recorded = Observed::read(run)?;
-    let (candidate, plan, settings) = first_candidate(&case, &recorded)?;
+    let (candidate, plan) = first_candidate(&case, &recorded)?;
     let mut reduction = Reduction {
         before: Size::new(&candidate, &plan, &recorded),
         after: None,
@@ -151,14 +151,14 @@ pub(super) fn reduce_run(
     // After an error, they are left in place for `harness heal`.
     let mut scratch = folder.path().to_owned();
     scratch.as_mut_os_string().push("-runs");
-    let tries = Tries::new(&settings, launcher, &scratch, threads::count(), target, &recorded);
+    let tries = Tries::new(&plan, launcher, &scratch, threads::count(), target, &recorded);
     let faults_left = AtomicUsize::new(candidate.steps.len());
     let smallest = progress::while_reducing(&faults_left, || {
         let mut smallest = find_smallest(
             &tries,
             &candidate,
             (&case, &recorded),
-            &settings,
+            &plan,
             budget,
             &faults_left,
             &mut reduction,
@@ -189,7 +189,7 @@ pub(super) fn reduce_run(
     let reduced_run = outcome.folder.clone().unwrap_or_default();
     // Use an empty record if the cluster didn't start and so wrote none.
     let results = record_of(&outcome)?
-        .unwrap_or_else(|| Observed::default().into_record(&settings.layout, outcome.seed, Verdict::Invalid));
+        .unwrap_or_else(|| Observed::default().into_record(&plan.layout, outcome.seed, Verdict::Invalid));
     if let Some(finding) = &mut outcome.finding {
         requests::describe_faults(finding, &results);
     }
@@ -200,21 +200,20 @@ pub(super) fn reduce_run(
     }
     // If a deterministic failure didn't recur, save the original case. Converting its faults to a schedule
     // changed the timing, so only the original reproduces it.
-    if reduction.ending == Ending::NotRepeated && settings.place.repeats_exactly() {
+    if reduction.ending == Ending::NotRepeated && plan.place.repeats_exactly() {
         let Case { checksum, environment, .. } = Case::read(run)?;
         case = Case { checksum, environment, ..original_case };
     }
-    let (plan, settings) = resolve(&case)?;
+    let plan = resolve(&case)?;
     // Update the node IDs in the steps, because they change when the cluster is made smaller.
     let schedule = Schedule::from(candidate.steps.clone());
-    if let Ok(schedule) = schedule.retargeted(&candidate.roles, settings.layout.roles()) {
+    if let Ok(schedule) = schedule.retargeted(&candidate.roles, plan.layout.roles()) {
         candidate.steps = schedule.steps;
     }
-    let steps = steps_in_words(&candidate, settings.layout.roles(), &plan, &results);
+    let steps = steps_in_words(&candidate, plan.layout.roles(), &plan, &results);
     let report = BugReport {
         case: &case,
         plan: &plan,
-        settings: &settings,
         password: launcher.password.as_ref(),
         steps: &steps,
         finding: outcome.finding.as_ref().expect("a failed run has a finding"),
@@ -264,13 +263,13 @@ fn find_smallest(
     tries: &Tries<'_>,
     original: &Candidate,
     (case, recorded): (&Case, &RealRun),
-    settings: &Settings,
+    plan: &Plan,
     budget: Duration,
     faults_left: &AtomicUsize,
     reduction: &mut Reduction,
 ) -> Result<Option<(Candidate, Outcome)>, Refusal> {
     let mut progress = |candidate: &Candidate, _| faults_left.store(candidate.steps.len(), Ordering::Relaxed);
-    let first_tries = if settings.place.repeats_exactly() { FIRST_EXACT_TRIES } else { FIRST_TRIES };
+    let first_tries = if plan.place.repeats_exactly() { FIRST_EXACT_TRIES } else { FIRST_TRIES };
     let deadline = Instant::now() + budget;
     let named = Narrowing { tries, original, deadline }.find(case, recorded)?;
     let budget = deadline.saturating_duration_since(Instant::now());
@@ -296,7 +295,7 @@ fn find_smallest(
         } else {
             passes::drop_faults(reducer);
             reduction.has_minimal_faults = !tries.is_out_of_time() && !is_interrupted();
-            passes::run_others(reducer, settings);
+            passes::run_others(reducer, plan);
         }
     }
     if is_interrupted() {
@@ -356,15 +355,12 @@ fn remove_other_tries(scratch: &Path, kept_run: &Path) {
 }
 
 /// Returns the reducer's starting point: `case` with its requested faults replaced by the schedule that the
-/// run recorded. Also returns the plan and settings of `case`.
-pub(super) fn first_candidate(
-    case: &Case,
-    recorded: &RealRun,
-) -> Result<(Candidate, Plan, Settings), Refusal> {
-    let (plan, settings) = resolve(case)?;
+/// run recorded. Also returns the plan of `case`.
+pub(super) fn first_candidate(case: &Case, recorded: &RealRun) -> Result<(Candidate, Plan), Refusal> {
+    let plan = resolve(case)?;
     let run = recorded.folder.clone().unwrap_or_default();
-    let roles = settings.layout.roles().clone();
-    let faults = settings.overrides.requested_faults(&plan);
+    let roles = plan.layout.roles().clone();
+    let faults = &plan.faults;
     let steps = if recorded.faults.is_empty() && !run.join("history.jsonl").exists() {
         // There are no faults to replay, because the cluster failed during its first startup.
         Vec::new()
@@ -381,12 +377,12 @@ pub(super) fn first_candidate(
 
     // Use the actual duration if the run exceeded its time limit, for example by waiting for a failover.
     let lasted = duration(recorded);
-    let has_overtime = lasted > plan.time_limit + Duration::from_secs(1);
-    let time_limit = if has_overtime { lasted } else { plan.time_limit };
+    let has_overtime = lasted > plan.load.time_limit + Duration::from_secs(1);
+    let time_limit = if has_overtime { lasted } else { plan.load.time_limit };
 
     let mut base = Case { checksum: None, file: None, ..case.clone() };
     base.clear_faults();
     // Turn off `--strict`, because a fault without an effect is acceptable in a reduced case.
     base.chosen.common.strict = false;
-    Ok((Candidate { base, steps, roles, time_limit }, plan, settings))
+    Ok((Candidate { base, steps, roles, time_limit }, plan))
 }

@@ -70,7 +70,7 @@ impl Size {
         Size {
             faults: candidate.steps.len() as u64,
             seconds: run.details.figures.seconds,
-            nodes: plan.nodes.into(),
+            nodes: plan.node_count().into(),
             clients: plan.concurrency() as u64,
             ops: candidate.base.ops.as_ref().map(|ops| ops.len() as u64),
             sampled_settings: sampled.settings.len() as u64

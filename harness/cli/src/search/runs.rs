@@ -28,7 +28,8 @@ use super::unsupported::{Unsupported, has_single_node, lacks_successes};
 use super::{overload, real_time};
 use crate::args::{KeepArg, SearchArgs};
 use crate::case::Case;
-use crate::run::{Failure, Job};
+use crate::plan::Job;
+use crate::run::Failure;
 
 /// The search aborts if this many runs end in an error before any run produces a result. That usually means
 /// that the system or a flag is misconfigured.

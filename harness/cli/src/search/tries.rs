@@ -21,15 +21,14 @@ use engine::{Reducible, run_seeds};
 use report::exit::Refusal;
 use report::signals::is_interrupted;
 use report::{Finding, Naming, Outcome, Verdict};
-use runner::RealRun;
+use runner::{Plan, RealRun};
 
 use super::admission::Admission;
 use super::candidate::Candidate;
 use super::process::{Ended, Launcher};
 use crate::args::KeepArg;
 use crate::case::Case;
-use crate::plan::Settings;
-use crate::run::Job;
+use crate::plan::Job;
 
 /// The maximum number of runs per candidate. `NEEDED_FAILURES` of them must fail, or fewer if the original
 /// case failed less often.
@@ -52,7 +51,7 @@ pub(super) struct Batch {
 
 /// Runs the reducer's candidate cases, and checks whether they reproduce the target finding.
 pub(super) struct Tries<'a> {
-    settings: &'a Settings,
+    plan: &'a Plan,
     launcher: &'a Launcher,
     /// The directory that holds the output of all candidate runs.
     scratch: &'a Path,
@@ -76,7 +75,7 @@ pub(super) struct Tries<'a> {
 
 impl<'a> Tries<'a> {
     pub(super) fn new(
-        settings: &'a Settings,
+        plan: &'a Plan,
         launcher: &'a Launcher,
         scratch: &'a Path,
         threads: usize,
@@ -88,12 +87,12 @@ impl<'a> Tries<'a> {
                 && matches!(&target, Target::Signature(name) if *name == finding.signature)
         });
         Tries {
-            settings,
+            plan,
             launcher,
             scratch,
             // Run one at a time on an external cluster, where concurrent runs would interfere.
-            threads: if settings.layout.has_running_nodes() { 1 } else { threads },
-            admission: Admission::new(0, !settings.layout.has_containers()),
+            threads: if plan.layout.has_running_nodes() { 1 } else { threads },
+            admission: Admission::new(0, !plan.layout.has_containers()),
             target,
             naming: original.naming(),
             plain_name: after_damage.map(|finding| finding.plain_name().to_owned()),
@@ -188,9 +187,7 @@ impl<'a> Tries<'a> {
                     Ok(())
                 }
                 // Abort, because the failed run may have left a fault active on the external cluster.
-                Ok(Ended::Failure(failure)) if self.settings.layout.has_running_nodes() => {
-                    Err(failure.refusal())
-                }
+                Ok(Ended::Failure(failure)) if self.plan.layout.has_running_nodes() => Err(failure.refusal()),
                 Ok(Ended::Failure(failure)) => {
                     errors.push(failure);
                     Ok(())
@@ -293,7 +290,7 @@ impl Reducible for Tries<'_> {
     type Error = Refusal;
 
     fn run(&self, candidate: &Candidate) -> Result<Batch, Refusal> {
-        let tries = if self.settings.place.repeats_exactly() { 1 } else { TRIES };
+        let tries = if self.plan.place.repeats_exactly() { 1 } else { TRIES };
         let is_original = self.deadline.get().is_none();
         let enough = if is_original { NEEDED_FAILURES } else { self.needed.load(Ordering::Relaxed) };
         // Stop the runs at the deadline, because the reducer discards later results.
@@ -301,7 +298,7 @@ impl Reducible for Tries<'_> {
     }
 
     fn vary(&self, candidate: &mut Candidate, try_number: u64) {
-        if self.settings.place.repeats_exactly() && try_number > 0 {
+        if self.plan.place.repeats_exactly() && try_number > 0 {
             let seed = candidate.base.flags().seed.unwrap_or_default();
             candidate.base = candidate.base.with_seed(seed.wrapping_add(try_number));
         }

@@ -19,7 +19,7 @@ use super::process::{Ended, Launcher};
 use super::recorded::record_of;
 use crate::args::KeepArg;
 use crate::case::Case;
-use crate::run::Job;
+use crate::plan::Job;
 
 const TRIAL_SECONDS: f64 = 2.0;
 

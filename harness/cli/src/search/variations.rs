@@ -18,7 +18,7 @@ use rand_chacha::ChaCha8Rng;
 use report::exit::Refusal;
 use report::recheck::{Control, SavedFinding, Variations};
 use report::{Board, Finding, Kind, Outcome};
-use runner::{Observed, Password, RealRun};
+use runner::{Observed, Password, Plan, RealRun};
 
 use self::requests::Survey;
 use super::admission::Admission;
@@ -32,8 +32,7 @@ use crate::case::Case;
 use crate::conditions;
 use crate::conditions::requests::injects;
 use crate::long_faults::{LongFaults, postpone};
-use crate::plan::{Settings, resolve};
-use crate::run::Job;
+use crate::plan::{Job, resolve};
 use crate::saved_findings::Located;
 
 const MAX_DELAY_MILLIS: u64 = 1000;
@@ -60,7 +59,7 @@ pub(crate) struct RunVariations {
     time_limit: Duration,
     /// The kinds of fault in the finding that took effect on a faulty disk.
     disk_faults: Vec<String>,
-    settings: Settings,
+    plan: Plan,
     launcher: Launcher,
     admission: Arc<Admission>,
     /// The requests at which the finding's faults have been tried. Only updated during a recheck.
@@ -83,26 +82,25 @@ impl RunVariations {
         first: u64,
     ) -> Result<Self, Refusal> {
         case.generated.fail_on_crash = true;
-        let (plan, settings) = resolve(&case)?;
-        let schedule =
-            case.schedule.as_deref().map(|text| parse_schedule(text, None, settings.layout.roles()));
+        let plan = resolve(&case)?;
+        let schedule = case.schedule.as_deref().map(|text| parse_schedule(text, None, plan.layout.roles()));
         let schedule = schedule.transpose()?;
         let steps = schedule.as_ref().map_or_default(|schedule| schedule.steps.as_slice());
-        let survey = Survey::new(steps, settings.layout.roles().clone());
+        let survey = Survey::new(steps, plan.layout.roles().clone());
         Ok(RunVariations {
-            disk_faults: rollback::disk_faults(&finding, &plan, &settings)?,
+            disk_faults: rollback::disk_faults(&finding, &plan),
             schedule,
             survey: Arc::new(Mutex::new(survey)),
             extends_survey: false,
             saved_case: case.clone(),
             case,
-            time_limit: plan.time_limit,
+            time_limit: plan.load.time_limit,
             // Run one at a time on an external cluster, where concurrent runs would interfere.
-            threads: if settings.layout.has_running_nodes() { 1 } else { finding.threads },
+            threads: if plan.layout.has_running_nodes() { 1 } else { finding.threads },
             finding,
             long: None,
-            admission: Admission::new(first, !settings.layout.has_containers()).into(),
-            settings,
+            admission: Admission::new(first, !plan.layout.has_containers()).into(),
+            plan,
             launcher,
         })
     }
@@ -136,8 +134,8 @@ impl RunVariations {
         // Base the variations on the recorded schedule, because `--nemesis` would choose different targets
         // for each seed. Keep a schedule of repeating request faults as it is, because its targets are fixed
         // and its failure rate was measured in that form.
-        let (plan, settings) = resolve(&case)?;
-        let faults = settings.overrides.requested_faults(&plan);
+        let plan = resolve(&case)?;
+        let faults = &plan.faults;
         let repeats = faults.schedule().is_some_and(|schedule| schedule.steps.iter().any(repeats_at_request));
         let base = match Observed::read(&located.directory) {
             Ok(run) if !repeats && !run.faults.is_empty() && located.directory.join(SCHEDULE).exists() => {
@@ -155,7 +153,7 @@ impl RunVariations {
         variations.extends_survey = faults.needs_requests() && !args.measure;
         variations.long = variations.lengthened()?;
         if args.threads.is_none() {
-            variations.threads = variations.threads.min(super::default_threads(&variations.settings));
+            variations.threads = variations.threads.min(super::default_threads(&variations.plan));
         }
         Ok(variations)
     }
@@ -163,7 +161,7 @@ impl RunVariations {
     fn lengthened(&self) -> Result<Option<(Box<RunVariations>, Duration)>, Refusal> {
         let Some(long) = self.schedule.clone().and_then(LongFaults::new) else { return Ok(None) };
         let mut case = self.case.clone();
-        case.schedule = Some(long.schedule.to_toml_by_role(self.settings.layout.roles()));
+        case.schedule = Some(long.schedule.to_toml_by_role(self.plan.layout.roles()));
         case.chosen.common.time_limit = Some((self.time_limit + long.extra_time).as_secs_f64());
         // Extend the invariants' deadlines, because even a correct system needs more time to clear the
         // backlog of a longer outage.
@@ -191,15 +189,15 @@ impl RunVariations {
         postpone(&mut schedule, delay);
         // A reduced case in virtual time targets the node that was the leader with its seed. Another seed may
         // elect another node, so target the current leader in every second variation.
-        let names_leader = self.settings.place.repeats_exactly() && self.settings.layout.can_show_failover();
+        let names_leader = self.plan.place.repeats_exactly() && self.plan.layout.can_show_failover();
         if names_leader && number % 2 == 1 {
             for step in &mut schedule.steps {
-                if let Some(aim) = aimed_at_leader(step, &self.settings.layout) {
+                if let Some(aim) = aimed_at_leader(step, &self.plan.layout) {
                     step.aim = aim;
                 }
             }
         }
-        case.schedule = Some(schedule.to_toml_by_role(self.settings.layout.roles()));
+        case.schedule = Some(schedule.to_toml_by_role(self.plan.layout.roles()));
         case.chosen.common.schedule = None;
         if case.flags().common.is_limited() {
             case.chosen.common.time_limit = Some((self.time_limit + delay).as_secs_f64());
@@ -221,7 +219,7 @@ impl RunVariations {
         let seed = case.flags().seed.unwrap_or_default().wrapping_add(round);
         let mut base = Case { ops: None, checksum: None, file: None, ..case.with_seed(seed) };
         base.clear_faults();
-        let roles = self.settings.layout.roles().clone();
+        let roles = self.plan.layout.roles().clone();
         let empty = Candidate { base, steps: Vec::new(), roles, time_limit: self.time_limit };
         empty.repeating(steps, self.time_limit).to_case()
     }
@@ -229,7 +227,7 @@ impl RunVariations {
     /// Returns a message if a request fault of the case was never injected, because its request didn't occur.
     fn missed_request(&self, case: &Case, outcome: &Outcome) -> Result<Option<String>, Refusal> {
         let (Some(text), Some(run)) = (&case.schedule, record_of(outcome)?) else { return Ok(None) };
-        let roles = self.settings.layout.roles();
+        let roles = self.plan.layout.roles();
         let mut steps = parse_schedule(text, None, roles)?.steps;
         // The case may target a replacement for a request that seemed to be gone, but was only rare.
         steps.extend(self.survey().required_steps());
@@ -241,7 +239,7 @@ impl RunVariations {
     }
 
     fn missing_retries(&self) -> Option<String> {
-        let op = self.finding.retried_ops.iter().find(|op| !self.settings.layout.is_idempotent(op))?;
+        let op = self.finding.retried_ops.iter().find(|op| !self.plan.layout.is_idempotent(op))?;
         Some(format!(
             "clients retried `{}` in the failed run, but it is no longer marked `idempotent`",
             history::printable(op)
@@ -269,7 +267,7 @@ impl RunVariations {
                 Ok(Some(*outcome))
             }
             // Abort, because the failed run may have left a fault active on the external cluster.
-            Ended::Failure(failure) if self.settings.layout.has_running_nodes() => Err(failure.refusal()),
+            Ended::Failure(failure) if self.plan.layout.has_running_nodes() => Err(failure.refusal()),
             // Abort on a usage error in the first run, such as a missing program. A system that fails to
             // start is handled below, because the user's change may have caused that.
             Ended::Failure(failure) if number == 0 && failure.is_users && !failure.is_of_system => {
@@ -395,7 +393,7 @@ impl Variations for RunVariations {
     }
 
     fn is_external(&self) -> bool {
-        self.settings.layout.has_running_nodes()
+        self.plan.layout.has_running_nodes()
     }
 
     fn controls(&self) -> Vec<Box<dyn Control + '_>> {
@@ -439,7 +437,7 @@ mod tests {
         // With long faults, the deadlines grow by as much as the time limit. The case file stores this
         // extension for replays.
         let (long, _) = variations.lengthened().unwrap().unwrap();
-        let catch_up = long.settings.overrides.catch_up_time;
+        let catch_up = long.plan.checks.catch_up_time;
         assert_eq!(catch_up.as_secs() + 3, long.time_limit.as_secs());
         assert!(long.variation(2).to_json().contains("catch_up_s"));
 
@@ -448,9 +446,12 @@ mod tests {
         assert!(cases.iter().map(|case| case.flags().seed).chain([Some(7)]).all_unique());
         assert!(cases.iter().map(|case| &case.schedule).all_unique());
         for case in cases {
-            let (plan, _) = resolve(&case).unwrap();
-            let last_heal = plan.schedule.unwrap().last().unwrap().since(nemesis::Time::default());
-            assert_eq!((plan.time_limit.as_secs_f64() - last_heal.as_secs_f64()).round().to_string(), "1");
+            let plan = resolve(&case).unwrap();
+            let last_heal = plan.faults.schedule().unwrap().last().unwrap().since(nemesis::Time::default());
+            assert_eq!(
+                (plan.load.time_limit.as_secs_f64() - last_heal.as_secs_f64()).round().to_string(),
+                "1"
+            );
             assert!(case.ops.is_none());
         }
     }

@@ -8,6 +8,8 @@ use nemesis::Kind;
 use report::words::{program, quote};
 use sim::{NoVerdict, Plan, SweepResult};
 
+use crate::args::DEFAULT_SYSTEM;
+
 /// The maximum number of example seeds to list for each cause of an unknown verdict.
 const SHOWN: usize = 3;
 
@@ -25,7 +27,7 @@ pub(crate) fn flags(plan: &Plan, schedule: Option<&Path>) -> String {
         None => format!("--nemesis {}", faults_flag(kinds)),
     };
     let system = match plan.system.name() {
-        "raft" => String::new(),
+        DEFAULT_SYSTEM => String::new(),
         other => format!("--system {other} "),
     };
     let mut words = format!(

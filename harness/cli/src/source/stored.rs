@@ -1,5 +1,6 @@
-//! Reads the parts of `results.json` that old runs store differently.
+//! Reads the parts of `results.json` and `run.json` that old runs store differently.
 
+use runner::folder::RunSetup;
 use serde::Deserialize;
 
 /// The failure of a simulated run.
@@ -24,6 +25,12 @@ impl SimulatedFailure {
 /// True if `reason` says that the checker ran out of time or memory. Old files lack `checker_gave_up`.
 pub(super) fn gave_up(reason: Option<&str>) -> bool {
     reason.is_some_and(|reason| reason.starts_with("the checker ran out of "))
+}
+
+/// True if a run tested the bundled event store. Its redelivery time is known, but old runs don't record it.
+/// Neither do simulated runs, which have no `setup`.
+pub(super) fn has_group_redelivery(setup: Option<&RunSetup>) -> bool {
+    setup.is_none_or(|setup| setup.system == "event-store")
 }
 
 #[cfg(test)]

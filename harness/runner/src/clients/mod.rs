@@ -3,7 +3,7 @@
 //! They implement the traits in [`interface`](crate::cluster::interface). The rest of the runner finds them
 //! through the [registry](crate::registry).
 
-mod bundled;
+pub(crate) mod bundled;
 pub(crate) mod command;
 pub mod etcd;
 pub mod grpc;

@@ -21,7 +21,7 @@ pub struct ClusterMap {
     /// if there are proxies. With [`Links::PerDestination`], all links to a node have the same address.
     pub(crate) dial: BTreeMap<Link, SocketAddr>,
     /// The address at which all nodes reach the second port of each node, if [it has
-    /// one](crate::systems::System::has_second_port).
+    /// one](crate::systems::SystemSpec).
     pub(crate) second_ports: BTreeMap<NodeId, SocketAddr>,
 }
 
@@ -47,6 +47,14 @@ impl ClusterMap {
         // A single node has no proxy, because no other node connects to it.
         let proxy = self.dial.iter().find(|(link, _)| link.to == node);
         proxy.map_or(self.nodes[&node].peer, |(_, proxy)| *proxy)
+    }
+
+    /// Returns the URL by which the other members know this node.
+    pub(crate) fn peer_url(&self, node: NodeId, links: Links) -> String {
+        match links {
+            Links::PerDestination => url(self.advertised(node)),
+            Links::PerPair => url(self.nodes[&node].peer),
+        }
     }
 }
 
@@ -90,7 +98,7 @@ impl Endpoints {
 
 /// How nodes address each other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Links {
+pub(crate) enum Links {
     /// Each node has its own addresses for the others, so each link has its own proxy address.
     PerPair,
     /// All nodes know a node by the same address, so all links to it share one proxy address.

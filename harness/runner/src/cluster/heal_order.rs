@@ -29,7 +29,7 @@ impl Cluster {
     ) -> io::Result<BTreeMap<Link, LinkCounts>> {
         // Restore all links together unless each pair of nodes has its own proxies. With shared proxies, a
         // link may carry traffic in both directions, so the order can't be controlled.
-        if self.system.links() != Links::PerPair {
+        if self.system.spec().links != Links::PerPair {
             return self.place.mend(links);
         }
         let ends = links

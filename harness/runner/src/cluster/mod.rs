@@ -19,6 +19,7 @@ mod one_cluster;
 pub(crate) mod outside;
 pub(crate) mod own_faults;
 pub(crate) mod places;
+pub(crate) mod plan;
 pub mod probe;
 pub(crate) mod programs;
 mod restarts;
@@ -212,13 +213,13 @@ impl Cluster {
 
     /// True if a node loses its data when it exits, because the system keeps data only in memory.
     pub(crate) fn loses_data(&self) -> bool {
-        self.system.loses_data()
+        self.layout.loses_data
     }
 
     /// If the system keeps its data only in memory and several nodes went down together, returns a message
     /// that explains why data loss is allowed.
     pub(crate) fn excuse(&self, ended: &Nodes) -> Option<String> {
-        in_memory_exemption(self.system.name(), ended).filter(|_| self.loses_data())
+        in_memory_exemption(&self.system.spec().name, ended).filter(|_| self.loses_data())
     }
 
     /// Describes every unexpected node exit, even if the node was restarted when a fault was healed.

@@ -83,7 +83,7 @@ impl Cluster {
         let has_responded = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&has_responded);
         let probes = self.probes.clone();
-        let is_user_defined = self.system.is_user_defined();
+        let is_user_defined = self.system.spec().is_user_defined();
         // Back off over time, because a probe may start a program that competes with the node for CPU.
         let min_pause = self.poll_interval(&[node].into(), POLL);
         let pause = move || tokio::time::sleep((began.elapsed() / 10).min(MAX_POLL).max(min_pause));

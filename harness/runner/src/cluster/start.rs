@@ -28,17 +28,14 @@ use crate::cluster::disks::cooperative::Disks;
 use crate::cluster::disks::mounted::MountedDisks;
 use crate::cluster::disks::needs_mounts;
 use crate::cluster::failures::Incarnation;
-use crate::cluster::interface::system::{Commands, Readiness, Stage, System};
+use crate::cluster::interface::system::{Commands, Readiness, Stage, tested_program};
 use crate::cluster::node_slots::NodeSlots;
-use crate::cluster::places::Capabilities;
+use crate::cluster::plan::Plan;
 use crate::cluster::probe::Probes;
 use crate::cluster::programs::{Programs, exit_status};
 use crate::cluster::upgrade::Upgrade;
 use crate::error::Error;
 use crate::folder::Folder;
-use crate::settings::Settings;
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::Plan;
 
 /// The polling interval while waiting for the cluster to settle, and the longest pause between readiness
 /// checks.
@@ -46,19 +43,20 @@ const SETTLE_POLL: Duration = Duration::from_millis(500);
 
 impl Member {
     /// Creates a member without starting its process.
-    fn new(node: NodeId, system: &dyn System, settings: &Settings, map: &ClusterMap) -> io::Result<Member> {
+    fn new(node: NodeId, plan: &Plan, map: &ClusterMap) -> io::Result<Member> {
+        let system = &plan.system;
         let endpoints = map.nodes[&node].clone();
-        let mut launch = system.launch(node, map, &settings.plan);
+        let mut launch = system.launch(node, map, plan);
 
         // If the system can't simulate clock faults itself, inject them from outside.
         let mut clock = None;
-        if settings.faults.kinds().contains(&Kind::Clock) && !system.reads_fault_dir() {
-            if Capabilities::of(&settings.overrides).has_own_clock() {
+        if plan.faults.kinds().contains(&Kind::Clock) && !system.spec().reads_fault_dir() {
+            if plan.place.has_own_clock() {
                 clock = Some(ForeignClock::start_traced(node, &endpoints.faults())?);
             } else {
-                let mut roles = settings.layout.roles.as_slice().iter();
+                let mut roles = plan.layout.roles.as_slice().iter();
                 let is_target = roles.any(|role| role.nodes().contains(&node) && role.allows(Kind::Clock));
-                let scope = if is_target { patch_scope(&system.program(&launch)) } else { None };
+                let scope = if is_target { patch_scope(&tested_program(&launch)) } else { None };
                 let (started, with_library) = ForeignClock::start(node, launch, scope, &endpoints.faults())?;
                 launch = with_library;
                 clock = Some(started);
@@ -67,10 +65,10 @@ impl Member {
 
         launch.stdout = endpoints.folder.join("stdout");
         launch.stderr = endpoints.folder.join("stderr");
-        let joining = system.joining(launch.clone());
-        let url = system.peer_url(node, map);
-        let is_supervised = settings.layout.supervised.contains(&node);
-        let output = [&launch.stderr, &launch.stdout].map(|path| settings.layout.output.transcript(path));
+        let joining = system.spec().joining(launch.clone());
+        let url = map.peer_url(node, system.spec().links);
+        let is_supervised = plan.layout.supervised.contains(&node);
+        let output = [&launch.stderr, &launch.stdout].map(|path| plan.layout.output.transcript(path));
         let incarnation = Incarnation::begin(&output);
         Ok(Member {
             launch,
@@ -88,50 +86,46 @@ impl Member {
 
 impl Cluster {
     /// Starts all nodes, and returns when each of them serves clients.
-    pub async fn start(system: Arc<dyn System>, plan: &Plan, folder: &Folder) -> Result<Cluster, Error> {
+    pub async fn start(plan: &Plan, folder: &Folder) -> Result<Cluster, Error> {
         log(RunKind::Cluster, plan)?;
-        let settings = Settings::new(plan.clone(), Overrides::default(), plan.layout(&*system)?);
-        let (cluster, stages) = Cluster::open(system, &settings, folder, None).await?;
+        let (cluster, stages) = Cluster::open(plan, folder, None).await?;
         cluster.run_startup(stages, folder).await
     }
 
-    /// Like [`Cluster::start`], but uses a run's settings and cleanup list.
+    /// Like [`Cluster::start`], but uses a run's cleanup list.
     pub(crate) async fn start_for_run(
-        system: Arc<dyn System>,
-        settings: &Settings,
+        plan: &Plan,
         folder: &Folder,
         cleanup: &Cleanup,
     ) -> Result<Cluster, Error> {
-        let (cluster, stages) = Cluster::open(system, settings, folder, Some(cleanup)).await?;
+        let (cluster, stages) = Cluster::open(plan, folder, Some(cleanup)).await?;
         // Don't write to the run log in virtual time. Such a run is logged before tracing begins, so that
         // logging can't affect its determinism.
-        if Capabilities::of(&settings.overrides).has_own_machine() {
+        if plan.place.has_own_machine() {
             return cluster.run_startup(stages, folder).await;
         }
         let kind = cluster.run_kind();
         if !matches!(kind, RunKind::Attached) {
-            log(kind, &settings.plan)?;
+            log(kind, plan)?;
             return cluster.run_startup(stages, folder).await;
         }
         // Log an external cluster's run only after connecting, because a failed connection doesn't count as a
         // run.
         let cluster = cluster.run_startup(stages, folder).await?;
-        log(kind, &settings.plan)?;
+        log(kind, plan)?;
         Ok(cluster)
     }
 
     /// Creates the cluster without starting its nodes. Also returns the stages that start them.
     async fn open(
-        system: Arc<dyn System>,
-        settings: &Settings,
+        plan: &Plan,
         folder: &Folder,
         cleanup: Option<&Cleanup>,
     ) -> Result<(Cluster, Vec<Stage>), Error> {
-        let Settings { plan, overrides, layout, .. } = settings;
+        let Plan { system, layout, .. } = plan;
 
         // Open the environment first, because the commands depend on the addresses that it assigns.
-        let (place, map) =
-            places::open(places::Opening { system: &*system, settings, folder, cleanup }).await?;
+        let (place, map) = places::open(places::Opening { plan, folder, cleanup }).await?;
         let Commands {
             stages,
             agree,
@@ -144,7 +138,7 @@ impl Cluster {
         } = system.commands(&map, plan)?;
         let mut members = BTreeMap::new();
         for &node in map.nodes.keys() {
-            let member = Member::new(node, &*system, settings, &map);
+            let member = Member::new(node, plan, &map);
             members.insert(
                 node,
                 member.map_err(|source| Error::Machine { what: "the directory for clock faults", source })?,
@@ -152,13 +146,12 @@ impl Cluster {
         }
 
         // Prepare the probes and the state that faults need.
-        let probes = Probes::new(&*system, members.iter().map(|(node, member)| (*node, &member.endpoints)));
+        let probes = Probes::new(&**system, members.iter().map(|(node, member)| (*node, &member.endpoints)));
         let probes = probes.map(|node, probe| place.probe(node, probe));
-        let disk_settings = needs_mounts(plan, &*system, overrides).map(|_| overrides.disks);
-        let upgrade =
-            overrides.upgrade_to.as_ref().map(|to| Upgrade::new(&*system, plan, &map, &layout.clients, to));
+        let disk_settings = needs_mounts(plan).map(|_| plan.disks.faulty);
+        let upgrade = plan.nodes.upgrade_to.as_ref().map(|to| Upgrade::new(plan, &map, to));
         let cluster = Cluster {
-            system,
+            system: Arc::clone(system),
             layout: layout.clone(),
             agree: agree.map(|launch| with_output(launch, folder.file("agree"))),
             version: version.map(|launch| with_output(launch, folder.file("version"))),
@@ -173,11 +166,7 @@ impl Cluster {
             place,
             cut_from_clients: [].into(),
             closing_notes: Vec::new(),
-            mounted: MountedDisks::new(
-                disk_settings,
-                Capabilities::of(overrides).has_own_machine(),
-                plan.seed,
-            ),
+            mounted: MountedDisks::new(disk_settings, plan.place.has_own_machine(), plan.seed),
             members,
             probes,
             unexpected_exits: Vec::new(),
@@ -194,7 +183,7 @@ impl Cluster {
     async fn run_startup(mut self, stages: Vec<Stage>, folder: &Folder) -> Result<Cluster, Error> {
         match self.start_stages(stages, folder).await {
             Ok(()) => Ok(self),
-            Err(error) if self.system.is_user_defined() => Err(Error::OwnSystem(Box::new(error))),
+            Err(error) if self.system.spec().is_user_defined() => Err(Error::OwnSystem(Box::new(error))),
             Err(error) => Err(error),
         }
     }
@@ -382,7 +371,7 @@ impl Cluster {
         } else if self.layout.without_port.contains(&node) {
             "does not pass its `ready` check".to_owned()
         } else if listening.is_empty()
-            && self.system.is_user_defined()
+            && self.system.spec().is_user_defined()
             && !self.layout.clients.contains(&node)
         {
             format!("does not accept connections at {client} (a worker needs `port = false`)")
@@ -444,6 +433,6 @@ fn with_output(launch: Launch, output: PathBuf) -> Launch {
 }
 
 pub(crate) fn log(kind: RunKind, plan: &Plan) -> Result<(), Error> {
-    let recorded = run_log::record(kind, plan.time_limit, &plan.argv);
+    let recorded = run_log::record(kind, plan.load.time_limit, &plan.output.argv);
     recorded.map_err(|source| Error::Machine { what: "the log of runs", source })
 }

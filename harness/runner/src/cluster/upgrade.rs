@@ -10,15 +10,16 @@ use std::io::{self, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use nemesis::{Kind, NodeId, Nodes};
+use nemesis::{Kind, NodeId};
 use nemesis_net::Launch;
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 
 use super::Cluster;
 use crate::cluster::addresses::ClusterMap;
-use crate::cluster::interface::system::System;
+use crate::cluster::interface::system::tested_program;
+use crate::cluster::interface::system_spec::Origin;
+use crate::cluster::plan::Plan;
 use crate::paths::{find_program_of, is_program};
-use crate::settings::plan::Plan;
 
 /// The progress of a rolling upgrade.
 #[derive(Default)]
@@ -86,26 +87,25 @@ fn is_same_program(old: &Path, new: &Path) -> io::Result<bool> {
 }
 
 impl Upgrade {
-    pub(super) fn new(
-        system: &dyn System,
-        plan: &Plan,
-        map: &ClusterMap,
-        nodes: &Nodes,
-        to: &Path,
-    ) -> Upgrade {
+    pub(super) fn new(plan: &Plan, map: &ClusterMap, to: &Path) -> Upgrade {
         let upgraded = upgraded(plan, to);
-        let pending = nodes.iter().map(|node| (*node, system.launch(*node, map, &upgraded))).collect();
+        let nodes = plan.layout.clients.iter();
+        let pending = nodes.map(|node| (*node, plan.system.launch(*node, map, &upgraded))).collect();
         Upgrade { pending, done: BTreeMap::new() }
     }
 }
 
 fn upgraded(plan: &Plan, to: &Path) -> Plan {
-    Plan { bin: Some(to.to_owned()), ..plan.clone() }
+    let mut upgraded = plan.clone();
+    upgraded.nodes.bin = Some(to.to_owned());
+    upgraded
 }
 
-/// Returns the reason, if any, why this plan can't upgrade to the program `to`.
-pub(crate) fn obstacle(plan: &Plan, system: &dyn System, to: &Path) -> Option<String> {
-    let faults = plan.faults();
+/// Returns the reason, if any, why this plan's upgrade is impossible.
+pub(crate) fn obstacle(plan: &Plan) -> Option<String> {
+    let to = plan.nodes.upgrade_to.as_deref()?;
+    let system = &plan.system;
+    let faults = plan.faults.kinds();
     if !faults.contains(&Kind::Restart) {
         return Some(
             "--upgrade-to needs the fault `upgrade`, or a schedule that restarts each node".to_owned(),
@@ -113,14 +113,14 @@ pub(crate) fn obstacle(plan: &Plan, system: &dyn System, to: &Path) -> Option<St
     }
     // Reject clock faults that are injected from outside. The mechanism is chosen once for the old program,
     // and may not work for the new one.
-    if faults.contains(&Kind::Clock) && !system.reads_fault_dir() {
+    if faults.contains(&Kind::Clock) && !system.spec().reads_fault_dir() {
         return Some(format!(
             "--upgrade-to: {} does not support clock faults during an upgrade",
-            system.name()
+            system.spec().name
         ));
     }
     // Check that the program exists now, because a bundled system wouldn't notice until it starts a node.
-    if system.is_bundled() && !is_program(&find_program_of(to)) {
+    if system.spec().origin == Origin::Bundled && !is_program(&find_program_of(to)) {
         return Some(format!("--upgrade-to {}: there is no such program", to.display()));
     }
     // Report a validation error only if it is specific to the new program. An error that the old program also
@@ -135,11 +135,11 @@ impl Cluster {
     pub(super) fn upgrade(&mut self, node: NodeId) {
         let Some(new) = self.upgrade.pending.remove(&node) else { return };
         let Some(member) = self.members.get_mut(&node) else { return };
-        let switch = Switch::new(self.system.program(&member.launch), self.system.program(&new));
+        let switch = Switch::new(tested_program(&member.launch), tested_program(&new));
         self.upgrade.done.insert(node, switch);
         member.launch =
             Launch { stdout: member.launch.stdout.clone(), stderr: member.launch.stderr.clone(), ..new };
-        member.joining = self.system.joining(member.launch.clone());
+        member.joining = self.system.spec().joining(member.launch.clone());
     }
 
     /// Explains why the upgrade is incomplete, if it is.
@@ -172,7 +172,7 @@ impl Cluster {
         let after: BTreeMap<NodeId, String> =
             statuses.into_iter().map(|(node, status)| (node, status.version)).collect();
         let named = |version: Option<&String>, program: &Path| match version
-            .filter(|version| !version.is_empty() && self.system.reports_own_version())
+            .filter(|version| !version.is_empty() && self.system.spec().reports_own_version)
         {
             Some(version) => format!("{version} ({})", program.display()),
             None => program.display().to_string(),

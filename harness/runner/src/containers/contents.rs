@@ -98,7 +98,7 @@ impl Usage {
                 data.extend(paths.into_iter().flat_map(resolve));
                 // Copy nothing into the data directory of PostgreSQL or MySQL, because they only initialize
                 // an empty one.
-                if matches!(database.name, "postgres" | "mysql") {
+                if database.needs_empty_data_directory {
                     needed.retain(|file| !data.iter().any(|path| file.starts_with(path)));
                 }
             }

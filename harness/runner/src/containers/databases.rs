@@ -25,6 +25,28 @@ pub(crate) struct Database {
     /// The settings that give the write-ahead log a directory of its own.
     pub(super) log_settings: &'static str,
     pub(super) data_defaults: &'static str,
+    /// True if the database initializes its data directory only if it is empty.
+    pub(super) needs_empty_data_directory: bool,
+    /// True if `servers` and `tools` are common words such as `start`, which alone don't identify the
+    /// database.
+    pub(crate) has_generic_commands: bool,
+    /// True if a cluster has a single primary, whose replicas may serve stale reads.
+    pub(crate) has_one_primary: bool,
+    /// The way in which the database's images set up the administrator's login.
+    pub(crate) login: Option<LoginScheme>,
+}
+
+/// The way in which an image sets up the administrator's login.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LoginScheme {
+    /// The user, password and database are in variables such as `POSTGRES_USER`.
+    PostgresVariables,
+    /// The password and database are in variables such as `MYSQL_ROOT_PASSWORD`.
+    MySqlVariables,
+    /// The user is `root`, and has no password.
+    Root { database: &'static str },
+    /// There is only a password, which `requirepass` sets.
+    RequirePass,
 }
 
 pub(crate) static DATABASES: [Database; 7] = [
@@ -41,6 +63,10 @@ pub(crate) static DATABASES: [Database; 7] = [
         data_settings: "--data-dir -data-dir data-dir ETCD_DATA_DIR",
         log_settings: "--wal-dir -wal-dir wal-dir ETCD_WAL_DIR",
         data_defaults: "*.etcd /bitnami/etcd/data",
+        needs_empty_data_directory: false,
+        has_generic_commands: false,
+        has_one_primary: false,
+        login: None,
     },
     Database {
         name: "redis",
@@ -55,6 +81,10 @@ pub(crate) static DATABASES: [Database; 7] = [
         data_settings: "--dir dir REDIS_DATA_DIR VALKEY_DATA_DIR",
         log_settings: "",
         data_defaults: ". /data /bitnami/redis/data /bitnami/valkey/data",
+        needs_empty_data_directory: false,
+        has_generic_commands: false,
+        has_one_primary: false,
+        login: Some(LoginScheme::RequirePass),
     },
     Database {
         name: "postgres",
@@ -69,6 +99,10 @@ pub(crate) static DATABASES: [Database; 7] = [
         data_settings: "-D --data-directory data_directory PGDATA POSTGRESQL_DATA_DIR",
         log_settings: "POSTGRES_INITDB_WALDIR POSTGRESQL_INITDB_WAL_DIR",
         data_defaults: "/var/lib/postgresql/data /bitnami/postgresql/data",
+        needs_empty_data_directory: true,
+        has_generic_commands: false,
+        has_one_primary: true,
+        login: Some(LoginScheme::PostgresVariables),
     },
     Database {
         name: "mysql",
@@ -83,6 +117,10 @@ pub(crate) static DATABASES: [Database; 7] = [
         data_settings: "--datadir datadir MARIADB_DATA_DIR MYSQL_DATA_DIR",
         log_settings: "--innodb-log-group-home-dir innodb_log_group_home_dir",
         data_defaults: "/var/lib/mysql /bitnami/mariadb/data /bitnami/mysql/data",
+        needs_empty_data_directory: true,
+        has_generic_commands: false,
+        has_one_primary: false,
+        login: Some(LoginScheme::MySqlVariables),
     },
     Database {
         name: "cockroach",
@@ -97,6 +135,10 @@ pub(crate) static DATABASES: [Database; 7] = [
         data_settings: "--store -s path",
         log_settings: "",
         data_defaults: "cockroach-data /cockroach/cockroach-data",
+        needs_empty_data_directory: false,
+        has_generic_commands: true,
+        has_one_primary: false,
+        login: Some(LoginScheme::Root { database: "defaultdb" }),
     },
     Database {
         name: "tidb",
@@ -111,6 +153,10 @@ pub(crate) static DATABASES: [Database; 7] = [
         data_settings: "--data-dir data-dir --path",
         log_settings: "wal-dir",
         data_defaults: "/tmp/tidb",
+        needs_empty_data_directory: false,
+        has_generic_commands: false,
+        has_one_primary: false,
+        login: Some(LoginScheme::Root { database: "test" }),
     },
     Database {
         name: "kurrentdb",
@@ -125,6 +171,10 @@ pub(crate) static DATABASES: [Database; 7] = [
         data_settings: "--db Db EVENTSTORE_DB KURRENTDB_DB",
         log_settings: "--index Index EVENTSTORE_INDEX KURRENTDB_INDEX",
         data_defaults: "/var/lib/eventstore /var/lib/kurrentdb",
+        needs_empty_data_directory: false,
+        has_generic_commands: false,
+        has_one_primary: false,
+        login: None,
     },
 ];
 

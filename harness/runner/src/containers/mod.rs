@@ -60,4 +60,6 @@ pub(crate) struct Deployment {
     pub(crate) database_ports: BTreeMap<String, u16>,
     /// For each Redis node, the Sentinel that probes ask for the current primary.
     pub(crate) sentinels: BTreeMap<NodeId, NodeId>,
+    /// The ID of each service's image, if a parent process has already built the images.
+    pub(crate) known_images: BTreeMap<String, String>,
 }

@@ -24,6 +24,7 @@ use workload::store::InvalidResponse;
 use workload::{ClientSlots, Generator, PATIENCE, Remark, Slots, Turn, Workload};
 
 use crate::cluster::interface::protocol::PendingOp;
+use crate::cluster::plan::Plan;
 use crate::error::Error;
 use crate::execution::any_history::AnyHistory;
 use crate::execution::final_check::{Checkable, Checked, FinalCheck};
@@ -34,9 +35,7 @@ use crate::execution::read_round::ReadRound;
 use crate::execution::recorder::{Meaning, PlainLine, Recorder};
 use crate::execution::resources::{check_budget, max_resident_history};
 use crate::execution::script::Script;
-use crate::settings::Settings;
-use crate::settings::overrides::ScriptedOp;
-use crate::settings::plan::Plan;
+use crate::settings::options::{LoadOptions, ScriptedOp};
 use crate::settings::secrets::Secrets;
 
 /// A running workload, with its types erased. It generates operations, records their outcomes and checks the
@@ -118,11 +117,12 @@ pub(crate) trait AnyOp: PendingOp + Any {
     fn ends_client(&self) -> bool;
 }
 
-/// Creates the [`Ops`] for the workload that these settings select.
-pub(crate) fn ops_of<'a>(settings: &Settings, recorder: &'a Recorder) -> Result<Box<dyn Ops + 'a>, Error> {
-    let Settings { plan, layout, overrides, workload: choice, .. } = settings;
+/// Creates the [`Ops`] for the workload of this plan.
+pub(crate) fn ops_of<'a>(plan: &Plan, recorder: &'a Recorder) -> Result<Box<dyn Ops + 'a>, Error> {
+    let layout = &plan.layout;
+    let choice = &plan.workload.clone().with_ops(Arc::clone(&layout.ops));
     let secrets = (!layout.ops.is_empty()).then(|| Arc::clone(&layout.secrets));
-    let script = overrides.script.as_deref();
+    let script = plan.load.script.as_deref();
     choice.entry().visit(Start { choice, plan, script, timeout: layout.timeouts.for_op(), secrets, recorder })
 }
 
@@ -140,14 +140,17 @@ impl<'a> Visitor for Start<'_, 'a> {
     type Out = Result<Box<dyn Ops + 'a>, Error>;
 
     fn visit<W: Workload>(self, definition: Definition<W>) -> Self::Out {
-        let Plan { rate, seed, nodes, isolation, .. } = *self.plan;
+        let LoadOptions { rate, isolation, stay_open, .. } = self.plan.load;
+        let seed = self.plan.seed;
         // Adapt the workload to the faults and the isolation level of this run.
         let mut workload = definition.build(self.choice);
-        if self.plan.faults().contains(&nemesis::Kind::Pause) {
+        if self.plan.faults.kinds().contains(&nemesis::Kind::Pause) {
             workload = workload.with_pauses();
         }
-        if let Some(level) = self.plan.expect {
-            workload = workload.with_isolation(level, self.plan.stay_open);
+        if let Some(level) = self.plan.checked_level() {
+            // Only a client that controls its transactions can keep them open.
+            let stay_open = if self.plan.system.protocol().isolates() { stay_open } else { 0 };
+            workload = workload.with_isolation(level, stay_open);
         }
 
         let translations = definition.translations();
@@ -157,7 +160,7 @@ impl<'a> Visitor for Start<'_, 'a> {
             Some(ops) => Box::new(Script::new(ops, self.plan.concurrency())?),
             None => Box::new(workload::stagger(rate, seed, workload.generator(seed))),
         };
-        let nodes = nemesis::cluster(nodes);
+        let nodes = nemesis::cluster(self.plan.node_count());
         let concurrency = self.plan.concurrency();
         let ops = OpsOf::new(workload, translations, self.recorder, nodes, concurrency, generator);
         let other_checker = Some((definition.other_checker(), self.choice.clone()));

@@ -17,7 +17,7 @@ use report::Targets;
 use super::doubt::{Doubt, Reason};
 use super::findings::FaultReport;
 use super::play::Played;
-use crate::settings::Settings;
+use crate::cluster::plan::Plan;
 
 /// A fault that must take effect for the run to be valid.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,9 +64,9 @@ pub(crate) struct Injection {
 }
 
 impl RequiredFault {
-    /// Returns the faults that a run with these settings must test.
-    pub(crate) fn all(settings: &Settings) -> Vec<RequiredFault> {
-        let faults = &settings.faults;
+    /// Returns the faults that a run with this plan must test.
+    pub(crate) fn all(plan: &Plan) -> Vec<RequiredFault> {
+        let faults = &plan.faults;
         if let Some(schedule) = faults.schedule() {
             let steps = schedule.steps.iter().enumerate().filter_map(|(index, step)| {
                 let moment = step.moment.clone()?;
@@ -75,7 +75,7 @@ impl RequiredFault {
             });
             return steps.collect();
         }
-        if settings.overrides.has_optional_kinds {
+        if plan.injection.has_optional_kinds {
             return Vec::new();
         }
         let mut names = faults.names();
@@ -86,11 +86,10 @@ impl RequiredFault {
         let mut required = Vec::new();
         for name in names.into_iter().unique() {
             required.push(RequiredFault::Kind(name.to_owned()));
-            let entries =
-                settings.overrides.fault_entries.iter().filter(|entry| entry.name == name).collect_vec();
+            let entries = plan.injection.entries.iter().filter(|entry| entry.name == name).collect_vec();
             if entries.len() > 1 {
                 required.extend(entries.into_iter().filter_map(|entry| {
-                    let target = Target::of(entry, &settings.layout.roles)?;
+                    let target = Target::of(entry, &plan.layout.roles)?;
                     Some(RequiredFault::Entry { entry: entry.clone(), target })
                 }));
             }

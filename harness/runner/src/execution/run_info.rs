@@ -9,12 +9,12 @@ use nemesis::NodeId;
 use serde_json::{Value, json};
 use workload::Isolation;
 
+use crate::cluster::plan::Plan;
 use crate::cluster::{Cluster, Started};
 use crate::error::Error;
 use crate::folder::{Folder, RunSetup};
 use crate::paths::find_program_of;
-use crate::settings::Settings;
-use crate::settings::plan::NetworkKind;
+use crate::settings::options::NetworkKind;
 use crate::settings::secrets::for_each_text;
 
 /// The details about the nodes that have been collected so far for `run.json`.
@@ -30,40 +30,40 @@ pub(super) struct RunInfo {
 
 impl RunInfo {
     /// Writes `run.json`, replacing any earlier version.
-    pub(super) fn write(&self, settings: &Settings, folder: &Folder) -> Result<(), Error> {
-        let Settings { plan, workload, layout, .. } = settings;
+    pub(super) fn write(&self, plan: &Plan, folder: &Folder) -> Result<(), Error> {
+        let Plan { workload, layout, .. } = plan;
         let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-        let network = plan.network.unwrap_or(NetworkKind::Proxy);
-        let is_asked = plan.argv.iter().any(|word| word.starts_with("--network"));
+        let network = plan.network.kind.unwrap_or(NetworkKind::Proxy);
+        let is_asked = plan.output.argv.iter().any(|word| word.starts_with("--network"));
         let why = if is_asked { "--network" } else { "the default for this run on this machine" };
         let flags: Vec<String> = workload.flags().iter().map(|flag| flag.to_record()).collect();
         let mut run = json!({
             "harness": env!("CARGO_PKG_VERSION"),
-            "argv": plan.argv,
+            "argv": plan.output.argv,
             "seed": plan.seed,
-            "system": plan.system,
+            "system": plan.source(),
             "workload": workload.name(),
             "workload_flags": flags,
-            "nemesis": settings.fault_names(),
+            "nemesis": plan.faults.to_string(),
             "nodes": self.nodes,
             "versions": self.versions,
             "binary": self.binary,
             "concurrency": plan.concurrency(),
-            "rate": plan.rate,
+            "rate": plan.load.rate,
             "op_timeout_s": layout.timeouts.for_op().as_secs_f64(),
             "start_timeout_s": layout.timeouts.for_start().as_secs_f64(),
             "failover_timeout_s": layout.timeouts.failover.map(|limit| limit.as_secs_f64()),
-            "time_limit_s": plan.time_limit.as_secs_f64(),
-            "interval_s": [plan.rhythm.on.as_secs_f64(), plan.rhythm.off.as_secs_f64()],
-            "bugs": plan.bugs,
-            "disk": plan.disk.as_str(),
-            "reads": plan.reads.as_str(),
-            "isolation": plan.isolation.name(),
-            "expect": plan.expect.map(Isolation::name),
-            "settings": plan.settings,
+            "time_limit_s": plan.load.time_limit.as_secs_f64(),
+            "interval_s": [plan.injection.rhythm.on.as_secs_f64(), plan.injection.rhythm.off.as_secs_f64()],
+            "bugs": plan.nodes.bugs,
+            "disk": plan.disks.kind.as_str(),
+            "reads": plan.load.reads.as_str(),
+            "isolation": plan.load.isolation.name(),
+            "expect": plan.checked_level().map(Isolation::name),
+            "settings": plan.all_settings(),
             "network": { "chosen": network.as_str(), "why": why },
-            "link_delay_s": plan.link_delay.as_secs_f64(),
-            "toxiproxy": plan.toxiproxy,
+            "link_delay_s": plan.network.link_delay.as_secs_f64(),
+            "toxiproxy": plan.network.toxiproxy,
             "machine": {
                 "kernel": kernel.trim(),
                 "cores": std::thread::available_parallelism().map_or(0, usize::from),

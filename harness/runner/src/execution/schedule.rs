@@ -12,22 +12,20 @@ use rand_chacha::ChaCha8Rng;
 
 use super::stalled_election::{election_timeout, outlast_elections};
 use crate::cluster::interface::system::System;
-use crate::settings::Settings;
-use crate::settings::layout::Layout;
-use crate::settings::plan::Plan;
+use crate::cluster::plan::Plan;
 
 /// The `raft-node` setting that enables lease reads. Its value is the tolerated clock drift, in thousandths.
 const READ_LEASE: &str = "read-lease";
 
 /// Creates the nemesis for a run that ends at `limit`.
-pub(super) fn nemesis_of(settings: &Settings, system: &dyn System, limit: Time) -> Nemesis {
-    let Settings { plan, layout, faults, .. } = settings;
-    let mut schedule = aimed_schedule(settings, faults, system, limit);
+pub(super) fn nemesis_of(plan: &Plan, limit: Time) -> Nemesis {
+    let Plan { layout, faults, .. } = plan;
+    let mut schedule = aimed_schedule(plan, faults, limit);
     // In a generated chain of faults, let faults on the leader last long enough to expose a stalled election.
     // Skip this if the user has set a failover timeout.
     if faults.chain().is_some()
         && layout.failover_timeout().is_none()
-        && let Some(timeout) = election_timeout(settings, system)
+        && let Some(timeout) = election_timeout(plan)
     {
         outlast_elections(&mut schedule.steps, timeout);
     }
@@ -37,26 +35,27 @@ pub(super) fn nemesis_of(settings: &Settings, system: &dyn System, limit: Time) 
 /// Generates steps for retrying faults, with at least `rounds` steps for each kind and target. The first
 /// round has the form of each fault that is most likely to have an effect. The steps of a chain wouldn't do,
 /// because they depend on each other and can be very short.
-pub(super) fn spare_steps(settings: &Settings, system: &dyn System, rounds: usize) -> Vec<Step> {
-    let faults = settings.faults.clone().in_chain(None);
-    let round = time_for_faults(system, &faults, settings.plan.rhythm).saturating_mul(faults.rounds());
+pub(super) fn spare_steps(plan: &Plan, rounds: usize) -> Vec<Step> {
+    let faults = plan.faults.clone().in_chain(None);
+    let round =
+        time_for_faults(&*plan.system, &faults, plan.injection.rhythm).saturating_mul(faults.rounds());
     let limit = Time::default().after(round.saturating_mul(u32::try_from(rounds).unwrap_or(u32::MAX)));
-    aimed_schedule(settings, &faults, system, limit).steps
+    aimed_schedule(plan, &faults, limit).steps
 }
 
 /// Builds the fault schedule, and aims its steps at the targets that the user has requested.
-fn aimed_schedule(settings: &Settings, faults: &Faults, system: &dyn System, limit: Time) -> Schedule {
-    let Settings { plan, overrides, layout, .. } = settings;
-    let mut schedule = schedule_of(plan, faults, system, layout, limit);
-    if overrides.upgrade_to.is_some() && faults.schedule().is_none() {
-        schedule = with_rolling_restarts(schedule, &layout.clients);
+fn aimed_schedule(plan: &Plan, faults: &Faults, limit: Time) -> Schedule {
+    let mut schedule = schedule_of(plan, faults, limit);
+    if plan.nodes.upgrade_to.is_some() && faults.schedule().is_none() {
+        schedule = with_rolling_restarts(schedule, &plan.layout.clients);
     }
     faults.aim(&mut schedule.steps);
     schedule
 }
 
 /// Builds the fault schedule for a run that ends at `limit`.
-fn schedule_of(plan: &Plan, faults: &Faults, system: &dyn System, layout: &Layout, limit: Time) -> Schedule {
+fn schedule_of(plan: &Plan, faults: &Faults, limit: Time) -> Schedule {
+    let layout = &plan.layout;
     let nodes = layout.roles.default_role().nodes().len();
     let mut listed = faults.schedule().cloned().unwrap_or_default();
     let drawn = if faults.schedule().is_some() {
@@ -69,21 +68,21 @@ fn schedule_of(plan: &Plan, faults: &Faults, system: &dyn System, layout: &Layou
         // Don't generate crashes during recovery for an in-memory system, which must fully recover before its
         // next crash.
         let mut style = faults.style();
-        style.omits_recovery_crashes |= system.loses_data();
+        style.omits_recovery_crashes |= layout.loses_data;
         let drawn = match faults.chain() {
             Some(length) => {
                 faults.clone().with_style(style).draw_chain(length, plan.seed, &layout.roles, failover)
             }
-            None => with_targeted_power_failures(drawn(plan, faults, system, nodes, limit)),
+            None => with_targeted_power_failures(drawn(plan, faults, nodes, limit)),
         };
-        if system.loses_data() { one_at_a_time(drawn) } else { drawn }
+        if layout.loses_data { one_at_a_time(drawn) } else { drawn }
     };
-    let drawn = if plan.is_private() { drawn.on_packets(plan.seed) } else { drawn };
-    let drawn = with_random_moments(within_leases(drawn, allowed_drift(plan, system)), plan.seed);
+    let drawn = if plan.network.is_private() { drawn.on_packets(plan.seed) } else { drawn };
+    let drawn = with_random_moments(within_leases(drawn, allowed_drift(plan)), plan.seed);
 
     // Keep the user's own steps even if they exceed what the system must tolerate. Only remove the packet
     // faults that proxies can't inject.
-    if !plan.is_private() {
+    if !plan.network.is_private() {
         listed.aims_mut().for_each(on_connections);
     }
     listed.steps.extend(drawn.steps);
@@ -151,7 +150,7 @@ pub fn time_for_faults(system: &dyn System, faults: &Faults, rhythm: Rhythm) -> 
 /// can take twice as long, because clocks may run at half speed.
 fn extra_replacement_time(system: &dyn System, kinds: &[Kind], rhythm: Rhythm) -> Duration {
     let slowdown = if kinds.contains(&Kind::Clock) { 2 } else { 1 };
-    (system.replacement() * slowdown).saturating_sub(rhythm.on.saturating_add(rhythm.off))
+    (system.spec().replacement_time * slowdown).saturating_sub(rhythm.on.saturating_add(rhythm.off))
 }
 
 /// After each membership fault, delays all later steps by `more`. Drops the steps that would end after
@@ -176,17 +175,17 @@ fn with_time_for_replacements(mut steps: Vec<Step>, more: Duration, limit: Time)
 /// A wrong clock rarely breaks anything by itself, so clock faults overlap the other faults, and change
 /// whenever the next fault begins. Every second fault slows down the leader's clock. If that fault is a
 /// partition, it isolates the leader, which may then trust its lease for too long.
-fn drawn(plan: &Plan, faults: &Faults, system: &dyn System, nodes: usize, limit: Time) -> Schedule {
-    let more = extra_replacement_time(system, &faults.kinds(), plan.rhythm);
+fn drawn(plan: &Plan, faults: &Faults, nodes: usize, limit: Time) -> Schedule {
+    let more = extra_replacement_time(&*plan.system, &faults.kinds(), plan.injection.rhythm);
     let draw = |faults: &Faults, rhythm, limit| {
         let steps = Schedule::draw(plan.seed, faults, nodes, rhythm, limit).steps;
         with_time_for_replacements(steps, more, limit)
     };
     let others = faults.clone().without(Kind::Clock);
     if !faults.kinds().contains(&Kind::Clock) || others.kinds().is_empty() {
-        return draw(faults, plan.rhythm, limit).into();
+        return draw(faults, plan.injection.rhythm, limit).into();
     }
-    let others = draw(&others, plan.rhythm, limit);
+    let others = draw(&others, plan.injection.rhythm, limit);
     // Generate one clock fault for each of the other faults. Their timing is discarded, so ask for
     // `others.len()` steps of one nanosecond each.
     let each = Rhythm { calm: Duration::ZERO, on: Duration::from_nanos(1), off: Duration::ZERO };
@@ -234,17 +233,18 @@ fn one_at_a_time(mut schedule: Schedule) -> Schedule {
 }
 
 /// Returns the maximum clock drift that the system must tolerate, in percent, or `None` if there is no limit.
-fn allowed_drift(plan: &Plan, system: &dyn System) -> Option<i8> {
+fn allowed_drift(plan: &Plan) -> Option<i8> {
     // Allow no drift for these workloads, because they use the clients' clock to check time limits that nodes
     // measure with their own clocks.
     let measures = matches!(plan.workload.name(), "async-set" | "cached-reads");
     // Also allow no drift for third-party systems. Their clocks can only be offset, so a slow clock would
     // keep jumping backward.
-    if measures || !system.reads_fault_dir() {
+    if measures || !plan.system.spec().reads_fault_dir() {
         return Some(0);
     }
-    let nodes = ids::cluster(plan.nodes);
-    let leases = nodes.iter().filter_map(|node| plan.settings_of(*node).get(READ_LEASE)?.parse::<u32>().ok());
+    let nodes = ids::cluster(plan.node_count());
+    let leases =
+        nodes.iter().filter_map(|node| plan.nodes.settings_of(*node).get(READ_LEASE)?.parse::<u32>().ok());
     leases.min().map(|thousandths| i8::try_from(thousandths / 10).unwrap_or(i8::MAX))
 }
 
@@ -267,9 +267,7 @@ mod tests {
     use nemesis::RandomFaults;
 
     use super::*;
-    use crate::clients::etcd::system::Raft;
-    use crate::clients::redis::cache::Cache;
-    use crate::settings::overrides::Overrides;
+    use crate::testing::{plan, raft_plan};
 
     fn faults(kinds: &[Kind]) -> Faults {
         kinds.to_vec().into()
@@ -295,8 +293,8 @@ mod tests {
 
     #[test]
     fn clock_faults_overlap_other_faults() {
-        let plan = Plan::default();
-        let steps = drawn(&plan, &faults(&[Kind::Clock, Kind::Partition]), &Raft, 3, Time::seconds(30)).steps;
+        let plan = raft_plan();
+        let steps = drawn(&plan, &faults(&[Kind::Clock, Kind::Partition]), 3, Time::seconds(30)).steps;
         let shown = steps.iter().map(|step| format!("{} {} {}", step.start, step.until().unwrap(), step.aim));
         let shown: Vec<String> = shown.collect();
         assert_eq!(
@@ -311,43 +309,39 @@ mod tests {
         );
         assert!(shown.last().unwrap().starts_with("at 22s 27s partition"), "{shown:?}");
         assert_eq!(shown.len(), 8);
-        let alone = drawn(&plan, &faults(&[Kind::Clock]), &Raft, 3, Time::seconds(30)).steps;
+        let alone = drawn(&plan, &faults(&[Kind::Clock]), 3, Time::seconds(30)).steps;
         assert_eq!(alone.len(), 3, "alone, they alternate with calm phases");
     }
 
     #[test]
     fn next_fault_comes_after_a_slow_replacement() {
-        let starts = |kinds: &[Kind], system: &dyn System| {
-            let plan = Plan { nemesis: kinds.to_vec(), ..Plan::default() };
-            let limit = Time(0).after(time_for_faults(system, &faults(kinds), plan.rhythm));
-            let steps = drawn(&plan, &faults(kinds), system, 5, limit).steps;
+        let starts = |kinds: &[Kind], system: &str| {
+            let plan = plan(system, 5);
+            let limit = Time(0).after(time_for_faults(&*plan.system, &faults(kinds), plan.injection.rhythm));
+            let steps = drawn(&plan, &faults(kinds), 5, limit).steps;
             let shown = steps.iter().map(|step| format!("{} {}", step.start, step.aim.name()));
             (limit.to_string(), shown.filter(|shown| !shown.contains("clock")).collect::<Vec<String>>())
         };
         assert_eq!(
-            starts(&[Kind::Membership], &Raft),
+            starts(&[Kind::Membership], "raft"),
             ("12s".to_owned(), vec!["at 2s membership".to_owned()])
         );
-        let (limit, cache) = starts(&[Kind::Membership, Kind::Clock], &Cache);
+        let (limit, cache) = starts(&[Kind::Membership, Kind::Clock], "cache");
         assert_eq!((&*limit, &cache[..]), ("32s", &["at 2s membership".to_owned()][..]));
-        let (limit, cache) = starts(&[Kind::Membership, Kind::Kill], &Cache);
+        let (limit, cache) = starts(&[Kind::Membership, Kind::Kill], "cache");
         assert_eq!(limit, "27s");
         assert_eq!(cache, ["at 2s membership", "at 17s kill"]);
     }
 
     /// Returns the clock drifts that are scheduled with these lease settings.
-    fn drifts(plan: Plan, leases: &[(&str, &str)]) -> Vec<i8> {
+    fn drifts(mut plan: Plan, leases: &[(&str, &str)]) -> Vec<i8> {
         let settings = leases.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        let plan = Plan { settings: settings.collect(), ..plan };
+        plan.nodes.settings = settings.collect();
         let drift = |aim: &Aim| match aim {
             Aim::Harm { harm: Harm::Clock(Skew::Drift { percent }), .. } => Some(*percent),
             _ => None,
         };
-        let faults = Overrides::default().requested_faults(&plan);
-        schedule_of(&plan, &faults, &Raft, &plan.layout(&Raft).unwrap(), Time::seconds(5_000))
-            .aims()
-            .filter_map(drift)
-            .collect()
+        schedule_of(&plan, &plan.faults, Time::seconds(5_000)).aims().filter_map(drift).collect()
     }
 
     #[test]
@@ -355,9 +349,8 @@ mod tests {
         let kinds = vec![Kind::Clock, Kind::Partition];
         let random = RandomFaults::of(kinds.clone());
         let random = Schedule { random: Some(random), ..Schedule::default() };
-        for plan in
-            [Plan { nemesis: kinds, ..Plan::default() }, Plan { schedule: Some(random), ..Plan::default() }]
-        {
+        for faults in [Faults::from(kinds), random.into()] {
+            let plan = Plan { faults, ..raft_plan() };
             let most = |leases: &[(&str, &str)]| {
                 let all = (0..8).flat_map(|seed| drifts(Plan { seed, ..plan.clone() }, leases));
                 all.map(i8::abs).max()
@@ -373,7 +366,7 @@ mod tests {
     fn listed_clock_drifts_as_the_user_says() {
         let slow = Aim::Harm { who: Who::Leader, harm: Harm::Clock(Skew::Drift { percent: -50 }) };
         let schedule = Schedule::from(vec![Step::at(Time::seconds(1), Time::seconds(2), slow)]);
-        let plan = Plan { schedule: Some(schedule), ..Plan::default() };
+        let plan = Plan { faults: schedule.into(), ..raft_plan() };
         assert_eq!(drifts(plan, &[("read-lease", "300")]), [-50]);
     }
 }

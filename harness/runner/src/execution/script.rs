@@ -4,7 +4,7 @@ use history::{Asked, Key, Observation, Operation, Process};
 use workload::{Generator, Next, Now};
 
 use crate::error::Error;
-use crate::settings::overrides::ScriptedOp;
+use crate::settings::options::ScriptedOp;
 
 pub(super) struct Script<O> {
     ops: Vec<(Option<Key>, O)>,

@@ -13,8 +13,7 @@ use nemesis::{
     Aim, End, Fault, Grudge, Harm, Kind, NodeId, Nodes, Shape, Span, Step, Time, Trigger, Wait, Who,
 };
 
-use crate::cluster::interface::system::System;
-use crate::settings::Settings;
+use crate::cluster::plan::Plan;
 
 /// The smallest cluster in which the followers form a majority without the leader.
 const MIN_NODES: usize = 3;
@@ -25,14 +24,14 @@ const MARGIN: Duration = Duration::from_secs(2);
 const SUSPICIOUS_WAIT: Duration = Duration::from_secs(10);
 
 /// Returns how long an election may take, or `None` if the run can't require or observe elections.
-pub(super) fn election_timeout(settings: &Settings, system: &dyn System) -> Option<Duration> {
-    let layout = &settings.layout;
+pub(super) fn election_timeout(plan: &Plan) -> Option<Duration> {
+    let layout = &plan.layout;
     // Exclude external clusters, because some of their members may be down or unable to vote.
     let has_majority = layout.roles.default_role().nodes().len() >= MIN_NODES && !layout.has_running_nodes();
-    if !has_majority || !layout.can_show_failover() || !system.protocol().elects_leaders() {
+    if !has_majority || !layout.can_show_failover() || !plan.system.protocol().spec().elects_leaders {
         return None;
     }
-    let failover = layout.failover_timeout().unwrap_or(settings.faults.style().failover_wait());
+    let failover = layout.failover_timeout().unwrap_or(plan.faults.style().failover_wait());
     Some(failover.max(layout.timeouts.for_recovery()))
 }
 

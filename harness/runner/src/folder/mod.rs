@@ -36,7 +36,6 @@ use self::optional::Unwritten;
 pub(crate) use self::privacy::{PrivacyGuard, create_private, protect_files};
 pub use self::setup::RunSetup;
 use crate::error::Error;
-use crate::settings::plan::{Plan, title};
 
 /// The directory that has a subdirectory for each node.
 const NODES: &str = "nodes";
@@ -69,17 +68,11 @@ pub struct Folder {
 }
 
 impl Folder {
-    /// Creates a directory for a run of the named system, and links `latest` to it.
-    pub(crate) fn create_for(
-        plan: &Plan,
-        system: &str,
-        faults: &str,
-        started: SystemTime,
-    ) -> Result<Folder, Error> {
-        let group = title(system, plan.workload.entry(), faults);
-        let name = format!("{}-{}", stamp(started), plan.seed);
+    /// Creates a directory for a run in `out/group`, and links `latest` to it.
+    pub(crate) fn create(out: &Path, group: &str, started: SystemTime, seed: u64) -> Result<Folder, Error> {
+        let name = format!("{}-{seed}", stamp(started));
         Ok(Folder {
-            inner: report::Folder::begin_run(&plan.out, &group, &name)?,
+            inner: report::Folder::begin_run(out, group, &name)?,
             origin: None,
             unwritten: Unwritten::default(),
         })
@@ -253,18 +246,20 @@ mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
     use super::*;
-    use crate::clients::etcd::system::Raft;
+    use crate::testing::raft_plan;
 
     #[test]
     fn each_run_has_its_own_directory_and_latest_links_to_the_newest() {
         let out = tempfile::tempdir().unwrap();
-        let plan = Plan { out: out.path().join("runs"), seed: 7, ..Plan::default() };
+        let mut plan = raft_plan();
+        plan.output.directory = out.path().join("runs");
+        plan.seed = 7;
         let started = UNIX_EPOCH + Duration::from_secs(1_795_391_883);
-        let first = Folder::create(&plan, &Raft, started).unwrap();
-        let second = Folder::create(&plan, &Raft, started).unwrap();
+        let first = plan.create_folder(started).unwrap();
+        let second = plan.create_folder(started).unwrap();
         assert!(first.path().ends_with("runs/raft-register-none/20261122T235803-7"));
         assert!(second.path().ends_with("runs/raft-register-none/20261122T235803-7.2"));
-        let latest = plan.out.join("latest");
+        let latest = plan.output.directory.join("latest");
         assert_eq!(fs::canonicalize(&latest).unwrap(), second.path());
         assert!(fs::read_link(&latest).unwrap().is_relative(), "the output directory can be moved");
     }
@@ -272,8 +267,7 @@ mod tests {
     #[test]
     fn only_data_is_dropped() {
         let out = tempfile::tempdir().unwrap();
-        let plan = Plan { out: out.path().to_owned(), ..Plan::default() };
-        let folder = Folder::create(&plan, &Raft, UNIX_EPOCH).unwrap();
+        let folder = Folder::create(out.path(), "group", UNIX_EPOCH, 0).unwrap();
         let node = folder.node(NodeId(1)).unwrap();
         folder.node(NodeId(2)).unwrap();
         fs::create_dir(node.join("data")).unwrap();
@@ -291,16 +285,17 @@ mod tests {
         let out = tempfile::tempdir().unwrap();
         let file = out.path().join("runs");
         fs::write(&file, "not a directory").unwrap();
-        let plan = Plan { out: file.clone(), ..Plan::default() };
-        let error = Folder::create(&plan, &Raft, UNIX_EPOCH).unwrap_err();
+        let mut plan = raft_plan();
+        plan.output.directory.clone_from(&file);
+        let error = plan.create_folder(UNIX_EPOCH).unwrap_err();
         assert!(error.to_string().starts_with(&file.display().to_string()), "{error}");
         assert!(error.is_users(), "the user can choose another directory");
 
-        let plan = Plan { out: out.path().join("other"), ..plan };
-        fs::create_dir_all(plan.out.join("latest")).unwrap();
-        let error = Folder::create(&plan, &Raft, UNIX_EPOCH).unwrap_err().to_string();
+        plan.output.directory = out.path().join("other");
+        fs::create_dir_all(plan.output.directory.join("latest")).unwrap();
+        let error = plan.create_folder(UNIX_EPOCH).unwrap_err().to_string();
         assert!(error.contains("/latest: "), "{error}");
-        let left = fs::read_dir(&plan.out).unwrap().map(|entry| entry.unwrap().file_name());
+        let left = fs::read_dir(&plan.output.directory).unwrap().map(|entry| entry.unwrap().file_name());
         let left: BTreeSet<_> = left.collect();
         assert_eq!(
             left,

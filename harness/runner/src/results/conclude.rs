@@ -11,6 +11,7 @@ use report::Verdict::{Invalid, Valid};
 use serde_json::json;
 
 use crate::cluster::leaders::LeaderChange;
+use crate::cluster::plan::Plan;
 use crate::error::Error;
 use crate::execution::final_check::Checked;
 use crate::execution::findings::Check;
@@ -21,22 +22,22 @@ use crate::logs::{self, Growth};
 use crate::results::details::write_logs;
 use crate::results::judgment::{Facts, Judgment};
 use crate::results::{Figures, Observed, RealRun, faults, html, note_on_service, suspects};
-use crate::settings::Settings;
 use crate::settings::layout::{Layout, LeaderSource};
 
 const CERTIFICATES: &str = "certificate.json";
 
 /// Decides the verdict, writes the run's record and HTML report, and deletes node data that is not needed.
-/// `commands` are the shell commands to check and repeat the run, and are stored in the record.
+/// The record stores `case_file`, and the shell `commands` that check and repeat the run.
 pub(crate) fn conclude(
     outcome: Outcome,
     output: &[Growth],
-    settings: &Settings,
+    plan: &Plan,
     folder: &Folder,
+    case_file: Option<&str>,
     commands: Commands,
 ) -> Result<RealRun, Error> {
     let Outcome { recorder, mut ending, checked } = outcome;
-    let Settings { plan, layout, .. } = settings;
+    let layout = &plan.layout;
     let mut history = checked.history.untyped();
     redact_errors(&mut history, layout);
     let logs =
@@ -45,7 +46,7 @@ pub(crate) fn conclude(
     let tally = recorder.tally();
 
     let facts = Facts {
-        settings,
+        plan,
         ending: &ending,
         checked: &checked,
         recorder: &recorder,
@@ -67,7 +68,7 @@ pub(crate) fn conclude(
     let roles = &layout.roles;
     suspects::count_as_tried(&findings, roles, &mut ending.played, &mut ending.coverage, &mut untested);
     let mut shown = shown_assessment(&checked);
-    shown.names = settings.names();
+    shown.names = plan.names();
 
     let played = ending.played;
     let mut coverage_notes = ending.coverage_notes;
@@ -113,7 +114,7 @@ pub(crate) fn conclude(
         leaders: ending.leaders,
         program: ending.program,
         calls: ending.calls,
-        data: keep_data(folder, plan.keep.keeps(verdict == Valid), !findings.is_empty())?,
+        data: keep_data(folder, plan.output.keep.keeps(verdict == Valid), !findings.is_empty())?,
         left: ending.left,
         has_hit_leader: played.failovers.first_hit.is_some(),
         full_diagnosis: diagnosis,
@@ -127,7 +128,7 @@ pub(crate) fn conclude(
     }
     record.doubts = doubts;
     // Store null if the caller passed no case file, or a case file that isn't JSON.
-    record.case = settings.overrides.case_file.as_deref().unwrap_or_default().parse().unwrap_or_default();
+    record.case = case_file.unwrap_or_default().parse().unwrap_or_default();
     record.faults = faults::recorded(&played).into_iter().map(|(_, fault)| fault).collect();
     record.coverage = ending.coverage;
     record.folder = Some(folder.path().to_owned());
@@ -135,7 +136,7 @@ pub(crate) fn conclude(
 
     // Save the record last, because its presence marks the run as finished.
     let certificates = take_certificates(&mut record.details.checks, checked.totals.is_none());
-    html::write(&record, &history, &shown, settings, folder);
+    html::write(&record, &history, &shown, plan, folder);
     if let Some(certificates) = certificates {
         folder.write_optional(CERTIFICATES, &certificates);
     }

@@ -14,10 +14,10 @@ use report::{Coverage, Finding, Kind};
 use workload::application::Ruling;
 
 use super::{Observed, RealRun};
+use crate::cluster::plan::Plan;
 use crate::error::Error;
 use crate::folder::{Folder, RunSetup};
 use crate::logs::{self, Focus};
-use crate::settings::Settings;
 
 /// Renders the report of the run in this directory, after its history was checked again. `summary` has the
 /// verdict and the remarks of that check.
@@ -64,29 +64,29 @@ pub(super) fn write(
     record: &RealRun,
     history: &History<Untyped<'_>, ()>,
     assessment: &Assessment,
-    settings: &Settings,
+    plan: &Plan,
     folder: &Folder,
 ) {
     let summary = html_summary(record);
-    let title = title_of(&summary.program, settings);
+    let title = title_of(&summary.program, plan);
     let diagnosis = record.details.full_diagnosis.as_ref();
     let html = render(record, &title, folder.path(), history, assessment, diagnosis, summary);
     folder.write_optional(report::Folder::PAGE, html.as_bytes());
 }
 
 /// Writes a report if this error is a crash during the first startup. Such a run has no history.
-pub(crate) fn write_for_startup_crash(error: &Error, system: &str, settings: &Settings) -> Result<(), Error> {
-    let Some((finding, directory)) = error.finding(&settings.layout).zip(error.run_folder()) else {
+pub(crate) fn write_for_startup_crash(error: &Error, plan: &Plan) -> Result<(), Error> {
+    let Some((finding, directory)) = error.finding(&plan.layout).zip(error.run_folder()) else {
         return Ok(());
     };
-    let program = Program { system: system.to_owned(), ..Program::default() };
+    let program = Program { system: plan.system.spec().name.clone(), ..Program::default() };
     let summary = RunSummary { verdict: finding.verdict().to_string(), program, ..RunSummary::default() };
     let details = RunDetails::default()
         .with_findings(vec![ReportedFinding::new(FindingKind::Other, finding.synopsis())]);
     let history = Pairing::<Plain, _>::default().finish();
     let assessment = Assessment::new(Verdict::Valid { linearization: None }, Vec::new());
     let html = html::report(
-        &title_of(&summary.program, settings),
+        &title_of(&summary.program, plan),
         &history.untyped(),
         &assessment,
         &summary,
@@ -96,8 +96,8 @@ pub(crate) fn write_for_startup_crash(error: &Error, system: &str, settings: &Se
     Ok(())
 }
 
-fn title_of(program: &Program, settings: &Settings) -> String {
-    title(program, settings.workload.name(), &settings.fault_names(), settings.plan.seed)
+fn title_of(program: &Program, plan: &Plan) -> String {
+    title(program, plan.workload.name(), &plan.faults.to_string(), plan.seed)
 }
 
 fn title(Program { system, path, .. }: &Program, workload: &str, faults: &str, seed: u64) -> String {

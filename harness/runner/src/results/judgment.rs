@@ -18,6 +18,7 @@ use workload::application::{self, Ruling};
 
 use super::findings::{CheckFinding, Timeline};
 use super::invariants::Invariants;
+use crate::cluster::plan::Plan;
 use crate::execution::doubt::{ATTEMPTS_WITHOUT_SUCCESS, Doubt, Reason};
 use crate::execution::final_check::Checked;
 use crate::execution::findings::{Check, Untested};
@@ -26,7 +27,6 @@ use crate::execution::play::{untested, without_effect};
 use crate::execution::recorder::{Recorder, Tally};
 use crate::execution::required_faults::RequiredFault;
 use crate::logs::{Growth, LogReport};
-use crate::settings::Settings;
 use crate::settings::layout::Layout;
 
 const FAILURE_HINT: &str = "this alone doesn't make a run invalid; add --fail-on-crash if it should";
@@ -53,7 +53,7 @@ const SAFETY_CHECKERS: &[&str] = &[
 
 /// The settings and observations from which a run's verdict is decided.
 pub(super) struct Facts<'a> {
-    pub(super) settings: &'a Settings,
+    pub(super) plan: &'a Plan,
     pub(super) ending: &'a Ending,
     pub(super) checked: &'a Checked,
     pub(super) recorder: &'a Recorder,
@@ -82,7 +82,7 @@ pub(super) struct Judgment {
 impl Facts<'_> {
     pub(super) fn judge<O: Operation>(&self, history: &History<O, O::Ret>) -> Judgment {
         let Facts { ending, checked, .. } = *self;
-        let names = self.settings.names();
+        let names = self.plan.names();
         let timeline = Timeline {
             played: &ending.played,
             origin: self.recorder.instant(Time::default()),
@@ -144,7 +144,7 @@ impl Facts<'_> {
         let mut failures = self.failures_of_nodes(&timeline);
         let decisive = match findings.first() {
             Some(violation) => Some(self.reason_for(violation)),
-            None if self.settings.overrides.fails_on_crash => {
+            None if self.plan.checks.fails_on_crash => {
                 failures.first().map(|failure| failure.sentence.clone())
             }
             None => None,
@@ -173,12 +173,12 @@ impl Facts<'_> {
         }
         findings.extend(failures.into_iter().map(|finding| (finding, None)));
         for (finding, _) in &mut findings {
-            timeline.name_precondition(finding, self.settings.overrides.disks.rules.names);
+            timeline.name_precondition(finding, self.plan.disks.faulty.rules.names);
         }
         Judgment {
             verdict,
             reason,
-            findings: merge_duplicates(findings, self.settings.layout.roles()),
+            findings: merge_duplicates(findings, self.plan.layout.roles()),
             doubts: doubts.into_iter().map(Finding::from).collect(),
             untested,
             unused_doubts: sentences,
@@ -233,7 +233,7 @@ impl Facts<'_> {
                     queries,
                     check: index,
                     witness,
-                    layout: &self.settings.layout,
+                    layout: &self.plan.layout,
                     output: self.output,
                 };
                 findings.extend(timeline.of_invariants(&invariants, history));
@@ -306,13 +306,13 @@ impl Facts<'_> {
         if !self.has_all_faults() {
             return Vec::new();
         }
-        untested(&self.settings.faults.names(), &self.ending.played)
+        untested(&self.plan.faults.names(), &self.ending.played)
     }
 
     /// Returns the reasons why the run hasn't tested the requested faults.
     fn fault_doubts(&self, untested: &[Untested]) -> Vec<Doubt> {
-        let Facts { settings, ending: Ending { played, .. }, .. } = *self;
-        if !settings.has_faults() {
+        let Facts { plan, ending: Ending { played, .. }, .. } = *self;
+        if plan.faults.is_empty() {
             return Vec::new();
         }
         if let Some(why) = played.requests.doubt().or_else(|| without_effect(played)) {
@@ -321,9 +321,9 @@ impl Facts<'_> {
             return vec![reason.because(why)];
         }
 
-        let required = RequiredFault::all(settings);
+        let required = RequiredFault::all(plan);
         let mut doubts = required.iter().filter_map(|fault| fault.doubt(played)).collect_vec();
-        if settings.plan.strict {
+        if plan.checks.strict {
             let is_optional = |kind: &&Untested| !required.contains(&RequiredFault::Kind(kind.fault.clone()));
             for kind in untested.iter().filter(is_optional) {
                 doubts.push(Reason::FaultUntested.because(format!("requested but not tested: {kind}")));
@@ -335,7 +335,7 @@ impl Facts<'_> {
     /// Returns the reasons why the run is inconclusive even if the checkers find no violation, for example
     /// that no fault had an effect.
     fn doubts(&self, untested: &[Untested], has_contradiction: bool) -> Vec<Doubt> {
-        let Facts { settings, ending, checked, .. } = *self;
+        let Facts { plan, ending, checked, .. } = *self;
         let mut doubts = ending.doubts.clone();
         if self.has_all_faults() {
             doubts.extend(ending.played.requests.missed_step_doubt());
@@ -358,7 +358,7 @@ impl Facts<'_> {
         );
         add(Reason::HarnessFailed, &mut ending.suspected_hang.iter().cloned());
         add(Reason::OpNeverSucceeded, &mut never_acknowledged(self.tally).into_iter());
-        add(Reason::OutputUnsearched, &mut unsearched_for_findings(self.logs, &settings.layout).into_iter());
+        add(Reason::OutputUnsearched, &mut unsearched_for_findings(self.logs, &plan.layout).into_iter());
         if has_contradiction {
             return doubts;
         }

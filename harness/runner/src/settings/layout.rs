@@ -44,6 +44,10 @@ pub struct Layout {
     pub(crate) needs_leader: bool,
     /// True if seeing several leaders while no fault is active suggests a mistake in the system file.
     pub(crate) expects_one_leader: bool,
+    /// True if a node loses its data when its process exits. To avoid destroying the last copy of the data,
+    /// the nemesis then stops only one node at a time, and waits until all nodes are serving before it stops
+    /// the next.
+    pub loses_data: bool,
     /// The ports of each node in a private network.
     pub(crate) ports: BTreeMap<NodeId, Ports>,
     /// The signal for a graceful shutdown of each node that doesn't use the default, SIGTERM.
@@ -69,6 +73,8 @@ pub struct Layout {
     pub(crate) requirements: BTreeMap<String, String>,
     /// For each node, the location of the scripts that come with its system file.
     pub(crate) start_files: BTreeMap<NodeId, Files>,
+    /// The program that the user has chosen for a role, by the role's name.
+    pub(crate) role_programs: BTreeMap<String, PathBuf>,
     /// The nodes that accept no connections.
     pub(crate) without_port: Nodes,
     /// The nodes that are restarted when they exit unexpectedly.
@@ -106,6 +112,7 @@ impl Layout {
             leader: LeaderSource::Observed,
             needs_leader: false,
             expects_one_leader: false,
+            loses_data: false,
             timeouts,
             defaults: BTreeMap::new(),
             warnings: Vec::new(),
@@ -116,11 +123,19 @@ impl Layout {
             has_deadlines: false,
             requirements: BTreeMap::new(),
             start_files: BTreeMap::new(),
+            role_programs: BTreeMap::new(),
             without_port: Nodes::new(),
             supervised: Nodes::new(),
             running: Vec::new(),
             containers: None,
         }
+    }
+
+    /// Applies the timeouts that the user has set, such as `--start-timeout`. They take precedence over the
+    /// system's timeouts.
+    #[must_use]
+    pub fn with_timeouts(self, chosen: Timeouts) -> Layout {
+        Layout { timeouts: chosen.or(self.timeouts), ..self }
     }
 
     /// Redacts the output of a node for display. A container's output is redacted strictly, because the
@@ -210,6 +225,11 @@ impl Layout {
         &self.clients
     }
 
+    /// Returns the number of nodes that clients connect to, as `--nodes` sets it.
+    pub fn client_node_count(&self) -> u16 {
+        u16::try_from(self.clients.len()).expect("a cluster has few nodes")
+    }
+
     /// Returns the system's defaults for flags of `harness run`, keyed by name without the leading dashes.
     pub fn defaults(&self) -> &BTreeMap<String, String> {
         &self.defaults
@@ -229,7 +249,7 @@ impl Layout {
 /// The ports of a node in a private network. Each node has its own address there, so nodes can use the same
 /// ports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Ports {
+pub(crate) struct Ports {
     /// The port for clients.
     pub(crate) client: u16,
     /// The port for other nodes.

@@ -89,7 +89,7 @@ pub fn find(name: &str) -> Option<&'static Entry> {
 
 /// Returns the names of the built-in servers and of all catalog entries.
 pub fn names() -> Vec<String> {
-    let ours = bundled().map(|system| system.name().to_owned());
+    let ours = bundled().map(|system| system.spec().name.clone());
     ours.into_iter().chain(ENTRIES.iter().map(|entry| entry.name.to_owned())).collect()
 }
 
@@ -147,9 +147,9 @@ mod tests {
     #[test]
     fn each_entry_is_a_system_with_a_description() {
         for entry in entries() {
-            let system = crate::systems::find(entry.name, &crate::Overrides::default()).unwrap();
-            assert_eq!(system.name(), entry.name);
-            assert!(!system.description().contains("described by a file"), "{}", entry.name);
+            let system = crate::systems::find(entry.name, &crate::systems::Lookup::default()).unwrap();
+            assert_eq!(system.spec().name, entry.name);
+            assert!(!system.spec().description.contains("described by a file"), "{}", entry.name);
             for (name, _, about) in entry.options() {
                 assert!(!about.is_empty(), "{}: {name}", entry.name);
             }

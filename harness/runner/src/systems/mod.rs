@@ -4,6 +4,7 @@ pub mod catalogue;
 mod compose;
 mod file_defined;
 pub(crate) mod load;
+mod lookup;
 mod network_choice;
 mod plan_check;
 mod random_password;
@@ -19,36 +20,34 @@ pub use system_file::url::take_password;
 pub use self::compose::draft_system_file;
 use self::file_defined::Described;
 pub use self::file_defined::secrets::FROM_ENVIRONMENT;
+pub use self::lookup::Lookup;
+pub use self::network_choice::EnteredNetwork;
 pub use crate::cluster::interface::system::System;
+pub use crate::cluster::interface::system_spec::SystemSpec;
 use crate::error::Error;
 pub use crate::paths::{is_compose_file, is_file};
 use crate::registry::bundled;
 pub use crate::settings::layout::{Layout, LeaderSource};
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::NetworkKind;
 
-/// Returns the system with this name, file or URL, with the user's overrides applied.
-pub fn find(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
-    find_in(name, None, overrides)
-}
-
-/// Like [`find`], but prepares the system to run in `network`.
-fn find_in(
-    name: &str,
-    network: Option<NetworkKind>,
-    overrides: &Overrides,
-) -> Result<Arc<dyn System>, Error> {
-    if let Some(system) = bundled().into_iter().find(|system| system.name() == name) {
-        if let Some(role) = overrides.role_nodes.keys().chain(overrides.role_programs.keys()).next() {
+/// Returns the system with this name, file or URL.
+pub fn find(name: &str, lookup: &Lookup) -> Result<Arc<dyn System>, Error> {
+    if let Some(system) = bundled().into_iter().find(|system| system.spec().name == name) {
+        if let Some(role) = lookup.named_roles().next() {
             return Err(Error::Plan(format!(
                 "{name} has only one kind of node, so there is no role `{role}`"
             )));
         }
         return Ok(system);
     }
+    let mut source = name.to_owned();
     let mut file = match catalogue::find(name) {
         Some(entry) => entry.description(),
-        None if is_url(name) => load::of_url(name, overrides.password.clone())?,
+        None if is_url(name) => {
+            let file = load::of_url(name, lookup.password.clone())?;
+            // Remove any password from the URL, because the run directory records the source.
+            (source, _) = take_password(name).map_err(|error| Error::Plan(error.to_string()))?;
+            file
+        }
         None if is_file(name) => load::read(Path::new(name))?,
         None => {
             let known = catalogue::names().join(", ");
@@ -58,6 +57,6 @@ fn find_in(
             return Err(Error::Plan(why));
         }
     };
-    random_password::add_if_exposed(&mut file, network);
-    Ok(Arc::new(Described::new(file, is_compose_file(name), overrides)?))
+    random_password::add_if_exposed(&mut file, lookup.network);
+    Ok(Arc::new(Described::new(file, source, lookup)?))
 }

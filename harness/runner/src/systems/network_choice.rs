@@ -10,25 +10,23 @@ use std::io::ErrorKind;
 use nemesis::{Activity, Kind, Schedule};
 
 use crate::cluster::addresses::Links;
-use crate::cluster::interface::system::System;
-use crate::cluster::places::Capabilities;
 use crate::cluster::places::traced::VIRTUAL_FAULTS;
+use crate::cluster::plan::Plan;
 use crate::error::Error;
 use crate::paths::{find_program_of, is_program};
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::{NetworkKind, Plan};
+use crate::settings::options::NetworkKind;
 
 /// Names the part of a plan that requires the private network, if any.
-fn needs_private(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
-    let faults = overrides.requested_faults(plan);
-    let mut conditions = plan.schedule.iter().flat_map(Schedule::link_conditions);
-    if system.has_running_nodes() {
+fn needs_private(plan: &Plan) -> Option<String> {
+    let faults = &plan.faults;
+    let mut conditions = faults.schedule().into_iter().flat_map(Schedule::link_conditions);
+    if plan.system.spec().has_running_nodes {
         None
-    } else if system.needs_private_network() {
-        Some(system.name().to_owned())
+    } else if plan.system.spec().needs_private_network() {
+        Some(plan.system.spec().name.clone())
     } else if faults.needs_requests() {
         Some("a fault at a request".to_owned())
-    } else if plan.capture {
+    } else if plan.network.capture {
         Some("--capture".to_owned())
     } else if faults.names_clients() {
         let flag = if faults.schedule().is_some() { "--schedule" } else { "--nemesis" };
@@ -36,7 +34,7 @@ fn needs_private(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Opt
     } else if let Some(hidden) = conditions.find(|conditions| conditions.is_fine_on_connections()) {
         Some(format!("--schedule: packets ({hidden})"))
     } else {
-        plan.is_private().then(|| "--network private".to_owned())
+        plan.network.is_private().then(|| "--network private".to_owned())
     }
 }
 
@@ -48,52 +46,52 @@ fn needs_private(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Opt
 ///   connected. One proxy per link finds more bugs, because it can block one direction without dropping TCP
 ///   acknowledgments.
 /// - Without partitions, it is preferred for packet faults, which proxies only approximate.
-fn prefers_private(plan: &Plan, system: &dyn System) -> bool {
-    let has = |kind| plan.faults().contains(&kind);
-    let is_free = plan.network.is_none() && plan.toxiproxy.is_none() && system.accepts_any_network();
+fn prefers_private(plan: &Plan) -> bool {
+    let spec = plan.system.spec();
+    let has = |kind| plan.faults.kinds().contains(&kind);
+    let is_free = plan.network.kind.is_none() && plan.network.toxiproxy.is_none() && spec.network.is_none();
     let suits_faults =
-        if has(Kind::Partition) { system.links() == Links::PerDestination } else { has(Kind::Packets) };
-    is_free && (suits_faults || system.hides_from_local_users())
+        if has(Kind::Partition) { spec.links == Links::PerDestination } else { has(Kind::Packets) };
+    is_free && (suits_faults || spec.hides_from_local_users)
 }
 
 /// Returns an error message if no network supports the plan.
-pub(super) fn conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
-    if Capabilities::of(overrides).has_own_network() {
-        return virtual_conflict(plan, system, overrides);
+pub(super) fn conflict(plan: &Plan) -> Option<String> {
+    if plan.place.has_own_network() {
+        return virtual_conflict(plan);
     }
-    if system.has_running_nodes() && overrides.requested_faults(plan).needs_requests() {
+    if plan.system.spec().has_running_nodes && plan.faults.needs_requests() {
         let why = "faults at requests are not supported with external nodes, whose traffic the harness can't see; \
                    let the system file start every role";
         return Some(why.to_owned());
     }
-    let flag = match plan.network {
+    let flag = match plan.network.kind {
         Some(NetworkKind::Proxy) => "--network proxy",
-        _ if plan.toxiproxy.is_some() => "--toxiproxy",
+        _ if plan.network.toxiproxy.is_some() => "--toxiproxy",
         _ => return None,
     };
-    Some(format!(
-        "{} needs a private network, so it cannot be combined with {flag}",
-        needs_private(plan, system, overrides)?
-    ))
+    Some(format!("{} needs a private network, so it cannot be combined with {flag}", needs_private(plan)?))
 }
 
 /// Returns an error message if virtual time doesn't support part of the plan.
-fn virtual_conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
-    let faults = overrides.requested_faults(plan);
-    let place = Capabilities::of(overrides);
+fn virtual_conflict(plan: &Plan) -> Option<String> {
+    let faults = &plan.faults;
     let why = if faults.needs_requests() {
         "faults at requests: they need the private network, so run without --virtual-time".to_owned()
-    } else if let Some(kind) = faults.kinds().into_iter().find(|kind| !place.supports(*kind)) {
+    } else if let Some(kind) = faults.kinds().into_iter().find(|kind| !plan.place.supports(*kind)) {
         let known = itertools::join(VIRTUAL_FAULTS, ", ");
         format!("the fault `{kind}`: virtual time supports only {known}")
     } else if faults.moments().any(|moment| moment.activity != Activity::Output) {
         "a step that waits for a sync, write or rename: virtual time supports `on` only for output".to_owned()
-    } else if system.has_running_nodes() {
+    } else if plan.system.spec().has_running_nodes {
         "external nodes: the tracer must start the nodes".to_owned()
-    } else if plan.capture || plan.toxiproxy.is_some() || plan.network == Some(NetworkKind::Proxy) {
+    } else if plan.network.capture
+        || plan.network.toxiproxy.is_some()
+        || plan.network.kind == Some(NetworkKind::Proxy)
+    {
         "--capture, --toxiproxy or --network proxy: virtual time has its own network, without packets"
             .to_owned()
-    } else if overrides.mounts_disks {
+    } else if plan.disks.always_mounts {
         "--disk faulty: virtual time has its own disk, in memory".to_owned()
     } else {
         return None;
@@ -104,7 +102,7 @@ fn virtual_conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> 
 /// Rejects a `--bin` that is not an executable. Without this check, a program that a script starts would only
 /// fail once the nodes start.
 fn reject_missing_program(plan: &Plan) -> Result<(), Error> {
-    match &plan.bin {
+    match &plan.nodes.bin {
         Some(bin) if !is_program(&find_program_of(bin)) => {
             Err(Error::Plan(format!("--bin {}: there is no such program", bin.display())))
         }
@@ -113,36 +111,41 @@ fn reject_missing_program(plan: &Plan) -> Result<(), Error> {
 }
 
 impl Plan {
-    /// Chooses the [network](Plan::network). If it is private, [moves this process](private_net::enter) into
-    /// it. Returns a note if the run falls back to proxies because this machine doesn't support a private
-    /// network.
-    pub fn enter_network(&mut self, overrides: &Overrides) -> Result<Option<String>, Error> {
-        let system = self.check(overrides)?;
-        if Capabilities::of(overrides).has_own_network() {
+    /// Chooses the network for this plan. If it is private, [moves this process](private_net::enter) into it.
+    ///
+    /// The choice affects how a system is [set up](super::Lookup::network), so it is an input for planning
+    /// the runs that this process then executes.
+    pub fn enter_network(&self) -> Result<EnteredNetwork, Error> {
+        if self.place.has_own_network() {
+            reject_missing_program(self)?;
             // Virtual time gives nodes the same addresses as the private network.
-            self.network = Some(NetworkKind::Private);
-            return reject_missing_program(self).map(|()| None);
+            return Ok(EnteredNetwork { kind: Some(NetworkKind::Private), note: None });
         }
-        let needs = needs_private(self, &*system, overrides);
-        if needs.is_none() && !prefers_private(self, &*system) {
-            return Ok(None);
+        let needs = needs_private(self);
+        if needs.is_none() && !prefers_private(self) {
+            return Ok(EnteredNetwork { kind: self.network.kind, note: None });
         }
         reject_missing_program(self)?;
-        system.prepare(self)?;
-        let (network, note) = match (private_net::enter(), needs) {
-            (Ok(()), _) => (NetworkKind::Private, None),
+        self.prepare_images()?;
+        match (private_net::enter(), needs) {
+            (Ok(()), _) => Ok(EnteredNetwork { kind: Some(NetworkKind::Private), note: None }),
             (Err(source), _) if source.kind() != ErrorKind::Unsupported => {
-                return Err(Error::Machine { what: "the private network", source });
+                Err(Error::Machine { what: "the private network", source })
             }
-            (Err(why), Some(what)) => {
-                return Err(Error::Plan(format!("{what} needs a private network, and {why}")));
-            }
-            (Err(why), None) => (
-                NetworkKind::Proxy,
-                Some(format!("using proxies instead of a private network, because {why}")),
-            ),
-        };
-        self.network = Some(network);
-        Ok(note)
+            (Err(why), Some(what)) => Err(Error::Plan(format!("{what} needs a private network, and {why}"))),
+            (Err(why), None) => Ok(EnteredNetwork {
+                kind: Some(NetworkKind::Proxy),
+                note: Some(format!("using proxies instead of a private network, because {why}")),
+            }),
+        }
     }
+}
+
+/// The result of [`Plan::enter_network`].
+#[derive(Debug)]
+pub struct EnteredNetwork {
+    /// The network, or `None` if nothing has called for a particular one.
+    pub kind: Option<NetworkKind>,
+    /// A note for the user, if proxies are used because this machine doesn't support a private network.
+    pub note: Option<String>,
 }

@@ -1,19 +1,15 @@
 //! Validates a plan against its system.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use nemesis::{Kind, Roles};
-use system_file::url::take_password;
+use nemesis::Roles;
 use workload::registry;
 
-use crate::cluster::interface::system::System;
+use crate::cluster::plan::Plan;
 use crate::cluster::{disks, upgrade};
 use crate::error::Error;
-use crate::settings::layout::Layout;
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::{MOST_CLIENTS, MOST_NODES, Plan, Reads};
+use crate::settings::options::{MOST_CLIENTS, Reads};
 use crate::systems::network_choice;
 
 /// The maximum number of random faults in a run. More would exhaust memory, and most likely come from a typo.
@@ -23,89 +19,82 @@ const MAX_FAULTS: u128 = 1_000_000;
 const MAX_RANDOM_DURATION: Duration = Duration::from_hours(24);
 
 impl Plan {
-    /// Moves the password in the system's URL to `overrides`. Removes it from the URL and the command line,
-    /// because both are saved in the run directory.
-    pub(crate) fn move_password(&mut self, overrides: &mut Overrides) -> Result<(), Error> {
-        let (system, Some(password)) =
-            take_password(&self.system).map_err(|error| Error::Plan(error.to_string()))?
-        else {
-            return Ok(());
-        };
-        for word in &mut self.argv {
-            *word = word.replace(&self.system, &system);
+    /// Validates the plan before anything starts.
+    pub fn check(&self) -> Result<(), Error> {
+        self.check_limits().map_err(Error::Plan)?;
+        let problem = network_choice::conflict(self)
+            .or_else(|| self.setting_without_nodes())
+            .or_else(|| self.unsupported_fault())
+            .or_else(|| self.check_workload().err())
+            .or_else(|| disks::obstacle(self))
+            .or_else(|| upgrade::obstacle(self));
+        if let Some(problem) = problem {
+            return Err(Error::Plan(problem));
         }
-        self.system = system;
-        overrides.password = Some(password);
+        if self.load.reads == Reads::Local && !self.system.protocol().spec().reads_locally {
+            let source = self.source();
+            return Err(Error::Plan(format!(
+                "--reads local: clients of {source} do not support local reads"
+            )));
+        }
+        self.system.check(self)
+    }
+
+    /// Rejects too many clients or faults.
+    fn check_limits(&self) -> Result<(), String> {
+        let clients = self.concurrency();
+        if clients == 0 || clients > MOST_CLIENTS {
+            return Err(format!("{clients} clients: the concurrency must be between 1 and {MOST_CLIENTS}"));
+        }
+        let limit = self.load.time_limit;
+        let turn = self.injection.rhythm.on.saturating_add(self.injection.rhythm.off);
+        if self.faults.are_drawn() && limit.as_nanos() / turn.as_nanos().max(1) > MAX_FAULTS {
+            return Err(format!(
+                "a fault every {turn:?} for {limit:?}: a run is limited to {MAX_FAULTS} faults"
+            ));
+        }
+        let has_random_faults = self.faults.schedule().is_some_and(|schedule| schedule.random.is_some());
+        if has_random_faults && limit > MAX_RANDOM_DURATION {
+            return Err(format!(
+                "random faults for {limit:?}: a run with random faults is limited to {MAX_RANDOM_DURATION:?}"
+            ));
+        }
         Ok(())
     }
 
-    /// Validates the plan before anything starts, and returns its system.
-    pub fn check(&self, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
-        let system = super::find_in(&self.system, self.network, overrides)?;
-        let turn = self.rhythm.on.saturating_add(self.rhythm.off);
-        let faults = overrides.requested_faults(self);
-        let is_unsupported = |kind: &Kind| kind.is_generic() && !system.allowed_faults().contains(kind);
-        let problem = if self.nodes == 0 || self.nodes > MOST_NODES {
-            format!("{} nodes: the cluster size must be between 1 and {MOST_NODES}", self.nodes)
-        } else if self.concurrency() == 0 || self.concurrency() > MOST_CLIENTS {
-            format!("{} clients: the concurrency must be between 1 and {MOST_CLIENTS}", self.concurrency())
-        } else if faults.are_drawn() && self.time_limit.as_nanos() / turn.as_nanos().max(1) > MAX_FAULTS {
-            format!(
-                "a fault every {turn:?} for {:?}: a run is limited to {MAX_FAULTS} faults",
-                self.time_limit
-            )
-        } else if faults.schedule().is_some_and(|schedule| schedule.random.is_some())
-            && self.time_limit > MAX_RANDOM_DURATION
-        {
-            format!(
-                "random faults for {:?}: a run with random faults is limited to {MAX_RANDOM_DURATION:?}",
-                self.time_limit
-            )
-        } else if let Some(why) = network_choice::conflict(self, &*system, overrides) {
-            why
-        } else if let Some(why) = self.setting_without_nodes(&self.layout(&*system)?) {
-            why
-        } else if let Some(kind) = faults.kinds().into_iter().find(is_unsupported) {
-            let known = itertools::join(system.allowed_faults(), ", ");
-            if let Some(why) = system.obstacle(kind) {
-                return Err(Error::Plan(format!("fault `{kind}` is not supported: {why}")));
-            }
-            format!(
-                "{} does not support the fault `{kind}` with real processes; it supports {known}",
-                self.system
-            )
-        } else if let Err(why) = self.check_workload(&*system) {
-            why
-        } else if let Some(why) = disks::obstacle(self, &*system, overrides) {
-            why
-        } else if let Some(why) =
-            overrides.upgrade_to.as_ref().and_then(|to| upgrade::obstacle(self, &*system, to))
-        {
-            why
-        } else if self.reads == Reads::Local && !system.protocol().reads_locally() {
-            format!("--reads local: clients of {} do not support local reads", self.system)
-        } else {
-            return system.check(self).map(|()| Arc::clone(&system));
-        };
-        Err(Error::Plan(problem))
+    /// Returns an error message if the system doesn't support one of the faults.
+    fn unsupported_fault(&self) -> Option<String> {
+        let spec = self.system.spec();
+        let allowed = spec.allowed_faults();
+        let kind =
+            self.faults.kinds().into_iter().find(|kind| kind.is_generic() && !allowed.contains(kind))?;
+        if let Some(why) = spec.unsupported_faults.get(&kind) {
+            return Some(format!("fault `{kind}` is not supported: {why}"));
+        }
+        let known = allowed.iter().join(", ");
+        Some(format!(
+            "{} does not support the fault `{kind}` with real processes; it supports {known}",
+            spec.source
+        ))
     }
 
     /// Rejects a workload that the system can't run, and flags that don't apply to the workload.
-    fn check_workload(&self, system: &dyn System) -> Result<(), String> {
+    fn check_workload(&self) -> Result<(), String> {
         let workload = &self.workload;
+        let protocol = self.system.protocol().spec();
         let all = registry::entries().iter();
-        if let Some(why) = system.protocol().objection_to(workload.entry()) {
-            return Err(format!("the workload {workload} is not allowed on {}: {why}", self.system));
+        if let Some(why) = protocol.objection_to(workload.entry()) {
+            return Err(format!("the workload {workload} is not allowed on {}: {why}", self.source()));
         }
-        if !system.protocol().serves(workload.entry()) {
-            let known = all.filter(|entry| system.protocol().serves(entry)).join(", ");
+        if !protocol.serves(workload.entry()) {
+            let known = all.filter(|entry| protocol.serves(entry)).join(", ");
             return Err(format!(
                 "{} does not support the workload {workload}; it supports {known}",
-                self.system
+                self.source()
             ));
         }
         workload.check()?;
-        if self.expect.is_some() && !workload.entry().has_levels() {
+        if self.checks.expect.is_some() && !workload.entry().has_levels() {
             let known = all.filter(|entry| entry.has_levels()).join(" or ");
             return Err(format!(
                 "an isolation level applies only to the {known} workload, not to {workload}"
@@ -115,13 +104,14 @@ impl Plan {
     }
 
     /// Returns an error message if a setting refers to a node or role that doesn't exist.
-    fn setting_without_nodes(&self, layout: &Layout) -> Option<String> {
-        let roles = layout.roles();
+    fn setting_without_nodes(&self) -> Option<String> {
+        let roles = self.layout.roles();
         let nodes = roles.nodes();
         let has_roles = roles.as_slice().len() > 1 || roles.default_role().name() != Roles::ONLY;
         let is_node = |owner: &str| nodes.iter().any(|node| node.to_string() == owner);
         let is_known = |owner: &str| is_node(owner) || (has_roles && roles.get(owner).is_some());
         let name = self
+            .nodes
             .settings
             .keys()
             .find(|name| name.split_once(':').is_some_and(|(owner, _)| !is_known(owner)))?;
@@ -135,74 +125,108 @@ impl Plan {
 
 #[cfg(test)]
 mod tests {
-    use nemesis::{NodeId, Rhythm, Schedule};
+    use std::collections::BTreeMap;
+
+    use nemesis::{Kind, NodeId, Rhythm, Schedule};
 
     use super::*;
+    use crate::NetworkKind;
+    use crate::systems::{Lookup, find};
+    use crate::testing::{plan, raft_plan};
+
+    /// Returns the message of an error, which must be a usage error.
+    fn message<T>(result: Result<T, Error>) -> String {
+        let error = result.err().expect("this cannot be run");
+        assert!(error.is_users());
+        error.to_string()
+    }
+
+    fn with_schedule(text: &str) -> Plan {
+        let plan = raft_plan();
+        Plan { faults: Schedule::parse(text, plan.layout.roles()).unwrap().into(), ..plan }
+    }
+
+    fn with_random_faults(kinds: &str, hours: u64) -> Plan {
+        let mut plan = with_schedule(&format!("[random]\nkinds = \"{kinds}\""));
+        plan.load.time_limit = Duration::from_hours(hours);
+        plan
+    }
 
     #[test]
-    fn default_plan_is_valid() {
-        let plan = Plan::default();
-        assert!(plan.check(&Overrides::default()).is_ok());
+    fn new_plan_is_valid() {
+        let plan = raft_plan();
+        assert!(plan.check().is_ok());
         assert_eq!(plan.concurrency(), 6);
     }
 
     #[test]
     fn setting_is_for_all_nodes_or_for_a_named_one() {
         let settings = [("sync-delay", "1"), ("n2:sync-delay", "80"), ("n2:read-lease", "50")];
-        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let plan = Plan { settings: settings.into(), ..Plan::default() };
-        assert!(plan.check(&Overrides::default()).is_ok());
-        assert_eq!(plan.settings_of(NodeId(1)), [("sync-delay", "1")].into());
-        assert_eq!(plan.settings_of(NodeId(2)), [("sync-delay", "80"), ("read-lease", "50")].into());
-        let error = Plan { nodes: 1, ..plan }.check(&Overrides::default()).err().expect("there is no n2");
-        assert_eq!(error.to_string(), "--set n2:read-lease: there is no such node; the nodes are n1");
+        let mut three = raft_plan();
+        three.nodes.settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        assert!(three.check().is_ok());
+        assert_eq!(three.nodes.settings_of(NodeId(1)), [("sync-delay", "1")].into());
+        assert_eq!(three.nodes.settings_of(NodeId(2)), [("sync-delay", "80"), ("read-lease", "50")].into());
+        let one = Plan { nodes: three.nodes, ..plan("raft", 1) };
+        assert_eq!(message(one.check()), "--set n2:read-lease: there is no such node; the nodes are n1");
     }
 
     #[test]
-    fn impossible_plans_are_rejected_as_wrong_input() {
-        let refused = |plan: Plan| {
-            let error = plan.check(&Overrides::default()).err().expect("this cannot be run");
-            assert!(error.is_users());
-            error.to_string()
-        };
-        let unknown = Plan { system: "rift".to_owned(), ..Plan::default() };
+    fn unknown_system_is_rejected() {
+        let error = message(find("rift", &Lookup::default()));
         assert!(
-            refused(unknown).starts_with(
+            error.starts_with(
                 "unknown system `rift`; known: raft, cache, event-store, etcd, redis, postgres, "
             )
         );
-        let none = Plan { nodes: 0, ..Plan::default() };
-        assert_eq!(refused(none), "0 nodes: the cluster size must be between 1 and 15");
-        let idle = Plan { concurrency: Some(0), ..Plan::default() };
-        assert_eq!(refused(idle), "0 clients: the concurrency must be between 1 and 10000");
+    }
+
+    #[test]
+    fn source_has_no_password() {
+        let system = find("postgres://ann:hush@localhost/shop", &Lookup::default()).unwrap();
+        assert_eq!(system.spec().source, "postgres://ann@localhost/shop");
+    }
+
+    #[test]
+    fn plan_beyond_the_limits_is_rejected() {
+        let no_nodes = Plan::new(raft_plan().system, Some(0), BTreeMap::new());
+        assert_eq!(message(no_nodes), "0 nodes: the cluster size must be between 1 and 15");
+
+        let mut idle = raft_plan();
+        idle.load.concurrency = Some(0);
+        assert_eq!(message(idle.check()), "0 clients: the concurrency must be between 1 and 10000");
+
         let nano = Duration::from_nanos(1);
-        let rhythm = Rhythm { on: nano, off: nano, ..Rhythm::default() };
-        let hail = Plan { nemesis: vec![Kind::Kill], rhythm, ..Plan::default() };
-        assert_eq!(refused(hail), "a fault every 2ns for 30s: a run is limited to 1000000 faults");
-        let chance = |kinds: &str, hours| {
-            let text = format!("[random]\nkinds = \"{kinds}\"");
-            let schedule = Some(Schedule::parse(&text, &Roles::single(nemesis::cluster(3))).unwrap());
-            Plan { schedule, time_limit: Duration::from_hours(hours), ..Plan::default() }
-        };
-        assert!(chance("kill", 24).check(&Overrides::default()).is_ok());
+        let mut frequent = Plan { faults: vec![Kind::Kill].into(), ..raft_plan() };
+        frequent.injection.rhythm = Rhythm { on: nano, off: nano, ..Rhythm::default() };
         assert_eq!(
-            refused(chance("kill", 25)),
+            message(frequent.check()),
+            "a fault every 2ns for 30s: a run is limited to 1000000 faults"
+        );
+
+        assert!(with_random_faults("kill", 24).check().is_ok());
+        assert_eq!(
+            message(with_random_faults("kill", 25).check()),
             "random faults for 90000s: a run with random faults is limited to 86400s"
         );
-        let conditions = |conditions: &str| {
-            let text = format!(
+    }
+
+    #[test]
+    fn unsupported_fault_is_rejected() {
+        let behind_proxies = |conditions: &str| {
+            let mut plan = with_schedule(&format!(
                 "[[step]]\nat = \"1s\"\nlasting = \"1s\"\nfault = \"packets\"\nlinks = \"all\"\n\
                  conditions = {{ {conditions} }}"
-            );
-            let schedule = Some(Schedule::parse(&text, &Roles::single(nemesis::cluster(3))).unwrap());
-            Plan { schedule, network: Some(crate::NetworkKind::Proxy), ..Plan::default() }
+            ));
+            plan.network.kind = Some(NetworkKind::Proxy);
+            plan
         };
-        assert!(conditions("duplicate = 5, delay = \"5ms\"").check(&Overrides::default()).is_ok());
+        assert!(behind_proxies("duplicate = 5, delay = \"5ms\"").check().is_ok());
         assert_eq!(
-            refused(conditions("duplicate = 5")),
+            message(behind_proxies("duplicate = 5").check()),
             "--schedule: packets (duplicate 5%) needs a private network, so it cannot be combined with --network proxy"
         );
-        let wipe = refused(chance("kill,wipe", 1));
+        let wipe = message(with_random_faults("kill,wipe", 1).check());
         assert!(
             wipe.starts_with(
                 "raft does not support the fault `wipe` with real processes; it supports partition"

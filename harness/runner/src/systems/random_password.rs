@@ -10,7 +10,7 @@
 use rand::distr::{Alphanumeric, SampleString as _};
 use system_file::Description;
 
-use crate::settings::plan::NetworkKind;
+use crate::settings::options::NetworkKind;
 
 /// The environment variable that passes the password to a node's commands. Unlike a command line, the
 /// environment is hidden from other users.

@@ -6,18 +6,19 @@ use std::{env, fs};
 
 use super::{FROM_ENVIRONMENT, load};
 use crate::classifier::{Classifier, for_each_named_value, is_code, text_of};
+use crate::cluster::plan::Plan;
 use crate::paths::is_file;
-use crate::settings::layout::Layout;
-use crate::settings::plan::Plan;
 
 /// The maximum number of files to scan for secrets. The scan must be cheap, because every run repeats it.
 const MAX_FILES: usize = 50;
 const MAX_BYTES: u64 = 256 << 10;
 
-/// Adds the secrets in the settings, logins, files and environment to `layout.secrets`.
-pub(crate) fn learn(plan: &Plan, layout: &Layout) {
+/// Adds the secrets in the settings, logins, files and environment to the plan's secrets.
+pub(crate) fn learn(plan: &Plan) {
+    let layout = &plan.layout;
+    let settings = plan.all_settings();
     let mut classifier = Classifier::new(layout.secrets.names.clone());
-    for (name, value) in &plan.settings {
+    for (name, value) in &settings {
         let resolved = value.strip_prefix(FROM_ENVIRONMENT).and_then(|variable| env::var(variable).ok());
         classifier.scan_value(name, resolved.as_ref().unwrap_or(value));
     }
@@ -26,9 +27,9 @@ pub(crate) fn learn(plan: &Plan, layout: &Layout) {
         classifier.add("password", remote.login.password.expose());
     }
 
-    let mut files: Vec<PathBuf> = plan.settings.values().map(PathBuf::from).collect();
-    let system = Path::new(&plan.system);
-    if is_file(&plan.system) {
+    let mut files: Vec<PathBuf> = settings.values().map(PathBuf::from).collect();
+    let system = Path::new(plan.source());
+    if is_file(plan.source()) {
         let text = load::text_of(system).unwrap_or_default();
         files.extend(named_files(&text, system).chain([system.with_file_name(".env")]));
         files.extend(layout.compose_paths().into_iter().map(|(path, _)| path));
@@ -40,7 +41,7 @@ pub(crate) fn learn(plan: &Plan, layout: &Layout) {
             files.push(system.with_file_name(text_of(value)));
         });
     }
-    if is_file(&plan.system) || plan.bin.is_some() {
+    if is_file(plan.source()) || plan.nodes.bin.is_some() {
         // Scan the environment, which the user's programs inherit. Skip short values, because most variables
         // are unrelated to the test.
         for (name, value) in env::vars_os().filter(|(_, value)| value.len() >= 8) {

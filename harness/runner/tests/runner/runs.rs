@@ -5,6 +5,7 @@
 //! done enough work. The number of repetitions depends on the load and can't be budgeted, so those tests run
 //! in nightly CI.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use std::time::{Duration, Instant};
 
 use nemesis::{Kind, Rhythm, Roles, Schedule, Time};
 use report::{RecordedFault, Verdict};
-use runner::{Error, Overrides, Phase, Plan, Progress, RealRun, Silent, execute};
+use runner::systems::{Lookup, find};
+use runner::{Error, Phase, Plan, Progress, RealRun, Silent, execute};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
@@ -27,17 +29,41 @@ const BAD_LUCK: &str = "bad luck: ";
 
 /// Returns a plan for a two-second run of one `forgetful` node, at a rate that keeps the history short.
 fn plan(out: &TempDir) -> Plan {
-    Plan {
-        bin: Some(forgetful()),
-        nodes: 1,
-        concurrency: Some(3),
-        rate: 200.0,
-        time_limit: Duration::from_secs(2),
-        rhythm: Rhythm { calm: millis(300), on: millis(300), off: millis(300) },
-        seed: 7,
-        out: out.path().to_owned(),
-        ..Plan::default()
-    }
+    plan_with_nodes(out, 1)
+}
+
+fn plan_with_nodes(out: &TempDir, nodes: u16) -> Plan {
+    let raft = find("raft", &Lookup::default()).unwrap();
+    let mut plan = Plan::new(raft, Some(nodes), BTreeMap::new()).unwrap();
+    plan.seed = 7;
+    plan.nodes.bin = Some(forgetful());
+    plan.load.concurrency = Some(3);
+    plan.load.rate = 200.0;
+    plan.load.time_limit = Duration::from_secs(2);
+    plan.injection.rhythm = Rhythm { calm: millis(300), on: millis(300), off: millis(300) };
+    plan.output.directory = out.path().into();
+    plan
+}
+
+fn plan_with_faults(out: &TempDir, kinds: &[Kind]) -> Plan {
+    Plan { faults: kinds.to_vec().into(), ..plan(out) }
+}
+
+fn plan_with_schedule(out: &TempDir, text: &str) -> Plan {
+    let plan = plan(out);
+    Plan { faults: Schedule::parse(text, plan.layout.roles()).unwrap().into(), ..plan }
+}
+
+fn plan_with_program(out: &TempDir, program: impl Into<PathBuf>) -> Plan {
+    let mut plan = plan(out);
+    plan.nodes.bin = Some(program.into());
+    plan
+}
+
+fn plan_with_defect(out: &TempDir, defect: &str) -> Plan {
+    let mut plan = plan(out);
+    plan.nodes.settings.insert("defect".to_owned(), defect.to_owned());
+    plan
 }
 
 fn millis(millis: u64) -> Duration {
@@ -45,7 +71,8 @@ fn millis(millis: u64) -> Duration {
 }
 
 async fn run(plan: Plan, progress: Arc<dyn Progress>, cancel: CancellationToken) -> Result<RealRun, Error> {
-    execute(plan, Overrides::default(), progress, cancel).await
+    plan.check()?;
+    execute(&plan, progress, cancel).await
 }
 
 async fn go(plan: Plan) -> Result<RealRun, Error> {
@@ -53,20 +80,24 @@ async fn go(plan: Plan) -> Result<RealRun, Error> {
 }
 
 /// Runs until the first violation.
-async fn detect(plan: Plan) -> RealRun {
-    go(Plan { fail_fast: true, time_limit: LONG, ..plan }).await.unwrap()
+async fn detect(mut plan: Plan) -> RealRun {
+    plan.checks.fail_fast = true;
+    plan.load.time_limit = LONG;
+    go(plan).await.unwrap()
 }
 
 /// Repeats a run, doubling its time limit each time, until `is_enough` accepts the report.
 async fn go_until(mut plan: Plan, is_enough: impl Fn(&RealRun) -> bool) -> RealRun {
     loop {
+        // Each run needs a layout of its own, which holds the output of its nodes.
+        plan.layout = plan.system.layout(Some(plan.node_count()), &plan.nodes.settings).unwrap();
         let report = go(plan.clone()).await.unwrap();
         if is_enough(&report) {
             return report;
         }
         assert_no_false_alarm(&report);
-        assert!(plan.time_limit < LONG, "{:?}, {:?}", report.details.figures.ops, report.faults);
-        plan.time_limit *= 2;
+        assert!(plan.load.time_limit < LONG, "{:?}, {:?}", report.details.figures.ops, report.faults);
+        plan.load.time_limit *= 2;
     }
 }
 
@@ -159,7 +190,7 @@ async fn correct_run_is_valid_and_writes_all_files() {
 #[ignore = "night: real run"]
 async fn lost_data_after_a_kill_is_invalid() {
     let out = tempfile::tempdir().unwrap();
-    let killed = Plan { nemesis: vec![Kind::Kill], ..plan(&out) };
+    let killed = plan_with_faults(&out, &[Kind::Kill]);
     let report = detect(killed).await;
     assert_eq!(report.verdict, Verdict::Invalid, "{:?}", report.reason);
     assert!(report.reason.is_some());
@@ -180,11 +211,10 @@ async fn lost_data_after_a_kill_is_invalid() {
 #[ignore = "night: a recorded schedule has fixed times, which a busy machine misses"]
 async fn recorded_faults_show_the_same_bug_again() {
     let out = tempfile::tempdir().unwrap();
-    let report = go(Plan { nemesis: vec![Kind::Kill], ..plan(&out) }).await.unwrap();
+    let report = go(plan_with_faults(&out, &[Kind::Kill])).await.unwrap();
     assert_invalid_with_luck(&report);
     let schedule = fs::read_to_string(folder_of(&report).join("schedule.toml")).unwrap();
-    let schedule = Schedule::parse(&schedule, &Roles::single(nemesis::cluster(1))).unwrap();
-    let again = go(Plan { schedule: Some(schedule), ..plan(&out) }).await.unwrap();
+    let again = go(plan_with_schedule(&out, &schedule)).await.unwrap();
     assert_invalid_with_luck(&again);
     assert!(
         again.details.skipped.is_empty(),
@@ -198,8 +228,9 @@ async fn recorded_faults_show_the_same_bug_again() {
 async fn step_after_the_time_limit_is_reported() {
     let out = tempfile::tempdir().unwrap();
     let text = "[[step]]\nat = \"600s\"\nlasting = \"1s\"\nfault = \"kill\"\nnodes = \"leader\"\n";
-    let schedule = Schedule::parse(text, &Roles::single(nemesis::cluster(1))).unwrap();
-    let report = go(Plan { schedule: Some(schedule), time_limit: millis(100), ..plan(&out) }).await.unwrap();
+    let mut plan = plan_with_schedule(&out, text);
+    plan.load.time_limit = millis(100);
+    let report = go(plan).await.unwrap();
     assert_eq!(report.details.skipped, ["kill leader at 600s: not injected, the run had ended"]);
 }
 
@@ -207,7 +238,7 @@ async fn step_after_the_time_limit_is_reported() {
 #[ignore = "night: real run"]
 async fn lost_data_after_a_restart_is_invalid() {
     let out = tempfile::tempdir().unwrap();
-    let restarted = Plan { nemesis: vec![Kind::Restart], ..plan(&out) };
+    let restarted = plan_with_faults(&out, &[Kind::Restart]);
     let report = detect(restarted).await;
     assert_eq!(report.verdict, Verdict::Invalid, "{}", reasons_and_notes(&report));
     assert!(faults_took_effect(&report), "{:?}", report.faults);
@@ -226,9 +257,9 @@ async fn restart_of_a_node_that_must_be_killed_counts_only_with_a_finding() {
     // The node ignores SIGTERM and is killed after five seconds. Keep the clients running a little longer
     // than that.
     let text = "[[step]]\nafter = 1\nlasting = \"7s\"\nfault = \"restart\"\nnodes = \"one\"\n";
-    let schedule = Schedule::parse(text, &Roles::single(nemesis::cluster(1))).unwrap();
-    let time_limit = Duration::from_secs(8);
-    let plan = Plan { bin: Some(script), schedule: Some(schedule), time_limit, ..plan(&out) };
+    let mut plan = plan_with_schedule(&out, text);
+    plan.nodes.bin = Some(script);
+    plan.load.time_limit = Duration::from_secs(8);
     let report = go(plan).await.unwrap();
     let fault = &report.faults[0];
     // A forced restart only counts as effective if a finding follows. That usually happens here, because the
@@ -247,8 +278,7 @@ async fn repeated_and_conditional_faults_are_recorded_with_their_times() {
     let text =
         "[[step]]\nafter = 60\nevery = \"400ms\"\nlasting = \"150ms\"\nfault = \"pause\"\nnodes = \"one\"\n
         [[step]]\nwhen = \"leader-changed\"\nlasting = \"1s\"\nfault = \"kill\"\nnodes = \"one\"\n";
-    let schedule = Schedule::parse(text, &Roles::single(nemesis::cluster(1))).unwrap();
-    let repeated = Plan { schedule: Some(schedule), ..plan(&out) };
+    let repeated = plan_with_schedule(&out, text);
     let report = go_until(repeated, |report| report.faults.len() >= 2).await;
     let before = fs::read_to_string(folder_of(&report).join("history.jsonl")).unwrap();
     let before = before.lines().take_while(|line| !line.contains("\"nemesis\""));
@@ -272,8 +302,7 @@ async fn repeated_and_conditional_faults_are_recorded_with_their_times() {
 #[ignore = "night: real run"]
 async fn fail_fast_ends_the_run_at_the_first_violation() {
     let out = tempfile::tempdir().unwrap();
-    let settings = [("defect".to_owned(), "invented-values".to_owned())].into();
-    let report = detect(Plan { settings, ..plan(&out) }).await;
+    let report = detect(plan_with_defect(&out, "invented-values")).await;
     assert_eq!(report.verdict, Verdict::Invalid, "{:?}", report.reason);
     let why = report.details.notes.iter().find(|note| note.starts_with("ended early"));
     assert!(why.is_some_and(|note| note.contains("returned 4711")), "{:?}", report.details.notes);
@@ -288,7 +317,9 @@ async fn fail_fast_ends_the_run_at_the_first_violation() {
 #[ignore = "night: real run"]
 async fn fail_fast_does_not_end_a_valid_run() {
     let out = tempfile::tempdir().unwrap();
-    let report = go_until(Plan { fail_fast: true, ..plan(&out) }, has_many_ops).await;
+    let mut plan = plan(&out);
+    plan.checks.fail_fast = true;
+    let report = go_until(plan, has_many_ops).await;
     assert_valid(&report);
     assert_eq!(lines(folder_of(&report), "await-health").len(), 2);
 }
@@ -296,8 +327,7 @@ async fn fail_fast_does_not_end_a_valid_run() {
 #[tokio::test(flavor = "multi_thread")]
 async fn data_that_no_client_wrote_is_invalid() {
     let out = tempfile::tempdir().unwrap();
-    let settings = [("defect".to_owned(), "text-values".to_owned())].into();
-    let report = go(Plan { settings, ..plan(&out) }).await.unwrap();
+    let report = go(plan_with_defect(&out, "text-values")).await.unwrap();
     assert_eq!(report.verdict, Verdict::Invalid, "{}", reasons_and_notes(&report));
 
     let words = "a value that no client wrote: `blah`";
@@ -315,7 +345,7 @@ async fn data_that_no_client_wrote_is_invalid() {
 #[ignore = "night: real run"]
 async fn nodes_without_replication_are_invalid() {
     let out = tempfile::tempdir().unwrap();
-    let report = detect(Plan { nodes: 3, ..plan(&out) }).await;
+    let report = detect(plan_with_nodes(&out, 3)).await;
     assert_eq!(report.verdict, Verdict::Invalid);
 }
 
@@ -323,7 +353,7 @@ async fn nodes_without_replication_are_invalid() {
 #[ignore = "night: real run"]
 async fn faults_without_effect_make_the_verdict_unknown() {
     let out = tempfile::tempdir().unwrap();
-    let alone = Plan { nemesis: vec![Kind::Partition], ..plan(&out) };
+    let alone = plan_with_faults(&out, &[Kind::Partition]);
     let report = go_until(alone, has_many_ops).await;
     assert_eq!(report.verdict, Verdict::Unknown);
     let reason = report.reason.unwrap();
@@ -334,8 +364,8 @@ async fn faults_without_effect_make_the_verdict_unknown() {
 #[ignore = "night: real run"]
 async fn kinds_of_fault_without_time_are_reported_as_untested() {
     let out = tempfile::tempdir().unwrap();
-    let rhythm = Rhythm { calm: millis(300), on: millis(1500), off: LONG };
-    let short = Plan { nemesis: vec![Kind::Pause, Kind::Kill], rhythm, ..plan(&out) };
+    let mut short = plan_with_faults(&out, &[Kind::Pause, Kind::Kill]);
+    short.injection.rhythm = Rhythm { calm: millis(300), on: millis(1500), off: LONG };
     let report = go_until(short, has_ops_and_effective_fault).await;
     assert_eq!(report.verdict, Verdict::Unknown);
     let results = fs::read_to_string(folder_of(&report).join("results.json")).unwrap();
@@ -350,7 +380,8 @@ async fn kinds_of_fault_without_time_are_reported_as_untested() {
 async fn cancelled_run_ends_immediately() {
     let out = tempfile::tempdir().unwrap();
     let cancel = CancellationToken::new();
-    let endless = Plan { time_limit: Duration::from_hours(1), ..plan(&out) };
+    let mut endless = plan(&out);
+    endless.load.time_limit = Duration::from_hours(1);
     let report = run(endless, Arc::new(CancelAt(Phase::Running, cancel.clone())), cancel).await.unwrap();
     assert_eq!(report.verdict, Verdict::Unknown);
     assert!(report.reason.unwrap().contains("interrupted"));
@@ -395,7 +426,8 @@ impl Progress for CancelAtFault {
 async fn killed_node_is_not_reported_as_crashed() {
     let out = tempfile::tempdir().unwrap();
     let cancel = CancellationToken::new();
-    let killed = Plan { nemesis: vec![Kind::Kill], time_limit: LONG, ..plan(&out) };
+    let mut killed = plan_with_faults(&out, &[Kind::Kill]);
+    killed.load.time_limit = LONG;
     let report = run(killed, Arc::new(CancelAtFault(cancel.clone())), cancel).await.unwrap();
     assert!(!reasons_and_notes(&report).contains("exited unexpectedly"), "{}", reasons_and_notes(&report));
 }
@@ -404,7 +436,7 @@ async fn killed_node_is_not_reported_as_crashed() {
 #[ignore = "night: real run"]
 async fn paused_node_loses_no_data() {
     let out = tempfile::tempdir().unwrap();
-    let paused = Plan { nemesis: vec![Kind::Pause], ..plan(&out) };
+    let paused = plan_with_faults(&out, &[Kind::Pause]);
     let report = go_until(paused, has_ops_and_effective_fault).await;
     assert_valid(&report);
     let state = |f: &str| lines(folder_of(&report), f)[1]["value"]["evidence"]["states"][0].clone();
@@ -454,11 +486,13 @@ fn mortal(folder: &TempDir) -> PathBuf {
     script
 }
 
-async fn assert_exit_is_detected(nemesis: Vec<Kind>) {
+async fn assert_exit_is_detected(kinds: &[Kind]) {
     let out = tempfile::tempdir().unwrap();
-    let script = mortal(&out);
-    let rhythm = Rhythm { calm: Duration::from_secs(1), on: millis(300), off: Duration::from_secs(9) };
-    let plan = Plan { bin: Some(script), nemesis, rhythm, rate: 3.0, ..plan(&out) };
+    let mut plan = plan_with_faults(&out, kinds);
+    plan.nodes.bin = Some(mortal(&out));
+    plan.load.rate = 3.0;
+    plan.injection.rhythm =
+        Rhythm { calm: Duration::from_secs(1), on: millis(300), off: Duration::from_secs(9) };
     let report = run(plan, Arc::new(EndNode(out.path().to_owned())), CancellationToken::new()).await.unwrap();
     assert_ne!(report.verdict, Verdict::Valid);
     let said = reasons_and_notes(&report);
@@ -467,29 +501,29 @@ async fn assert_exit_is_detected(nemesis: Vec<Kind>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn crashed_node_makes_the_verdict_unknown() {
-    assert_exit_is_detected(Vec::new()).await;
+    assert_exit_is_detected(&[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "night: real run"]
 async fn kill_does_not_hide_an_earlier_crash() {
-    assert_exit_is_detected(vec![Kind::Kill]).await;
+    assert_exit_is_detected(&[Kind::Kill]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "night: real run"]
 async fn program_that_does_not_start_is_an_error() {
     let out = tempfile::tempdir().unwrap();
-    let missing = Plan { bin: Some("/nowhere/raft-node".into()), ..plan(&out) };
+    let missing = plan_with_program(&out, "/nowhere/raft-node");
     let error = go(missing).await.unwrap_err();
     assert!(error.to_string().contains("/nowhere/raft-node"), "{error}");
     assert!(error.is_users());
-    let ends = Plan { bin: Some("/bin/false".into()), ..plan(&out) };
+    let ends = plan_with_program(&out, "/bin/false");
     let error = go(ends).await.unwrap_err();
     assert!(error.to_string().contains("n1 exited during startup (exit 1)"), "{error}");
     assert!(!error.is_users());
     let wrong = out.path().join("wrong");
     write_script(&wrong, "#!/bin/sh\nexit 254\n");
-    let error = go(Plan { bin: Some(wrong), ..plan(&out) }).await.unwrap_err();
+    let error = go(plan_with_program(&out, wrong)).await.unwrap_err();
     assert!(error.is_users(), "the node reports wrong input");
 }

@@ -30,7 +30,6 @@ use self::secrets::Secrets;
 use super::candidate::SCHEDULE;
 use crate::case::bug_report::{ReportFiles, portable};
 use crate::case::{Case, variable_for};
-use crate::plan::Settings;
 
 pub(super) const FILE: &str = "README.md";
 const HISTORY: &str = "history.jsonl";
@@ -45,7 +44,6 @@ const OWN_FILES: [&str; 7] =
 pub(super) struct BugReport<'a> {
     pub(super) case: &'a Case,
     pub(super) plan: &'a Plan,
-    pub(super) settings: &'a Settings,
     /// The password of the system's URL.
     pub(super) password: Option<&'a Password>,
     pub(super) steps: &'a [String],
@@ -58,10 +56,10 @@ pub(super) struct BugReport<'a> {
 
 impl BugReport<'_> {
     pub(super) fn write(&self, folder: &Folder) -> Result<(), Refusal> {
-        let is_file = runner::systems::is_file(&self.plan.system);
-        let compose_paths = self.settings.layout.compose_paths();
+        let is_file = runner::systems::is_file(self.plan.source());
+        let compose_paths = self.plan.layout.compose_paths();
         let files = is_file
-            .then(|| SystemFiles::collect(Path::new(&self.plan.system), &compose_paths))
+            .then(|| SystemFiles::collect(Path::new(self.plan.source()), &compose_paths))
             .transpose()?;
         let mut files = files.unwrap_or_default();
         let secrets = Secrets::find(self.case, self.password, &files);
@@ -138,11 +136,8 @@ impl BugReport<'_> {
 
         // Also hide the directories of executables and of files named in settings, which are specific to this
         // machine.
-        let overrides = &self.settings.overrides;
-        let programs =
-            self.plan.bin.iter().chain(overrides.role_programs.values()).chain(&overrides.upgrade_to);
-        let named_files = self.plan.settings.values().map(Path::new);
-        for file in programs.map(AsRef::as_ref).chain(named_files).filter(|path| path.is_file()) {
+        let named_files = self.plan.nodes.settings.values().map(Path::new);
+        for file in self.plan.chosen_programs().chain(named_files).filter(|path| path.is_file()) {
             let file = std::path::absolute(file).unwrap_or_default();
             directories.extend(file.parent().map(|directory| (directory.to_owned(), "…/")));
         }

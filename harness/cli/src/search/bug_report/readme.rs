@@ -141,7 +141,7 @@ impl Readme<'_> {
     fn program(&self, started: &RunSetup) -> String {
         let BugReport { plan, results, .. } = self.report;
         let program = &results.details.program;
-        let system = if program.system.is_empty() { &plan.system } else { &program.system };
+        let system = if program.system.is_empty() { plan.source() } else { &program.system };
         // A system without a `name` key is named after its directory. Use the system file's name instead,
         // unless that is just `system.toml`.
         let stem =
@@ -177,7 +177,7 @@ impl Readme<'_> {
     }
 
     fn expectation(&self) -> String {
-        let BugReport { finding, plan, settings, .. } = self.report;
+        let BugReport { finding, plan, .. } = self.report;
         match finding.kind {
             Kind::Crash => "No node crashes.".to_owned(),
             Kind::Liveness => "The cluster serves requests again after all faults are healed. If it elects its leaders, a connected \
@@ -185,7 +185,7 @@ impl Readme<'_> {
             Kind::Restart => "A node starts again after a fault.".to_owned(),
             Kind::Invariant => {
                 // Pick the longest matching name, because one invariant's name may be a prefix of another's.
-                let requirements = settings.layout.requirements();
+                let requirements = plan.layout.requirements();
                 let named = requirements.filter(|(name, _)| finding.signature.starts_with(&format!("invariant: {name}")));
                 match named.max_by_key(|(name, _)| name.len()) {
                     Some((_, requirement)) => requirement.to_owned(),
@@ -193,25 +193,25 @@ impl Readme<'_> {
                 }
             }
             _ => {
-                let level = plan.expect.map_or_default(|level| format!(" ({level})"));
+                let level = plan.checks.expect.map_or_default(|level| format!(" ({level})"));
                 format!(
                     "The history passes the check of this workload{level}: {}.",
-                    settings.workload.entry().description()
+                    plan.workload.entry().description()
                 )
             }
         }
     }
 
     fn numbered_steps(&self) -> Vec<String> {
-        let BugReport { plan, settings, steps, .. } = self.report;
-        let rate = if plan.rate > 0.0 {
-            format!("{} operations per second", plan.rate)
+        let BugReport { plan, steps, .. } = self.report;
+        let rate = if plan.load.rate > 0.0 {
+            format!("{} operations per second", plan.load.rate)
         } else {
             "full speed".to_owned()
         };
         let clients = count(plan.concurrency(), "client");
-        let load = if settings.overrides.script.is_none() {
-            format!("Run the workload {} with {clients} at {rate}.", settings.workload)
+        let load = if plan.load.script.is_none() {
+            format!("Run the workload {} with {clients} at {rate}.", plan.workload)
         } else {
             format!("Connect {clients}, which execute only the operations in case.json.")
         };
@@ -230,7 +230,7 @@ impl Readme<'_> {
     }
 
     fn add_requests(&self, out: &mut Markdown<'_>) {
-        let BugReport { finding, plan, settings, run, .. } = self.report;
+        let BugReport { finding, plan, run, .. } = self.report;
         let Ok(history) = File::open(run.join(HISTORY)) else { return };
         let lines = requests::list(
             BufReader::new(history),
@@ -245,8 +245,7 @@ impl Readme<'_> {
         };
         out.block(&format!("## Requests\n\n{which}. The complete history is in `{HISTORY}`."), &lines);
 
-        let system = runner::systems::find(&plan.system, &runner::Overrides::default()).ok();
-        let on_wire = system.and_then(|system| system.protocol().requests(settings.workload.entry()));
+        let on_wire = plan.system.protocol().spec().requests_of(plan.workload.entry());
         match (on_wire, &self.manifest.system) {
             (Some(requests), _) => {
                 out.block("Each operation is sent once, like this:", &[requests.to_owned()]);

@@ -55,18 +55,17 @@ fn project_with_report() -> (TempDir, PathBuf) {
     let system = format!("--system={}/db/system.toml", root.display());
     let words = [&system, "--set=user-password=hush9", "--set=max-keys=100000"].map(str::to_owned);
     let case = Case::from_args(&RunArgs::parse(&words).unwrap()).unwrap();
-    let (plan, settings) = resolve(&case).unwrap();
+    let plan = resolve(&case).unwrap();
     let folder = Folder::create(&root.join("known"), "lost").unwrap();
     let report = BugReport {
         case: &case,
         plan: &plan,
-        settings: &settings,
         password: None,
         steps: &[],
         finding: &Finding::new(Kind::History, "history: <b>lost</b> write", "n1 said hush1"),
         saved: &SavedFinding::new(SavedEngine::Run, "history: lost write", &Coverage::default()),
         run: &root.join("run"),
-        results: &runner::Observed::default().into_record(&settings.layout, 0, report::Verdict::Invalid),
+        results: &runner::Observed::default().into_record(&plan.layout, 0, report::Verdict::Invalid),
     };
     report.write(&folder).unwrap();
     (project, folder.path().to_owned())
@@ -153,19 +152,18 @@ fn report_has_the_query_the_crash_model_and_the_files_of_each_role() {
     let system = format!("--system={}/system.toml", project.path().display());
     let case = Case::from_args(&RunArgs::parse(&[system]).unwrap()).unwrap();
     // Systems from the catalog must be installed, even though this test starts none of them.
-    let (plan, mut settings) = match resolve(&case) {
+    let mut plan = match resolve(&case) {
         Err(error) if error.why().contains("is not installed") => {
             println!("skipped: {}", error.why());
             return;
         }
         resolved => resolved.unwrap(),
     };
-    settings.overrides.disks.rules.names = faulty_disk::model::NameModel::Posix;
+    plan.disks.faulty.rules.names = faulty_disk::model::NameModel::Posix;
     let folder = Folder::create(project.path(), "report").unwrap();
     let report = BugReport {
         case: &case,
         plan: &plan,
-        settings: &settings,
         password: None,
         steps: &[],
         finding: &Finding::new(Kind::Invariant, "invariant: paid once", "see nodes/n3/after-power/2.txt"),

@@ -65,7 +65,7 @@ impl Mix {
             (Pattern::Mixed, 10),
             // Give transactional systems more fault-free runs. Isolation anomalies need no fault, but do need
             // long undisturbed periods.
-            (Pattern::NoFaults, if self.system.protocol().isolates() { 6 } else { 1 }),
+            (Pattern::NoFaults, if self.plan.system.protocol().isolates() { 6 } else { 1 }),
             // Prefer long faults if the harness can't identify the leader. Other faults then can't wait for a
             // failover, and may end too early to cause one.
             (Pattern::Long, if self.is_leader_hidden() { 5 } else { 2 }),
@@ -95,7 +95,7 @@ impl Mix {
                     && (has_long_kind || !self.is_fixed("long-fault"))
             }
             Pattern::Long => {
-                let has_peers = self.settings.layout.roles().nodes().len() > 1;
+                let has_peers = self.plan.layout.roles().nodes().len() > 1;
                 let has_free_timing =
                     self.pace.is_some() && calibration::is_needed(self) && !self.is_fixed("time-limit");
                 has_peers
@@ -136,7 +136,7 @@ impl Mix {
             FaultEntry::new(Kind::Partition.name(), Some(&format!("{}->{}", from.name(), to.name())))
         };
 
-        let roles = self.settings.layout.roles().as_slice();
+        let roles = self.plan.layout.roles().as_slice();
         let roles = roles.iter().filter(|role| role.allows(Kind::Partition) && !role.nodes().is_empty());
         let mut lists = Vec::new();
         let mut unused = Vec::new();
@@ -146,7 +146,7 @@ impl Mix {
                 // This direction carries responses, so give it a higher weight: after a lost response, the
                 // caller doesn't know that its call took effect. The weight is highest if the caller is a
                 // background role, which can't pass the error on to a client.
-                let is_background = pair[1].nodes().is_disjoint(self.settings.layout.client_nodes());
+                let is_background = pair[1].nodes().is_disjoint(self.plan.layout.client_nodes());
                 lists.push((vec![entry].into(), if is_background { 12 } else { 8 }));
             } else if calls(pair[0], pair[1]) {
                 lists.push((vec![entry].into(), 3));

@@ -18,7 +18,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use faulty_disk::model::NameModel;
@@ -29,7 +29,6 @@ use report::exit::Refusal;
 use report::series::Definition;
 use report::words::quote;
 use report::{Fact, Outcome, Rule, Verdict};
-use runner::systems::System;
 use runner::{Plan, Variation};
 use workload::registry;
 
@@ -40,7 +39,7 @@ use super::calibration::{Calibration, Failover};
 use super::known::KnownFindings;
 use crate::args::{NodeCount, RunArgs, RunFlags};
 use crate::case::Case;
-use crate::plan::{Settings, resolve};
+use crate::plan::resolve;
 use crate::run::series::{checksum_of_files, portable_command, requested_faults};
 
 /// A light load in operations per second, for runs that mostly wait, such as calibration runs and runs with a
@@ -73,8 +72,6 @@ pub(super) struct Mix {
     fixed_flags: serde_json::Value,
     /// The plan that results from the user's flags alone, without sampled values.
     plan: Plan,
-    settings: Settings,
-    system: Arc<dyn System>,
     /// The entries of `--nemesis` that inject faults at every request. They get their own runs.
     sweeps: Vec<FaultEntry>,
     /// The other entries of `--nemesis`.
@@ -106,7 +103,7 @@ pub(super) struct Mix {
 
 impl Mix {
     pub(super) fn has_containers(&self) -> bool {
-        self.settings.layout.has_containers()
+        self.plan.layout.has_containers()
     }
 
     /// Returns the mix for the flags of `harness search`. Rejects flags that no run would accept.
@@ -121,16 +118,13 @@ impl Mix {
         let mut without_chain = fixed.clone();
         without_chain.chosen.long_fault = None;
         without_chain.chosen.steer_elections = false;
-        let (plan, settings) = resolve(&without_chain)?;
-        let system = plan.check(&settings.overrides).map_err(Refusal::wrong)?;
+        let plan = resolve(&without_chain)?;
         let named = fixed.chosen.common.nemesis.take();
 
         let mut mix = Mix {
             fixed_flags: fixed.chosen.to_object(),
             fixed,
             plan,
-            settings,
-            system,
             sweeps: Vec::new(),
             faults: Vec::new(),
             aimed_faults: Vec::new(),
@@ -164,7 +158,8 @@ impl Mix {
             ));
         }
         mix.workloads = mix.possible_workloads();
-        mix.variations = mix.system.variations().into_iter().filter(|group| mix.may_vary(group)).collect();
+        mix.variations =
+            mix.plan.system.spec().variations.iter().filter(|group| mix.may_vary(group)).cloned().collect();
         mix.check_variations()?;
         mix.aimed_faults = mix.faults_on_each_role();
         mix.single_node_faults = mix.faults_on_single_node();
@@ -219,16 +214,16 @@ impl Mix {
     /// The faults that the system allows, and that this machine can cause. `wipe` is left out, because a
     /// correct system need not survive it.
     fn possible_faults(&self) -> Vec<FaultEntry> {
-        let fair = self.system.allowed_faults().into_iter().filter(|kind| kind.is_fair());
+        let fair = self.plan.system.spec().allowed_faults().into_iter().filter(|kind| kind.is_fair());
         let built_in = fair.map(|kind| FaultEntry::new(kind.name(), None));
-        let own = self.settings.layout.roles().own_faults().map(|name| FaultEntry::new(name, None));
+        let own = self.plan.layout.roles().own_faults().map(|name| FaultEntry::new(name, None));
         // Maintenance affects the other users of an external cluster, so it must be requested by name.
         let own = own.filter(|entry| !(self.has_running_nodes() && entry.is(faults::MAINTENANCE)));
         built_in.chain(own).filter(|entry| self.accepts_fault(entry, None)).collect()
     }
 
     fn faults_on_each_role(&self) -> Vec<FaultEntry> {
-        let roles = self.settings.layout.roles();
+        let roles = self.plan.layout.roles();
         let mut entries = self.faults.clone();
         for role in roles.as_slice().iter().filter(|role| *role != roles.default_role()) {
             // Add a role only to built-in faults without a target. User-defined faults and maintenance
@@ -243,10 +238,10 @@ impl Mix {
     }
 
     fn faults_on_single_node(&self) -> Vec<FaultEntry> {
-        let is_cluster = self.plan.nodes > 1 && self.settings.layout.roles().as_slice().len() == 1;
+        let is_cluster = self.plan.node_count() > 1 && self.plan.layout.roles().as_slice().len() == 1;
         let is_listed = self.varied_values(dimension::NODES).any(|(_, count)| count == "1");
         // Never shrink an in-memory system to one node, because it needs a replica to survive a crash.
-        if !is_cluster || self.system.loses_data() || !(self.may_vary_nodes() || is_listed) {
+        if !is_cluster || self.plan.layout.loses_data || !(self.may_vary_nodes() || is_listed) {
             return Vec::new();
         }
         // Exclude faults that a single node can't be expected to survive: disk damage that replicas would
@@ -272,7 +267,7 @@ impl Mix {
 
     /// True if the search chooses the number of nodes, rather than the user or the system's `vary`.
     pub(super) fn may_vary_nodes(&self) -> bool {
-        let groups = self.system.variations();
+        let groups = &self.plan.system.spec().variations;
         let is_varied = groups.iter().flat_map(Variation::settings).any(|(name, _)| name == dimension::NODES);
         !is_varied && !self.is_fixed("nodes") && !self.has_running_nodes()
     }
@@ -288,14 +283,14 @@ impl Mix {
 
     /// Returns the workloads that runs can have, the default first.
     pub(super) fn all_workloads(&self) -> Vec<String> {
-        let mut names = vec![self.settings.workload.name().to_owned()];
+        let mut names = vec![self.plan.workload.name().to_owned()];
         names.extend(self.varied_values(dimension::WORKLOAD).map(|(_, name)| name.clone()));
         names.extend(self.workloads.iter().map(ToString::to_string));
         names.into_iter().unique().collect()
     }
 
     pub(super) fn workload_of<'a>(&self, case: &'a Case) -> &'a str {
-        case.generated.common.workload.as_deref().unwrap_or(self.settings.workload.name())
+        case.generated.common.workload.as_deref().unwrap_or(self.plan.workload.name())
     }
 
     /// Returns the supported workloads other than the default.
@@ -303,8 +298,8 @@ impl Mix {
     /// The result is empty if the user chose a workload, or if the system file defines its own ops. It is
     /// also empty with a client program, which may implement only the default workload.
     fn possible_workloads(&self) -> Vec<&'static str> {
-        let is_settled = self.is_fixed("workload") || self.system.protocol().starts_programs();
-        let usual = self.settings.workload.name();
+        let is_settled = self.is_fixed("workload") || self.plan.system.protocol().spec().starts_programs;
+        let usual = self.plan.workload.name();
         if is_settled || usual == workload::application::NAME {
             return Vec::new();
         }
@@ -318,11 +313,11 @@ impl Mix {
             for (name, values) in variation.settings().filter(|(name, _)| !name.contains(':')) {
                 for value in values {
                     let wrong = |error: Refusal| {
-                        Refusal::wrong(format_args!("{}: `vary`: {}", self.plan.system, error.why()))
+                        Refusal::wrong(format_args!("{}: `vary`: {}", self.plan.source(), error.why()))
                     };
                     let mut alone =
                         Case { generated: varied(name, value).map_err(wrong)?, ..Case::default() };
-                    alone.chosen.common.system = Some(self.plan.system.clone());
+                    alone.chosen.common.system = Some(self.plan.source().to_owned());
                     alone.chosen.bin.clone_from(&self.fixed.chosen.bin);
                     resolve(&alone).map_err(wrong)?;
                 }
@@ -358,29 +353,29 @@ impl Mix {
     /// True if a `--nemesis` entry, such as `kill` or `kill:db.leader`, is of this `kind` and targets nodes
     /// of the default role.
     fn is_on_default_role(&self, entry: &FaultEntry, kind: Kind) -> bool {
-        let roles = self.settings.layout.roles();
+        let roles = self.plan.layout.roles();
         let role = entry.role().and_then(|name| roles.get(name)).unwrap_or(roles.default_role());
         entry.kind() == Some(kind) && !entry.targets_links() && role == roles.default_role()
     }
 
     /// True if the system should replace a leader that has failed, and a run would see that.
     pub(super) fn expects_failover(&self) -> bool {
-        let Settings { layout, overrides, .. } = &self.settings;
-        let has_timeout = layout.failover_timeout().or(overrides.timeouts.failover).is_some();
-        layout.can_show_failover() && (has_timeout || self.system.protocol().elects_leaders())
+        let layout = &self.plan.layout;
+        let has_timeout = layout.failover_timeout().is_some();
+        layout.can_show_failover() && (has_timeout || self.plan.system.protocol().spec().elects_leaders)
     }
 
     /// True if the cluster may have a leader, but the harness can't identify it. Applications are excluded,
     /// because they usually have no leader.
     pub(super) fn is_leader_hidden(&self) -> bool {
-        let layout = &self.settings.layout;
+        let layout = &self.plan.layout;
         layout.roles().default_role().nodes().len() > 1
             && !layout.can_show_failover()
             && !self.is_application()
     }
 
     fn is_application(&self) -> bool {
-        self.settings.workload.name() == workload::application::NAME
+        self.plan.workload.name() == workload::application::NAME
     }
 
     fn all_faults(&self) -> Vec<FaultEntry> {
@@ -393,28 +388,29 @@ impl Mix {
         case.clear_faults();
         case.chosen.upgrade_to = None;
         case.generated.seed = Some(0);
-        if self.plan.rate == 0.0 {
+        if self.plan.load.rate == 0.0 {
             case.generated.common.rate = Some(LOW_RATE);
         }
         case
     }
 
-    pub(super) fn settings(&self) -> &Settings {
-        &self.settings
+    pub(super) fn plan(&self) -> &Plan {
+        &self.plan
     }
 
     /// True if the user has set none of the settings in this `vary` group, not even for a single node or
     /// role.
     fn may_vary(&self, variation: &Variation) -> bool {
         let without_owner = |name: &str| name.rsplit(':').next().unwrap_or(name).to_owned();
-        let is_set = |name| self.plan.settings.keys().any(|set| without_owner(set) == without_owner(name));
+        let is_set =
+            |name| self.plan.nodes.settings.keys().any(|set| without_owner(set) == without_owner(name));
         variation.settings().all(|(name, _)| {
             if Variation::FLAGS.contains(&name) { !self.is_fixed(name) } else { !is_set(name) }
         })
     }
 
     pub(super) fn has_running_nodes(&self) -> bool {
-        self.settings.layout.has_running_nodes()
+        self.plan.layout.has_running_nodes()
     }
 
     /// The kinds of fault that the user has asked for by their names.
@@ -423,12 +419,12 @@ impl Mix {
         if !is_listed {
             return BTreeSet::new();
         }
-        requested_faults(&self.settings, &self.plan).into_iter().chain(self.required_sweep_faults()).collect()
+        requested_faults(&self.plan).into_iter().chain(self.required_sweep_faults()).collect()
     }
 
     /// Returns the files that must be unchanged for a part to resume.
     pub(super) fn inputs(&self) -> Result<report::series::Inputs, Refusal> {
-        crate::run::series::inputs(&self.plan, &self.settings)
+        crate::run::series::inputs(&self.plan)
     }
 
     /// Returns the settings that all parts of a split search must share.
@@ -446,16 +442,16 @@ impl Mix {
         let ignored = ignored.iter().map(|pattern| format!(" --ignore {}", quote(pattern))).join("");
         let command = portable_command("search", &self.plan, flags);
         let command = format!("{command}{ignored}{} --for {}", known.fingerprint(), budget.as_secs_f64());
-        Definition::new(command, checksum_of_files(&self.plan, &self.settings.overrides), seeds, rule)
+        Definition::new(command, checksum_of_files(&self.plan), seeds, rule)
     }
 }
 
 impl fmt::Display for Mix {
     /// Describes the search, as in `raft, 12 workloads and the faults kill, pause`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}, ", self.system.name())?;
+        write!(f, "{}, ", self.plan.system.spec().name)?;
         match self.all_workloads().len() {
-            1 => write!(f, "the workload {}", self.settings.workload)?,
+            1 => write!(f, "the workload {}", self.plan.workload)?,
             all => write!(f, "{}", count(all, "workload"))?,
         }
         match &self.all_faults()[..] {

@@ -33,7 +33,7 @@ impl Mix {
         pattern: Pattern,
         faults: impl IntoIterator<Item = &'a FaultEntry>,
     ) -> Goal {
-        let mut goal = vec![Choice::new(PATTERN, pattern), Choice::new(NODES, self.plan.nodes)];
+        let mut goal = vec![Choice::new(PATTERN, pattern), Choice::new(NODES, self.plan.node_count())];
         goal.extend(faults.into_iter().map(|entry| Choice::new(FAULT, entry)));
         goal
     }
@@ -69,7 +69,7 @@ impl Mix {
             // of nodes. Otherwise, use the default number.
             goal.push(match self.varied_values(WORKLOAD).find(|(_, value)| **value == name) {
                 Some((group, _)) => Choice::new(&variation(group), true),
-                None => Choice::new(NODES, self.plan.nodes),
+                None => Choice::new(NODES, self.plan.node_count()),
             });
             goals.push(goal);
         }

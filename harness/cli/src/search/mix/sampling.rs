@@ -99,9 +99,9 @@ impl Mix {
             let choices = draft.into_choices();
             attempts += 1;
             match resolve(&case) {
-                Ok((plan, _)) => {
+                Ok(plan) => {
                     planner.record(&choices);
-                    self.shorten(&mut case.generated, plan.time_limit);
+                    self.shorten(&mut case.generated, plan.load.time_limit);
                     return Ok(case);
                 }
                 Err(error) if attempts == MAX_ATTEMPTS => return Err(error),
@@ -124,7 +124,7 @@ impl Mix {
         // - the user chose its length;
         // - an upgrade must reach every node;
         // - it runs in virtual time, where the time limit isn't wall-clock time.
-        if has_fixed_length || self.is_fixed("upgrade-to") || self.settings.place.has_own_clock() {
+        if has_fixed_length || self.is_fixed("upgrade-to") || self.plan.place.has_own_clock() {
             return;
         }
         let share = pace.time_limit(flags);
@@ -161,13 +161,14 @@ impl Mix {
     fn fault_free_seconds(&self, draft: &Draft<'_>, flags: &RunFlags) -> f64 {
         // Always use the full length for the default workload of a transactional system, because isolation
         // anomalies are rare.
-        let tests_isolation = self.system.protocol().isolates() && flags.common.workload.is_none();
+        let tests_isolation = self.plan.system.protocol().isolates() && flags.common.workload.is_none();
         // Applications get the full length too. A background worker may still be starting when a short run
         // ends, so its jobs would appear to be lost.
         if !draft.has_goal() || tests_isolation || self.is_application() {
             return FAULT_FREE_SECONDS;
         }
-        let for_ops = if self.plan.rate > 0.0 { (MIN_FAULT_FREE_OPS / self.plan.rate).ceil() } else { 0.0 };
+        let for_ops =
+            if self.plan.load.rate > 0.0 { (MIN_FAULT_FREE_OPS / self.plan.load.rate).ceil() } else { 0.0 };
         for_ops.clamp(SHORT_FAULT_FREE_SECONDS, FAULT_FREE_SECONDS)
     }
 
@@ -196,7 +197,7 @@ impl Mix {
         if !self.may_vary_nodes() {
             return;
         }
-        let usual = self.plan.nodes;
+        let usual = self.plan.node_count();
         let mut options = vec![(usual, 6)];
         // Sometimes add two nodes, so that a majority survives two faults. Skip this below three nodes, where
         // the system may not be a cluster at all.
@@ -216,7 +217,7 @@ impl Mix {
         if flags.common.workload.is_some() {
             return;
         }
-        let usual = self.settings.workload.name();
+        let usual = self.plan.workload.name();
         let weight = |name| if LOSS_REVEALING_WORKLOADS.contains(&name) { 4 } else { 1 };
         let mut options = vec![(usual, 5)];
         options.extend(self.workloads.iter().map(|name| (*name, weight(*name))));
@@ -231,22 +232,22 @@ impl Mix {
     }
 
     fn choose_load(&self, draft: &mut Draft<'_>, pattern: Pattern, flags: &mut RunFlags) {
-        let defaults = self.settings.layout.defaults();
+        let defaults = self.plan.layout.defaults();
         // The weight of options that only help with faults. Many clients and slow links keep more operations
         // in flight when a fault hits, but otherwise just lower the throughput.
         let with_faults = u32::from(pattern != Pattern::NoFaults);
         // Keep the user's rate and latency if an invariant has a deadline. Under more load, even a correct
         // worker would fall behind and miss it.
-        let has_deadlines = self.settings.layout.has_deadlines();
+        let has_deadlines = self.plan.layout.has_deadlines();
         let rates = if has_deadlines {
-            vec![(self.plan.rate, 1)]
+            vec![(self.plan.load.rate, 1)]
         } else if defaults.contains_key("rate") {
             // Stay close to the system file's default rate, because the system may not handle much more.
-            vec![(self.plan.rate, 1), (3.0 * self.plan.rate, 1)]
-        } else if let Some(slow) = self.settings.place.default_rate() {
+            vec![(self.plan.load.rate, 1), (3.0 * self.plan.load.rate, 1)]
+        } else if let Some(slow) = self.plan.place.default_rate() {
             // Stay close to the environment's default rate. For example, ops are expensive in virtual time.
             vec![(slow, 2), (2.0 * slow, 1), (4.0 * slow, 1)]
-        } else if self.system.protocol().isolates() {
+        } else if self.plan.system.protocol().isolates() {
             // Prefer an unlimited rate (0), because isolation anomalies need overlapping transactions.
             vec![(0.0, 2), (300.0, with_faults)]
         } else if pattern == Pattern::NoFaults {
@@ -265,14 +266,15 @@ impl Mix {
 
         // Try many clients, so that several are connected to the leader when it is isolated. Client programs
         // and SQL connections are expensive, so at most double their number.
-        let is_costly = self.system.protocol().starts_programs() || self.system.usual_clients().is_some();
+        let is_costly = self.plan.system.protocol().spec().starts_programs
+            || self.plan.system.protocol().default_clients().is_some();
         if !is_costly && !defaults.contains_key("concurrency") {
             flags.common.concurrency =
                 draft.choose("clients", &[("2n", 1), ("4n", 1), ("10n", with_faults)]).map(str::to_owned);
         } else if draft.decide("more clients", 1, 1) {
             flags.common.concurrency = Some((2 * self.plan.concurrency()).to_string());
         }
-        let roles = self.settings.layout.roles();
+        let roles = self.plan.layout.roles();
         let is_single = roles.as_slice().len() == 1 && flags.common.chosen_nodes() == Some(1);
         if roles.nodes().len() > 1 && !is_single && !has_deadlines && !defaults.contains_key("link-delay") {
             flags.link_delay = draft.choose("link delay", &[(0, 2), (5, 1), (15, with_faults)]);

@@ -84,7 +84,7 @@ impl Mix {
     /// True if the entry injects faults at every request. Resolves the entry instead of comparing names,
     /// because a user-defined fault may have the same name.
     fn is_sweep_entry(&self, entry: &FaultEntry) -> bool {
-        let faults = Faults::resolve(&vec![entry.clone()].into(), self.settings.layout.roles(), &[]);
+        let faults = Faults::resolve(&vec![entry.clone()].into(), self.plan.layout.roles(), &[]);
         faults.is_ok_and(|faults| faults.sweeps_requests())
     }
 
@@ -94,13 +94,13 @@ impl Mix {
 
     /// Returns how many of the first `runs` runs are sweeps.
     pub(super) fn sweeps_among(&self, runs: u64) -> u64 {
-        let roles = self.settings.layout.roles().as_slice();
+        let roles = self.plan.layout.roles().as_slice();
         let has_calls = self.calls.iter().any(|link| {
             roles.iter().any(|role| role.nodes().contains(&link.from) && !role.nodes().contains(&link.to))
         });
         // An application gets occasional sweeps even if the calibration run saw no calls between its roles,
         // because that short run can miss rare calls.
-        let may_have_calls = self.is_application() && self.system.needs_private_network();
+        let may_have_calls = self.is_application() && self.plan.system.spec().needs_private_network();
         if self.sweeps.is_empty() {
             0
         } else if self.faults.is_empty() {
@@ -150,7 +150,7 @@ impl Mix {
 
         // Continue after a violation, because the remaining requests may reveal more bugs.
         case.generated.fail_fast = false;
-        if self.plan.rate == 0.0 {
+        if self.plan.load.rate == 0.0 {
             case.generated.common.rate = Some(LOW_RATE);
         }
         if !self.is_application() {

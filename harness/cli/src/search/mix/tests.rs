@@ -144,7 +144,7 @@ fn run_with_slow_recoveries_fits_into_a_fifth_of_the_search() {
     let calibration = Calibration { recovery: Some(recovery), ..Calibration::default() };
     mix.pace = Some(Pace { calibration, budget: Duration::from_mins(4) });
     for case in first_cases(&mix, 10).iter().filter(|case| !case.generated.has("long-fault")) {
-        let limit = resolve(case).unwrap().0.time_limit;
+        let limit = resolve(case).unwrap().load.time_limit;
         assert!(limit + recovery <= Duration::from_secs(48), "{:?}", case.words());
         assert!(case.generated.chain <= Some(3), "{:?}", case.words());
     }
@@ -156,7 +156,7 @@ fn elections_are_steered_only_with_partitions() {
         |flags| cases(flags).into_iter().filter(|case| case.generated.steer_elections).collect_vec();
     let with_partitions = steered("--nemesis partition");
     assert!(with_partitions.len() > 10);
-    let sizes: BTreeSet<_> = with_partitions.iter().map(|case| resolve(case).unwrap().0.nodes).collect();
+    let sizes: BTreeSet<_> = with_partitions.iter().map(|case| resolve(case).unwrap().node_count()).collect();
     assert_eq!(sizes, [3, 5].into());
     assert!(first_cases(&mix("--nemesis kill,pause"), 8).iter().all(|case| !case.generated.steer_elections));
 }

@@ -26,7 +26,6 @@ use crate::args::parse_schedule;
 use crate::case::Case;
 use crate::conditions::is_data_loss;
 use crate::long_faults::postpone;
-use crate::plan::Settings;
 use crate::search::candidate::Candidate;
 
 /// The extra time before the faults, so that even an early power failure has writes to lose.
@@ -43,18 +42,14 @@ struct Rollback<'a> {
 
 /// Returns the finding's kinds of fault that act on a faulty disk. Leaves out the faults that a bundled
 /// server simulates in its own process, and all faults of a system that may lose its data.
-pub(super) fn disk_faults(
-    finding: &SavedFinding,
-    plan: &Plan,
-    settings: &Settings,
-) -> Result<Vec<String>, Refusal> {
+pub(super) fn disk_faults(finding: &SavedFinding, plan: &Plan) -> Vec<String> {
+    if plan.layout.loses_data {
+        return Vec::new();
+    }
     let mut kinds = Kind::needing(Capability::Disks).collect_vec();
     kinds.retain(|kind| finding.faults.iter().any(|name| name == kind.name()));
-    if !kinds.is_empty() {
-        let system = plan.check(&settings.overrides).map_err(Refusal::wrong)?;
-        kinds.retain(|kind| system.faults_by_name().contains(kind) && !system.loses_data());
-    }
-    Ok(kinds.into_iter().map(|kind| kind.name().to_owned()).collect())
+    kinds.retain(|kind| plan.system.spec().faults_by_name.contains(kind));
+    kinds.into_iter().map(|kind| kind.name().to_owned()).collect()
 }
 
 /// Returns the controls that must fail before the finding counts as fixed.
@@ -115,7 +110,7 @@ impl Rollback<'_> {
     }
 
     fn case(&self, number: u64) -> Result<Case, Refusal> {
-        let roles = self.variations.settings.layout.roles();
+        let roles = self.variations.plan.layout.roles();
         let mut base = self.variations.variation(number);
         let schedule = base.schedule.as_deref().map(|text| parse_schedule(text, None, roles)).transpose()?;
         let steps = schedule.map_or_default(|schedule| schedule.steps);

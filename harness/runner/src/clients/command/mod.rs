@@ -38,10 +38,12 @@ use workload::{PATIENCE, application};
 use crate::capture::Transcript;
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::protocol::{self, ClientError, PendingOp, Protocol};
+use crate::cluster::interface::protocol_spec::ProtocolSpec;
 use crate::cluster::probe::Listening;
 use crate::cluster::programs::Programs;
 use crate::logs::quotes::LastWords;
-use crate::settings::plan::Reads;
+use crate::settings::layout::Ports;
+use crate::settings::options::Reads;
 use crate::settings::secrets::Secrets;
 
 /// The size in bytes above which the clients' stderr log is truncated.
@@ -108,6 +110,19 @@ impl Command {
 }
 
 impl Protocol for Command {
+    fn spec(&self) -> ProtocolSpec {
+        let can_execute: fn(&Entry) -> bool = if self.has_own_ops {
+            |workload| workload.name() == application::NAME
+        } else {
+            |workload| workload.offers(Via::Program)
+        };
+        ProtocolSpec {
+            reads_locally: false,
+            starts_programs: true,
+            ..ProtocolSpec::new(Ports::starting_at(7000), can_execute)
+        }
+    }
+
     fn client(&self, node: NodeId, endpoints: &Endpoints, _: Reads) -> Box<dyn protocol::Client> {
         let launch = (self.launch)(node, endpoints);
         let stderr = endpoints.folder.join("clients");
@@ -116,18 +131,6 @@ impl Protocol for Command {
             launch: Launch { stderr, ..launch },
             running: None,
         })
-    }
-
-    fn serves(&self, workload: &Entry) -> bool {
-        if self.has_own_ops { workload.name() == application::NAME } else { workload.offers(Via::Program) }
-    }
-
-    fn reads_locally(&self) -> bool {
-        false
-    }
-
-    fn starts_programs(&self) -> bool {
-        true
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {

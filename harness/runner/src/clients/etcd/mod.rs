@@ -38,16 +38,17 @@ use wire::etcdserverpb::{
     CompactionRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, RangeRequest,
 };
 use workload::PATIENCE;
-use workload::registry::{Entry, Via};
+use workload::registry::Via;
 use workload::store::{Answer, InvalidResponse, Reply, Request, Revision, Watch};
 
 use crate::clients::grpc::{COMPACT, LEASE_GRANT, LEASE_KEEP_ALIVE, LEASE_REVOKE, PUT, RANGE, TXN};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::{ClientEntry, ForRunning};
 use crate::cluster::interface::protocol::{self, ClientError, PendingOp, Protocol};
+use crate::cluster::interface::protocol_spec::ProtocolSpec;
 use crate::cluster::membership::Membership;
 use crate::settings::layout::Ports;
-use crate::settings::plan::Reads;
+use crate::settings::options::Reads;
 
 /// The etcd errors that prove that an op did not happen. The node rejected the request, or had no leader,
 /// before anything could take effect.
@@ -74,6 +75,20 @@ pub(crate) const DEFINITE: [(Code, &str); 11] = [
     (Code::Unavailable, "etcdserver: no leader"),
 ];
 
+/// The properties that every store with etcd's API has, even an external one.
+const STORE: ProtocolSpec =
+    ProtocolSpec::new(Ports::starting_at(2379), |workload| workload.offers(Via::Store));
+
+const REQUESTS: &[(&str, &str)] = &[
+    ("register", "write: Put\nread: Range"),
+    ("cas-register", "write: Put\nread: Range\ncas: Txn that compares the value, and then puts"),
+    ("set", "add: Put of a key for the element\nread: Range over the keys of the set"),
+    ("counter", "add: Put of a key for the number, whose version counts\nread: Range over those keys"),
+    ("unique-ids", "generate: Put, whose revision is the ID"),
+    ("bank", "transfer: Range, and then Txn that compares the revisions\nread: Range over all accounts"),
+    ("list-append", "txn: a Range for each key, and then Txn that compares their revisions"),
+];
+
 /// The etcd v3 protocol, which `raft-node` and etcd speak.
 pub(crate) struct Etcd;
 
@@ -93,37 +108,12 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
 };
 
 impl Protocol for Etcd {
-    fn elects_leaders(&self) -> bool {
-        true
+    fn spec(&self) -> ProtocolSpec {
+        ProtocolSpec { requests: REQUESTS, elects_leaders: true, ..STORE }
     }
 
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
         Box::new(Client { node: channel(endpoints.client), reads, watches: Vec::new(), namespace: None })
-    }
-
-    fn serves(&self, workload: &Entry) -> bool {
-        workload.offers(Via::Store)
-    }
-
-    fn requests(&self, workload: &Entry) -> Option<&'static str> {
-        Some(match workload.name() {
-            "register" => "write: Put\nread: Range",
-            "cas-register" => "write: Put\nread: Range\ncas: Txn that compares the value, and then puts",
-            "set" => "add: Put of a key for the element\nread: Range over the keys of the set",
-            "counter" => {
-                "add: Put of a key for the number, whose version counts\nread: Range over those keys"
-            }
-            "unique-ids" => "generate: Put, whose revision is the ID",
-            "bank" => {
-                "transfer: Range, and then Txn that compares the revisions\nread: Range over all accounts"
-            }
-            "list-append" => "txn: a Range for each key, and then Txn that compares their revisions",
-            _ => return None,
-        })
-    }
-
-    fn ports(&self) -> Ports {
-        Ports::starting_at(2379)
     }
 
     fn probe(&self, _: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {

@@ -1,6 +1,8 @@
 //! Launches `raft-node`, which takes etcd's flags plus `--peer-dial` for the proxies.
 
-use nemesis::{Kind, NodeId};
+use std::collections::BTreeMap;
+
+use nemesis::NodeId;
 use nemesis_net::Launch;
 use system_file::Variation;
 
@@ -8,34 +10,17 @@ use crate::clients::bundled;
 use crate::cluster::addresses::{ClusterMap, url};
 use crate::cluster::interface::protocol::Protocol;
 use crate::cluster::interface::system::System;
-use crate::settings::plan::Plan;
+use crate::cluster::interface::system_spec::SystemSpec;
+use crate::cluster::plan::Plan;
+use crate::error::Error;
+use crate::settings::layout::Layout;
 
 /// The `raft-node` system. Runs the bundled server unless the plan names another binary.
-pub(crate) struct Raft;
+pub(crate) struct Raft(SystemSpec);
 
-impl System for Raft {
-    fn name(&self) -> &'static str {
-        "raft"
-    }
-
-    fn is_bundled(&self) -> bool {
-        true
-    }
-
-    fn description(&self) -> &'static str {
-        "raft-node: a replicated key-value store with the etcd v3 API"
-    }
-
-    fn protocol(&self) -> &dyn Protocol {
-        &super::Etcd
-    }
-
-    fn faults(&self) -> &[Kind] {
-        &bundled::FAULTS
-    }
-
-    fn variations(&self) -> Vec<Variation> {
-        vec![
+impl Raft {
+    pub(crate) fn new() -> Raft {
+        let variations = vec![
             // Short timeouts fit more elections into a run.
             Variation::of(&[("heartbeat-interval", &["20"]), ("election-timeout", &["100"])]),
             // Killing a process loses no writes on a real disk, so use a lossy disk, which drops unsynced
@@ -56,7 +41,23 @@ impl System for Raft {
             ]),
             Variation::of(&[("wal-segment-size", &["4096", "65536"])]),
             Variation::of(&[("read-lease", &["50"])]),
-        ]
+        ];
+        let description = "raft-node: a replicated key-value store with the etcd v3 API";
+        Raft(SystemSpec { variations, ..bundled::spec("raft", description) })
+    }
+}
+
+impl System for Raft {
+    fn spec(&self) -> &SystemSpec {
+        &self.0
+    }
+
+    fn protocol(&self) -> &dyn Protocol {
+        &super::Etcd
+    }
+
+    fn layout(&self, nodes: Option<u16>, _: &BTreeMap<String, String>) -> Result<Layout, Error> {
+        Ok(bundled::layout(self.protocol(), nodes))
     }
 
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
@@ -78,7 +79,6 @@ impl System for Raft {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
     use std::net::SocketAddr;
     use std::path::PathBuf;
 
@@ -87,7 +87,8 @@ mod tests {
 
     use super::*;
     use crate::cluster::addresses::Endpoints;
-    use crate::settings::plan::Disk;
+    use crate::settings::options::Disk;
+    use crate::testing::raft_plan;
 
     #[test]
     fn node_gets_the_common_members_and_its_own_proxies() {
@@ -105,8 +106,10 @@ mod tests {
             dial: links.into_iter().zip([address(4012), address(4021)]).collect(),
             second_ports: BTreeMap::new(),
         };
-        let plan = Plan { bugs: vec!["skip-read-quorum".to_owned()], ..Plan::default() };
-        let launch = Raft.launch(NodeId(2), &map, &plan);
+        let mut plan = raft_plan();
+        plan.nodes.bugs = vec!["skip-read-quorum".to_owned()];
+        let raft = Raft::new();
+        let launch = raft.launch(NodeId(2), &map, &plan);
         let said: Vec<String> =
             launch.arguments.iter().map(|argument| argument.to_string_lossy().into_owned()).collect();
         assert_eq!(
@@ -118,12 +121,14 @@ mod tests {
              --bug skip-read-quorum"
         );
         assert_eq!(launch.name, Some("raft-node".into()));
-        assert_eq!(Raft.peer_url(NodeId(2), &map), "http://127.0.0.1:2002");
-        let joining = Raft.joining(launch.clone()).arguments;
+        assert_eq!(map.peer_url(NodeId(2), raft.spec().links), "http://127.0.0.1:2002");
+        let joining = raft.spec().joining(launch.clone()).arguments;
         assert!(joining.starts_with(&launch.arguments) && joining.ends_with(&["existing".into()]));
-        let lossy = Raft.launch(NodeId(2), &map, &Plan { disk: Disk::Lossy, ..plan.clone() });
+        plan.disks.kind = Disk::Lossy;
+        let lossy = raft.launch(NodeId(2), &map, &plan);
         assert!(lossy.arguments.windows(2).any(|pair| pair == ["--disk", "lossy"]), "{lossy:?}");
-        let other = Raft.launch(NodeId(2), &map, &Plan { bin: Some("/opt/raft-node".into()), ..plan });
+        plan.nodes.bin = Some("/opt/raft-node".into());
+        let other = raft.launch(NodeId(2), &map, &plan);
         assert_eq!((other.program, other.name), (PathBuf::from("/opt/raft-node"), None));
     }
 }

@@ -19,16 +19,16 @@ use std::time::Duration;
 use nemesis::NodeId;
 use system_file::{HttpApi, Placeholders};
 use workload::application;
-use workload::registry::Entry;
 
 use self::client::Client;
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::pagination::LatestPages;
 use crate::cluster::interface::protocol::{self, Protocol};
+use crate::cluster::interface::protocol_spec::ProtocolSpec;
 use crate::cluster::probe::Listening;
 use crate::connection::Transport;
 use crate::settings::layout::Ports;
-use crate::settings::plan::Reads;
+use crate::settings::options::Reads;
 use crate::settings::secrets::Secrets;
 
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
@@ -58,24 +58,17 @@ pub(crate) struct Service {
 }
 
 impl Protocol for Http {
+    fn spec(&self) -> ProtocolSpec {
+        let lacks_cookies = self.service.api.keeps_cookies && !cfg!(feature = "cookies");
+        ProtocolSpec {
+            reads_locally: false,
+            missing_feature: lacks_cookies.then_some("cookies"),
+            ..ProtocolSpec::new(Ports::starting_at(8000), |workload| workload.name() == application::NAME)
+        }
+    }
+
     fn client(&self, node: NodeId, endpoints: &Endpoints, _: Reads) -> Box<dyn protocol::Client> {
         Box::new(Client::new(Arc::clone(&self.service), endpoints.client, (self.options)(node, endpoints)))
-    }
-
-    fn serves(&self, workload: &Entry) -> bool {
-        workload.name() == application::NAME
-    }
-
-    fn ports(&self) -> Ports {
-        Ports::starting_at(8000)
-    }
-
-    fn reads_locally(&self) -> bool {
-        false
-    }
-
-    fn missing_feature(&self) -> Option<&'static str> {
-        (self.service.api.keeps_cookies && !cfg!(feature = "cookies")).then_some("cookies")
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {

@@ -11,15 +11,14 @@ use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
-use workload::registry::{Entry, Flag};
 
 use super::probe::Probe;
 use super::{Client, Kurrent};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::protocol::{self, Protocol};
+use crate::cluster::interface::protocol_spec::ProtocolSpec;
 use crate::connection::Login;
-use crate::settings::layout::Ports;
-use crate::settings::plan::Reads;
+use crate::settings::options::Reads;
 
 /// A connection that sends the credentials with every call.
 pub(super) type AuthorizedChannel = InterceptedService<Channel, Credentials>;
@@ -60,28 +59,12 @@ impl LoggedIn {
 }
 
 impl Protocol for LoggedIn {
-    fn elects_leaders(&self) -> bool {
-        Kurrent::KURRENT.elects_leaders()
+    fn spec(&self) -> ProtocolSpec {
+        Kurrent::KURRENT.spec()
     }
 
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
         Box::new(Client::new(endpoints.client, &self.0, reads))
-    }
-
-    fn serves(&self, workload: &Entry) -> bool {
-        Kurrent::KURRENT.serves(workload)
-    }
-
-    fn workload_flags(&self) -> &'static [Flag] {
-        Kurrent::KURRENT.workload_flags()
-    }
-
-    fn default_workload(&self) -> &'static Entry {
-        Kurrent::KURRENT.default_workload()
-    }
-
-    fn ports(&self) -> Ports {
-        Kurrent::KURRENT.ports()
     }
 
     fn probe(&self, _: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {

@@ -38,7 +38,7 @@ use wire::event_store::client::wrong_expected_version::CurrentStreamRevisionOpti
 use wire::event_store::client::{
     AllStreamPosition, Empty, StreamIdentifier, Uuid, WrongExpectedVersion, uuid,
 };
-use workload::registry::{Entry, Flag};
+use workload::registry::Entry;
 use workload::store::InvalidResponse;
 
 use crate::clients::etcd::membership::Members;
@@ -46,9 +46,10 @@ use crate::clients::etcd::{channel, root, was_sent};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::ClientEntry;
 use crate::cluster::interface::protocol::{self, ClientError, PendingOp, Protocol};
+use crate::cluster::interface::protocol_spec::ProtocolSpec;
 use crate::cluster::membership::Membership;
 use crate::settings::layout::Ports;
-use crate::settings::plan::Reads;
+use crate::settings::options::Reads;
 
 /// The time allowed for reading all events in the store.
 const READ_ALL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
@@ -60,18 +61,24 @@ const MAX_MESSAGE_SIZE: usize = 64 << 20;
 
 /// The `KurrentDB` gRPC protocol, with the workloads that a particular server supports.
 pub(crate) struct Kurrent {
-    workloads: &'static [&'static str],
+    can_execute: fn(&Entry) -> bool,
     /// Whether the server can check its own data, as only `event-store` does.
     has_audit: bool,
 }
 
 impl Kurrent {
     /// The protocol of `event-store`, including its own projections API.
-    pub(crate) const EVENT_STORE: Kurrent =
-        Kurrent { workloads: &["events", "subscription", "projection"], has_audit: true };
+    pub(crate) const EVENT_STORE: Kurrent = Kurrent {
+        can_execute: |workload| uses_kurrent_api(workload) || workload.name() == "projection",
+        has_audit: true,
+    };
     /// The protocol for third-party servers, which excludes `event-store`'s projections API and data
     /// verification.
-    pub(crate) const KURRENT: Kurrent = Kurrent { workloads: &["events", "subscription"], has_audit: false };
+    pub(crate) const KURRENT: Kurrent = Kurrent { can_execute: uses_kurrent_api, has_audit: false };
+}
+
+fn uses_kurrent_api(workload: &Entry) -> bool {
+    matches!(workload.name(), "events" | "subscription" | "topic" | "queue")
 }
 
 pub(crate) const CLIENT: ClientEntry = ClientEntry {
@@ -89,28 +96,18 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
 };
 
 impl Protocol for Kurrent {
-    fn elects_leaders(&self) -> bool {
-        true
+    fn spec(&self) -> ProtocolSpec {
+        let ports = Ports { peer: 1112, ..Ports::starting_at(2113) };
+        ProtocolSpec {
+            preferred_workload: Some("events"),
+            workload_flags: &[workload::GROUP_REDELIVERY],
+            elects_leaders: true,
+            ..ProtocolSpec::new(ports, self.can_execute)
+        }
     }
 
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
         Box::new(Client::new(endpoints.client, &Credentials::default(), reads))
-    }
-
-    fn serves(&self, workload: &Entry) -> bool {
-        matches!(workload.name(), "topic" | "queue") || self.workloads.contains(&workload.name())
-    }
-
-    fn workload_flags(&self) -> &'static [Flag] {
-        &[workload::GROUP_REDELIVERY]
-    }
-
-    fn default_workload(&self) -> &'static Entry {
-        workload::registry::get("events")
-    }
-
-    fn ports(&self) -> Ports {
-        Ports { peer: 1112, ..Ports::starting_at(2113) }
     }
 
     fn probe(&self, _: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {

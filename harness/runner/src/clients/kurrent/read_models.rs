@@ -17,7 +17,7 @@ use workload::store::InvalidResponse;
 
 use super::{Client, OpOutcome, READ_ALL_TIMEOUT, append_of, error_message, read};
 use crate::clients::grpc::{CREATE, REPLACE};
-use crate::settings::plan::Reads;
+use crate::settings::options::Reads;
 
 /// The name of the projection under test, which computes account balances from transfers.
 const NAME: &str = "balances";

@@ -1,6 +1,8 @@
 //! Launches `event-store`, the bundled replicated event store.
 
-use nemesis::{Kind, NodeId};
+use std::collections::BTreeMap;
+
+use nemesis::NodeId;
 use nemesis_net::Launch;
 use system_file::Variation;
 
@@ -9,37 +11,40 @@ use crate::clients::bundled;
 use crate::cluster::addresses::ClusterMap;
 use crate::cluster::interface::protocol::Protocol;
 use crate::cluster::interface::system::System;
-use crate::settings::plan::Plan;
+use crate::cluster::interface::system_spec::SystemSpec;
+use crate::cluster::plan::Plan;
+use crate::error::Error;
+use crate::settings::layout::Layout;
 
 /// The `event-store` system. Runs the bundled server unless the plan names another binary.
-pub(crate) struct EventStore;
+pub(crate) struct EventStore(SystemSpec);
+
+impl EventStore {
+    pub(crate) fn new() -> EventStore {
+        let variations = vec![
+            Variation::of(&[("disk", &["lossy"])]),
+            Variation::of(&[("snapshot-count", &["20", "150"]), ("event-file-size", &["4096", "65536"])]),
+        ];
+        let description = "event-store: a replicated event store with the KurrentDB client API";
+        EventStore(SystemSpec {
+            variations,
+            needs_full_build: true,
+            ..bundled::spec("event-store", description)
+        })
+    }
+}
 
 impl System for EventStore {
-    fn name(&self) -> &'static str {
-        "event-store"
-    }
-
-    fn description(&self) -> &'static str {
-        "event-store: a replicated event store with the KurrentDB client API"
+    fn spec(&self) -> &SystemSpec {
+        &self.0
     }
 
     fn protocol(&self) -> &dyn Protocol {
         &Kurrent::EVENT_STORE
     }
 
-    fn faults(&self) -> &[Kind] {
-        &bundled::FAULTS
-    }
-
-    fn is_bundled(&self) -> bool {
-        true
-    }
-
-    fn variations(&self) -> Vec<Variation> {
-        vec![
-            Variation::of(&[("disk", &["lossy"])]),
-            Variation::of(&[("snapshot-count", &["20", "150"]), ("event-file-size", &["4096", "65536"])]),
-        ]
+    fn layout(&self, nodes: Option<u16>, _: &BTreeMap<String, String>) -> Result<Layout, Error> {
+        Ok(bundled::layout(self.protocol(), nodes))
     }
 
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {

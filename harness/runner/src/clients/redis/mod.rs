@@ -9,7 +9,6 @@
 pub mod cache;
 mod client_cache;
 mod identity;
-mod logged_in;
 mod probe;
 mod replicas;
 pub mod resp;
@@ -29,27 +28,41 @@ use futures_util::future::BoxFuture;
 use nemesis::NodeId;
 use tokio::time::{Instant, timeout_at};
 use workload::redis::{Answer, Command, Dialect, REDIRECTIONS, Reply, is_definite, moved};
-use workload::registry::Entry;
 use workload::store::InvalidResponse;
 
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::{ClientEntry, ForRunning};
 use crate::cluster::interface::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol};
+use crate::cluster::interface::protocol_spec::ProtocolSpec;
+use crate::cluster::plan::Plan;
 use crate::connection::{Login, Stream};
 use crate::settings::layout::Ports;
-use crate::settings::plan::{Plan, Reads};
+use crate::settings::options::Reads;
 
 /// The default ports of Redis, the Redis Cluster bus and Sentinel.
 const PORTS: Ports = Ports { client: 6379, peer: 16379, metrics: 26379 };
 
-/// The Redis protocol (RESP2). The dialect selects between the commands for Redis and for `cache-server`.
-pub(crate) struct Redis(pub Dialect);
+/// The properties that every Redis server has, even an external one.
+const SERVER: ProtocolSpec = ProtocolSpec::new(PORTS, |workload| Dialect::Redis.supports(workload));
+
+const REQUESTS: &[(&str, &str)] = &[
+    ("register", "write: SET key value\nread: GET key"),
+    ("cas-register", "write: SET key value\nread: GET key\ncas: EVAL of a script with GET and SET"),
+    ("set", "add: SADD key element\nread: SMEMBERS key"),
+    ("counter", "add: INCRBY key number\nread: GET key"),
+    ("unique-ids", "generate: INCR key"),
+    ("bank", "transfer: EVAL of a script that changes two fields of a hash\nread: HGETALL key"),
+    ("list-append", "txn: EVAL of one script with all its appends and reads"),
+];
+
+/// The Redis protocol (RESP2). Clients skip `AUTH` if the login is empty.
+struct Redis(Login);
 
 pub(crate) const CLIENT: ClientEntry = ClientEntry {
     name: "redis",
     description: "Redis, with Sentinel or as Redis Cluster",
     login: None,
-    create: |login| Box::new(logged_in::LoggedIn(login)),
+    create: |login| Box::new(Redis(login)),
     identify: |login, address| identity::identify(login, address).boxed(),
     marker: Some(|login, address, key, request| identity::marker(login, address, key, request).boxed()),
     compose_probe: Some(|login, node, endpoints| {
@@ -63,36 +76,16 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
 };
 
 impl Protocol for Redis {
+    fn spec(&self) -> ProtocolSpec {
+        ProtocolSpec { requests: REQUESTS, ..SERVER }
+    }
+
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
-        Box::new(Client::new(endpoints.client, self.0, reads))
-    }
-
-    fn serves(&self, workload: &Entry) -> bool {
-        self.0.supports(workload)
-    }
-
-    fn requests(&self, workload: &Entry) -> Option<&'static str> {
-        if self.0 != Dialect::Redis {
-            return None;
-        }
-        Some(match workload.name() {
-            "register" => "write: SET key value\nread: GET key",
-            "cas-register" => "write: SET key value\nread: GET key\ncas: EVAL of a script with GET and SET",
-            "set" => "add: SADD key element\nread: SMEMBERS key",
-            "counter" => "add: INCRBY key number\nread: GET key",
-            "unique-ids" => "generate: INCR key",
-            "bank" => "transfer: EVAL of a script that changes two fields of a hash\nread: HGETALL key",
-            "list-append" => "txn: EVAL of one script with all its appends and reads",
-            _ => return None,
-        })
-    }
-
-    fn ports(&self) -> Ports {
-        PORTS
+        Box::new(Client { login: self.0.clone(), ..Client::new(endpoints.client, Dialect::Redis, reads) })
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
-        Arc::new(probe::Probe::new(node, endpoints.client, endpoints.metrics, Login::default()))
+        Arc::new(probe::Probe::new(node, endpoints.client, endpoints.metrics, self.0.clone()))
     }
 
     fn obstacle<'a>(
@@ -100,15 +93,14 @@ impl Protocol for Redis {
         nodes: &'a BTreeMap<NodeId, SocketAddr>,
         plan: &'a Plan,
     ) -> BoxFuture<'a, Option<String>> {
-        async { obstacle(nodes, plan, &Login::default()).await }.boxed()
+        obstacle(nodes, plan, &self.0).boxed()
     }
 
     fn agreement<'a>(
         &'a self,
         nodes: &'a BTreeMap<NodeId, SocketAddr>,
     ) -> BoxFuture<'a, Result<(), NoAgreement>> {
-        async { replicas::agreement(nodes, &Login::default(), &replicas::TargetOffsets::default()).await }
-            .boxed()
+        async { replicas::agreement(nodes, &self.0, &replicas::TargetOffsets::default()).await }.boxed()
     }
 }
 

@@ -8,9 +8,8 @@ use tokio::net::TcpListener;
 use workload::{Registers, Sets};
 
 use super::*;
-use crate::cluster::interface::system::System as _;
 use crate::execution::open_op;
-use crate::testing::{let_ops_time_out, stop_clock};
+use crate::testing::{let_ops_time_out, plan, stop_clock};
 
 const WRITE: Op = Op::Write(1);
 
@@ -52,14 +51,16 @@ async fn only_definite_errors_mean_fail() {
     ] {
         let answer: &'static str = format!("-{error}\r\n").leak();
         let address = server(vec![answer, answer]).await;
-        let written =
-            ask(&mut *Redis(Dialect::Redis).client(NodeId(1), &Endpoints::at(address), Reads::Local), WRITE)
-                .await
-                .unwrap();
+        let written = ask(
+            &mut *Redis(Login::default()).client(NodeId(1), &Endpoints::at(address), Reads::Local),
+            WRITE,
+        )
+        .await
+        .unwrap();
         let why = error.to_owned();
         assert_eq!(written, if definite { Outcome::Fail(why.clone()) } else { Outcome::Info(why.clone()) });
         let read = ask(
-            &mut *Redis(Dialect::Redis).client(NodeId(1), &Endpoints::at(address), Reads::Local),
+            &mut *Redis(Login::default()).client(NodeId(1), &Endpoints::at(address), Reads::Local),
             Op::Read,
         )
         .await
@@ -72,7 +73,7 @@ async fn only_definite_errors_mean_fail() {
 async fn late_response_is_not_used_for_the_next_command() {
     let _clock = stop_clock();
     let address = server(vec!["", "$1\r\n7\r\n"]).await;
-    let mut client = Redis(Dialect::Redis).client(NodeId(1), &Endpoints::at(address), Reads::Local);
+    let mut client = Redis(Login::default()).client(NodeId(1), &Endpoints::at(address), Reads::Local);
     assert_eq!(ask(&mut *client, Op::Read).await.unwrap(), Outcome::Fail("no response within 1s".to_owned()));
     assert_eq!(ask(&mut *client, Op::Read).await.unwrap(), Outcome::Ok(Ret::Value(Some(7))));
 }
@@ -86,7 +87,7 @@ async fn write_is_in_doubt_if_its_connection_breaks() {
         let mut stream = listener.accept().await.unwrap().0;
         let _command = stream.read(&mut [0; 256]).await;
     });
-    let mut client = Redis(Dialect::Redis).client(NodeId(1), &endpoints, Reads::Local);
+    let mut client = Redis(Login::default()).client(NodeId(1), &endpoints, Reads::Local);
     let written = ask(&mut *client, WRITE).await.unwrap();
     assert!(matches!(&written, Outcome::Info(why) if !why.contains("no response within")), "{written:?}");
 }
@@ -96,7 +97,7 @@ async fn connection_refused_means_fail_and_wrong_data_is_invalid() {
     let _clock = stop_clock();
     let port = nemesis_net::Port::reserve().unwrap();
     let refused = ask(
-        &mut *Redis(Dialect::Redis).client(NodeId(1), &Endpoints::at(port.address()), Reads::Local),
+        &mut *Redis(Login::default()).client(NodeId(1), &Endpoints::at(port.address()), Reads::Local),
         WRITE,
     )
     .await
@@ -104,7 +105,7 @@ async fn connection_refused_means_fail_and_wrong_data_is_invalid() {
     assert!(matches!(&refused, Outcome::Fail(why) if why.contains("refused")), "{refused:?}");
     let address = server(vec!["$3\r\nabc\r\n"]).await;
     let error =
-        ask(&mut *Redis(Dialect::Redis).client(NodeId(1), &Endpoints::at(address), Reads::Local), Op::Read)
+        ask(&mut *Redis(Login::default()).client(NodeId(1), &Endpoints::at(address), Reads::Local), Op::Read)
             .await
             .unwrap_err();
     assert!(error.to_string().ends_with("other than a number that a client wrote: `\"abc\"`"), "{error}");
@@ -133,10 +134,10 @@ async fn add_and_read_without_sets(dialect: Dialect, error: &'static str) -> Out
             stream.write_all(response.as_bytes()).await.unwrap();
         }
     });
-    let mut client = Redis(dialect).client(NodeId(1), &endpoints, Reads::Local);
+    let mut client = Client::new(endpoints.client, dialect, Reads::Local);
     let sets = Sets::default();
-    open_op::ask(&mut *client, &sets, None, &set::Op::Add(7)).await.unwrap();
-    open_op::ask(&mut *client, &sets, None, &set::Op::Read).await.unwrap()
+    open_op::ask(&mut client, &sets, None, &set::Op::Add(7)).await.unwrap();
+    open_op::ask(&mut client, &sets, None, &set::Op::Read).await.unwrap()
 }
 
 #[tokio::test]
@@ -164,9 +165,9 @@ async fn client_of_an_unsharded_cache_reconnects_after_a_failover_and_rejects_re
     let other = server(vec!["+OK\r\n"]).await;
     let redirect: &'static str = format!("-MOVED 0 {other}\r\n").leak();
     let address = server(vec!["-READONLY deposed\r\n", "-LOADING no primary\r\n", "+OK\r\n", redirect]).await;
-    let plan = Plan { settings: [("unsharded".to_owned(), "true".to_owned())].into(), ..Plan::default() };
-    let protocol = cache::Cache.client_protocol(&plan);
-    let mut client = protocol.client(NodeId(1), &Endpoints::at(address), Reads::Linearizable);
+    let mut plan = plan("cache", 3);
+    plan.nodes.settings.insert("unsharded".to_owned(), "true".to_owned());
+    let mut client = plan.system.client(NodeId(1), &Endpoints::at(address), &plan);
 
     for error in ["READONLY deposed", "LOADING no primary"] {
         assert_eq!(ask(&mut *client, WRITE).await.unwrap(), Outcome::Fail(error.to_owned()));

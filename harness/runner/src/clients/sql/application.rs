@@ -11,7 +11,6 @@ use nemesis::NodeId;
 use serde_json::Value;
 use system_file::fill_arguments;
 use workload::application::{self, text_of};
-use workload::registry::Entry;
 
 use super::dialect::Dialect;
 use super::session::{Answer, Failure, Session};
@@ -22,9 +21,9 @@ use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::Statements;
 use crate::cluster::interface::invariant::{Query, QueryError, QuerySession, Row};
 use crate::cluster::interface::protocol::{self, Protocol};
+use crate::cluster::interface::protocol_spec::ProtocolSpec;
 use crate::connection::Login;
-use crate::settings::layout::Ports;
-use crate::settings::plan::Reads;
+use crate::settings::options::Reads;
 
 /// Creates the protocol for a database with user-defined tables and ops.
 pub(super) fn protocol(dialect: Dialect, login: Login, statements: Statements) -> Box<dyn Protocol> {
@@ -37,24 +36,17 @@ struct OwnOps {
 }
 
 impl Protocol for OwnOps {
+    fn spec(&self) -> ProtocolSpec {
+        let ProtocolSpec { ports, missing_feature, .. } = self.sql.spec();
+        ProtocolSpec {
+            reads_locally: false,
+            missing_feature,
+            ..ProtocolSpec::new(ports, |workload| workload.name() == application::NAME)
+        }
+    }
+
     fn client(&self, _: NodeId, endpoints: &Endpoints, _: Reads) -> Box<dyn protocol::Client> {
         Box::new(Client { statements: Some(Arc::clone(&self.statements)), ..self.sql.client_of(endpoints) })
-    }
-
-    fn serves(&self, workload: &Entry) -> bool {
-        workload.name() == application::NAME
-    }
-
-    fn ports(&self) -> Ports {
-        self.sql.ports()
-    }
-
-    fn reads_locally(&self) -> bool {
-        false
-    }
-
-    fn missing_feature(&self) -> Option<&'static str> {
-        self.sql.missing_feature()
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {

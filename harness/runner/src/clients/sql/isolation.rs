@@ -4,16 +4,19 @@
 //! committed rows instead of the snapshot, so read committed is the strongest level that we can check. The
 //! same holds for MariaDB, unless `innodb_snapshot_isolation` is on.
 
-use workload::Isolation;
+use checker::{Standing, WitnessOp};
+use history::{Asked, Operation as _, Txn};
+use serde_json::Value;
+use workload::{Isolation, ListAppend, Workload as _};
 
-use super::Sql;
 use super::dialect::Dialect;
-use crate::cluster::interface::protocol::WeakerLevel;
-use crate::settings::plan::Plan;
+use super::{Sql, lists};
+use crate::cluster::interface::protocol::{Transactions, WeakerLevel};
+use crate::cluster::plan::Plan;
+use crate::settings::options::LoadOptions;
 
-impl Sql {
-    /// Returns the level that the server provides, if it is weaker than the `requested` level.
-    pub(super) fn find_weaker_level(&self, requested: Isolation) -> Option<WeakerLevel> {
+impl Transactions for Sql {
+    fn weaker_level(&self, requested: Isolation) -> Option<WeakerLevel> {
         if self.dialect != Dialect::MySql || !is_snapshot(requested) {
             return None;
         }
@@ -27,12 +30,23 @@ impl Sql {
         Some(WeakerLevel { level: Isolation::ReadCommitted, why })
     }
 
-    /// Explains a violation of a level that the user expected, but that the server doesn't promise.
-    pub(super) fn unpromised_level(&self, plan: &Plan) -> Option<String> {
-        let WeakerLevel { why, .. } = self.find_weaker_level(plan.isolation)?;
-        is_snapshot(plan.expect?).then(|| {
+    fn caveat(&self, requested: Isolation, checked: Isolation) -> Option<String> {
+        let WeakerLevel { why, .. } = self.weaker_level(requested)?;
+        is_snapshot(checked).then(|| {
             format!("{why}: updates and locking reads see the newest committed rows, not the snapshot")
         })
+    }
+
+    fn sent(&self, op: &WitnessOp, plan: &Plan) -> Vec<String> {
+        let asked = Asked { f: op.f.clone(), value: op.value.clone() };
+        match (Txn::read_ask(&asked), &op.value) {
+            (Ok(txn), Value::Array(steps)) if op.standing == Standing::Acknowledged => {
+                let LoadOptions { isolation, stay_open, .. } = plan.load;
+                let stays_open = ListAppend { stay_open, ..ListAppend::default() }.stays_open(&txn);
+                lists::statements(self.dialect, &self.shared.tables.lists, isolation, steps, stays_open)
+            }
+            _ => Vec::new(),
+        }
     }
 }
 

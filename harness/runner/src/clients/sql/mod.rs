@@ -33,15 +33,12 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use checker::{Standing, WitnessOp};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, try_join_all};
-use history::{Asked, Operation as _, Txn};
 use nemesis::NodeId;
-use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
-use workload::registry::{Entry, Via};
-use workload::{Isolation, ListAppend, Workload as _};
+use workload::Isolation;
+use workload::registry::Via;
 
 use self::dialect::Dialect;
 use self::postgres::Connection;
@@ -53,13 +50,34 @@ use self::tables::Tables;
 use self::transaction::{Stop, Transaction};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::{ClientEntry, ForRunning, ForSql, Statements};
-use crate::cluster::interface::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol, WeakerLevel};
+use crate::cluster::interface::protocol::{
+    self, ClientError, NoAgreement, PendingOp, Protocol, Transactions,
+};
+use crate::cluster::interface::protocol_spec::ProtocolSpec;
+use crate::cluster::plan::Plan;
 use crate::connection::Login;
 use crate::settings::layout::Ports;
-use crate::settings::plan::{Plan, Reads};
+use crate::settings::options::Reads;
 
 /// How long a node may take to read all of its rows.
 const READ_ALL: Duration = Duration::from_secs(10);
+
+const REGISTER_REQUESTS: &str = "write: INSERT that updates the row if it exists\n\
+    read: SELECT value FROM … WHERE id = key\ncas: UPDATE … SET value = new WHERE id = key AND value = old";
+
+const REQUESTS: &[(&str, &str)] = &[
+    ("register", REGISTER_REQUESTS),
+    ("cas-register", REGISTER_REQUESTS),
+    ("set", "add: INSERT INTO … VALUES (key, element)\nread: SELECT element FROM … WHERE id = key"),
+    ("counter", "add: INSERT that adds to the row if it exists\nread: SELECT value FROM … WHERE id = key"),
+    ("bank", "transfer: BEGIN, SELECT of the balances, an upsert of each account, COMMIT\nread: one SELECT"),
+    (
+        "list-append",
+        "txn: BEGIN, its steps, COMMIT; a single step has no BEGIN\n\
+         append: an upsert or UPDATE that concatenates the element to the row's value\n\
+         r: SELECT of the row; some use FOR UPDATE, a scan, or an INSERT that changes nothing",
+    ),
+];
 
 /// The protocol of a SQL database, with the tables of one run.
 pub(crate) struct Sql {
@@ -150,81 +168,31 @@ pub(crate) const MYSQL: ClientEntry = ClientEntry {
 };
 
 impl Protocol for Sql {
-    fn client(&self, _: NodeId, endpoints: &Endpoints, _: Reads) -> Box<dyn protocol::Client> {
-        Box::new(self.client_of(endpoints))
-    }
-
-    fn serves(&self, workload: &Entry) -> bool {
-        workload.offers(Via::Sql)
-    }
-
-    fn default_workload(&self) -> &'static Entry {
-        workload::registry::get("list-append")
-    }
-
-    fn requests(&self, workload: &Entry) -> Option<&'static str> {
-        Some(match workload.name() {
-            "register" | "cas-register" => {
-                "write: INSERT that updates the row if it exists\nread: SELECT value FROM … WHERE id = key\n\
-                 cas: UPDATE … SET value = new WHERE id = key AND value = old"
-            }
-            "set" => "add: INSERT INTO … VALUES (key, element)\nread: SELECT element FROM … WHERE id = key",
-            "counter" => {
-                "add: INSERT that adds to the row if it exists\nread: SELECT value FROM … WHERE id = key"
-            }
-            "bank" => {
-                "transfer: BEGIN, SELECT of the balances, an upsert of each account, COMMIT\nread: one SELECT"
-            }
-            "list-append" => {
-                "txn: BEGIN, its steps, COMMIT; a single step has no BEGIN\n\
-                 append: an upsert or UPDATE that concatenates the element to the row's value\n\
-                 r: SELECT of the row; some use FOR UPDATE, a scan, or an INSERT that changes nothing"
-            }
-            _ => return None,
-        })
-    }
-
-    fn reads_locally(&self) -> bool {
-        false
-    }
-
-    fn isolates(&self) -> bool {
-        true
-    }
-
-    fn missing_feature(&self) -> Option<&'static str> {
-        (self.dialect == Dialect::MySql && !cfg!(feature = "mysql")).then_some("mysql")
-    }
-
-    fn ports(&self) -> Ports {
-        match self.dialect {
+    fn spec(&self) -> ProtocolSpec {
+        let ports = match self.dialect {
             Dialect::Postgres => Ports::starting_at(5432),
             Dialect::MySql => Ports { peer: 4567, ..Ports::starting_at(3306) },
+        };
+        let lacks_mysql = self.dialect == Dialect::MySql && !cfg!(feature = "mysql");
+        ProtocolSpec {
+            preferred_workload: Some("list-append"),
+            requests: REQUESTS,
+            reads_locally: false,
+            missing_feature: lacks_mysql.then_some("mysql"),
+            ..ProtocolSpec::new(ports, |workload| workload.offers(Via::Sql))
         }
+    }
+
+    fn client(&self, _: NodeId, endpoints: &Endpoints, _: Reads) -> Box<dyn protocol::Client> {
+        Box::new(self.client_of(endpoints))
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
         Arc::new(self.probe_of(node, endpoints.client))
     }
 
-    fn sent(&self, op: &WitnessOp, plan: &Plan) -> Vec<String> {
-        let asked = Asked { f: op.f.clone(), value: op.value.clone() };
-        match (Txn::read_ask(&asked), &op.value) {
-            (Ok(txn), Value::Array(steps)) if op.standing == Standing::Acknowledged => {
-                let stays_open =
-                    ListAppend { stay_open: plan.stay_open, ..ListAppend::default() }.stays_open(&txn);
-                lists::statements(self.dialect, &self.shared.tables.lists, plan.isolation, steps, stays_open)
-            }
-            _ => Vec::new(),
-        }
-    }
-
-    fn weaker_level(&self, requested: Isolation) -> Option<WeakerLevel> {
-        self.find_weaker_level(requested)
-    }
-
-    fn caveat(&self, plan: &Plan) -> Option<String> {
-        self.unpromised_level(plan)
+    fn transactions(&self) -> Option<&dyn Transactions> {
+        Some(self)
     }
 
     fn agreement<'a>(

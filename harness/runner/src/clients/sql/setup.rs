@@ -17,7 +17,7 @@ use super::dialect::Dialect;
 use super::probe::value;
 use super::session::{Failure, Session};
 use super::{Sql, open};
-use crate::settings::plan::Plan;
+use crate::cluster::plan::Plan;
 
 /// The timeout for a single setup query.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -118,7 +118,8 @@ impl Sql {
                     // Reject a server that doesn't allow transactions. Single statements would still succeed,
                     // so the run could pass without testing any transaction.
                     if let Some(refusal) = self.refusal_of_transaction(nodes[&node], plan).await {
-                        let Plan { isolation: level, workload, .. } = plan;
+                        let level = plan.load.isolation;
+                        let workload = plan.workload.entry();
                         return Some(format!(
                             "{node} does not allow transactions at {level}, which the workload {workload} \
                              needs: {refusal}"
@@ -143,7 +144,7 @@ impl Sql {
     async fn refusal_of_transaction(&self, address: SocketAddr, plan: &Plan) -> Option<String> {
         let attempt = async {
             let mut session = self.open(address).await.ok()?;
-            for sql in [&self.dialect.begin(plan.isolation), "SELECT 1", "COMMIT"] {
+            for sql in [&self.dialect.begin(plan.load.isolation), "SELECT 1", "COMMIT"] {
                 // Any failure counts, because a pooler closes the connection instead of rejecting the
                 // statement.
                 if let Err(failure) = session.run(sql).await {

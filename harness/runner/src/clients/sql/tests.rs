@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 
 use checker::register::{Op, Ret};
-use history::{Answered, Outcome};
-use serde_json::json;
+use history::{Answered, Asked, Outcome};
+use serde_json::{Value, json};
 use workload::sql::{Table, Terms};
 use workload::{PATIENCE, Registers};
 
@@ -204,7 +204,7 @@ fn caveat_says_what_the_server_promises() {
     let caveat = |dialect, snapshot_isolation, isolation, expect| {
         let sql = Sql::new(dialect, Login::default());
         *sql.server.lock().unwrap() = Some(Server { data_directory: None, snapshot_isolation });
-        sql.caveat(&Plan { isolation, expect: Some(expect), ..Plan::default() })
+        sql.caveat(isolation, expect)
     };
     let (repeatable, serializable) = (Isolation::RepeatableRead, Isolation::Serializable);
     let of_mysql = caveat(Dialect::MySql, None, repeatable, repeatable).unwrap();

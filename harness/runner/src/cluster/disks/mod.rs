@@ -25,35 +25,33 @@ pub(crate) use self::recovery::{FailedRecovery, Repair};
 pub(crate) use self::usage::DiskUse;
 use super::Cluster;
 use crate::cluster::interface::system::System;
-use crate::cluster::places::Capabilities;
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::Plan;
+use crate::cluster::plan::Plan;
 
 /// Names the fault or option that requires the FUSE file system, if there is one.
-pub(crate) fn needs_mounts(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
-    let faults = overrides.requested_faults(plan);
-    if let Some(kind) = faults.kinds().iter().find(|kind| is_caused_by_mount(system, **kind)) {
+pub(crate) fn needs_mounts(plan: &Plan) -> Option<String> {
+    let faults = &plan.faults;
+    if let Some(kind) = faults.kinds().iter().find(|kind| is_caused_by_mount(&*plan.system, **kind)) {
         Some(format!("fault `{kind}`"))
     } else if faults.moments().any(|moment| moment.activity != Activity::Output && !moment.is_at_request()) {
         Some("--schedule: the field `on`".to_owned())
     } else {
-        overrides.mounts_disks.then(|| "--disk faulty".to_owned())
+        plan.disks.always_mounts.then(|| "--disk faulty".to_owned())
     }
 }
 
 /// Returns an error message if the run needs FUSE and this machine doesn't provide it.
-pub(crate) fn obstacle(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
+pub(crate) fn obstacle(plan: &Plan) -> Option<String> {
     static OF_MACHINE: OnceLock<Option<String>> = OnceLock::new();
-    if Capabilities::of(overrides).has_own_machine() {
+    if plan.place.has_own_machine() {
         return None;
     }
-    let part = needs_mounts(plan, system, overrides)?;
+    let part = needs_mounts(plan)?;
     let why = OF_MACHINE.get_or_init(|| faulty_disk::check_machine().err().map(|error| error.to_string()));
     Some(format!("{part} needs a FUSE file system, which is not available here: {}", why.as_ref()?))
 }
 
 fn is_caused_by_mount(system: &dyn System, kind: Kind) -> bool {
-    kind.needs(Capability::Disks) && system.faults_by_name().contains(&kind)
+    kind.needs(Capability::Disks) && system.spec().faults_by_name.contains(&kind)
 }
 
 fn kind_of(trouble: Trouble) -> Kind {

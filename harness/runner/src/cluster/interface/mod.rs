@@ -8,4 +8,6 @@ pub(crate) mod client_entry;
 pub(crate) mod invariant;
 pub(crate) mod pagination;
 pub(crate) mod protocol;
+pub(crate) mod protocol_spec;
 pub(crate) mod system;
+pub(crate) mod system_spec;

@@ -23,84 +23,30 @@ use history::{Answered, Asked, Key};
 use nemesis::NodeId;
 use workload::Isolation;
 use workload::redis::{Command, Dialect, Reply as RedisReply};
-use workload::registry::{Entry, Flag};
 use workload::sql::Terms;
 use workload::store::{InvalidResponse, Reply, Request};
 
+use super::protocol_spec::ProtocolSpec;
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::membership::Membership;
-use crate::settings::layout::Ports;
-use crate::settings::plan::{Plan, Reads};
+use crate::cluster::plan::Plan;
+use crate::settings::options::Reads;
+
+/// The default number of clients for a database with transactions. With fewer clients, transactions rarely
+/// overlap.
+const TRANSACTION_CLIENTS: usize = 12;
 
 /// A protocol that clients use to talk to a system.
 pub trait Protocol: Send + Sync {
+    /// Returns the protocol's constant properties.
+    fn spec(&self) -> ProtocolSpec;
+
     /// Creates a client for this node. The client connects when it receives its first operation.
     fn client(&self, node: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn Client>;
-
-    /// True if this protocol's clients can run the workload.
-    fn serves(&self, workload: &Entry) -> bool;
-
-    /// Explains why the workload is not supported, if there is a specific reason.
-    fn objection_to(&self, _workload: &Entry) -> Option<&'static str> {
-        None
-    }
-
-    /// Returns the workload that runs if neither the user nor the system file chooses one.
-    fn default_workload(&self) -> &'static Entry {
-        workload::registry::default()
-    }
-
-    /// Returns the ports on which servers for this protocol usually listen.
-    fn ports(&self) -> Ports {
-        Ports::starting_at(7000)
-    }
-
-    /// True if clients can read a node's local state, which may be stale.
-    fn reads_locally(&self) -> bool {
-        true
-    }
 
     /// True if the node is still running but reports that its files are corrupted.
     fn reports_damage(&self, _address: SocketAddr) -> BoxFuture<'_, bool> {
         ready(false).boxed()
-    }
-
-    /// Describes the requests that a client sends for each operation of the workload. Bug reports include
-    /// this text.
-    fn requests(&self, _workload: &Entry) -> Option<&'static str> {
-        None
-    }
-
-    /// True if every cluster that speaks this protocol replaces a failed leader automatically.
-    fn elects_leaders(&self) -> bool {
-        false
-    }
-
-    /// True if clients can request an isolation level.
-    fn isolates(&self) -> bool {
-        false
-    }
-
-    /// Returns the isolation level that these servers provide, if it is weaker than the level that clients
-    /// request. Called after [`prepare`](Protocol::prepare).
-    fn weaker_level(&self, _requested: Isolation) -> Option<WeakerLevel> {
-        None
-    }
-
-    /// Returns the defaults for workload flags that follow from how this protocol's clients work.
-    fn workload_flags(&self) -> &'static [Flag] {
-        &[]
-    }
-
-    /// True if each client is a separate program that takes time to start. If so, the runner waits for the
-    /// first response before it injects faults or starts counting down the time limit.
-    fn starts_programs(&self) -> bool {
-        false
-    }
-
-    /// Returns the Cargo feature that this protocol needs, if the current build lacks it.
-    fn missing_feature(&self) -> Option<&'static str> {
-        None
     }
 
     /// Creates a probe for this node.
@@ -131,18 +77,6 @@ pub trait Protocol: Send + Sync {
         ready(Ok(())).boxed()
     }
 
-    /// Returns a warning if the plan checks a stronger guarantee than these servers promise. The warning is
-    /// shown if the history turns out to be invalid.
-    fn caveat(&self, _plan: &Plan) -> Option<String> {
-        None
-    }
-
-    /// Returns the requests that a client sent for this operation, in readable form. The list is empty if the
-    /// requests are obvious from the operation.
-    fn sent(&self, _op: &WitnessOp, _plan: &Plan) -> Vec<String> {
-        Vec::new()
-    }
-
     /// Checks that the nodes currently hold the same data. In a system with asynchronous replication, the
     /// final reads wait for this check to pass.
     fn agreement<'a>(
@@ -165,6 +99,38 @@ pub trait Protocol: Send + Sync {
     fn membership(&self) -> Option<&dyn Membership> {
         None
     }
+
+    /// Returns the protocol's knowledge of transactions, if clients can request an isolation level.
+    fn transactions(&self) -> Option<&dyn Transactions> {
+        None
+    }
+}
+
+impl dyn Protocol + '_ {
+    /// True if clients can request an isolation level.
+    pub fn isolates(&self) -> bool {
+        self.transactions().is_some()
+    }
+
+    /// Returns the default for `--concurrency`. `None` means twice the number of nodes.
+    pub fn default_clients(&self) -> Option<usize> {
+        self.isolates().then_some(TRANSACTION_CLIENTS)
+    }
+}
+
+/// The part of a [`Protocol`] whose clients run transactions at an isolation level of the user's choice.
+pub trait Transactions {
+    /// Returns the isolation level that these servers provide, if it is weaker than the level that clients
+    /// request. Called after [`prepare`](Protocol::prepare).
+    fn weaker_level(&self, requested: Isolation) -> Option<WeakerLevel>;
+
+    /// Returns a warning if the `checked` level is stronger than what these servers promise for the
+    /// `requested` level. The warning is shown if the history turns out to be invalid.
+    fn caveat(&self, requested: Isolation, checked: Isolation) -> Option<String>;
+
+    /// Returns the statements that a client sent for this operation. The list is empty if they are obvious
+    /// from the operation.
+    fn sent(&self, op: &WitnessOp, plan: &Plan) -> Vec<String>;
 }
 
 /// An isolation level that a database provides in place of the requested level.

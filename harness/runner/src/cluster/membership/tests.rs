@@ -1,6 +1,7 @@
 //! Tests membership changes. The node processes only sleep. If a protocol needs responses, a mock server
 //! listens on the address of `n1`.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, mpsc};
@@ -9,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use bytes::BytesMut;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
-use nemesis::{Joining, Kind, Nemesis, NodeId, ProcessStart, Schedule, Target as _, Time};
+use nemesis::{Joining, Nemesis, NodeId, ProcessStart, Schedule, Target as _, Time};
 use nemesis_net::Launch;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
@@ -23,45 +24,45 @@ use tonic::{Request, Response, Status};
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::cluster_server::{self, ClusterServer};
 use workload::redis::{Answer, Reply};
-use workload::registry::Entry;
 
 use super::{Membership, Removed};
-use crate::clients::redis::cache::Cache;
-use crate::clients::redis::resp;
-use crate::clients::{etcd, kurrent};
+use crate::clients::redis::{cache, resp};
+use crate::clients::{bundled, etcd, kurrent};
 use crate::cluster::Cluster;
 use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::cluster::interface::protocol::{Client, NodeStatus, Probe, Protocol};
+use crate::cluster::interface::protocol_spec::ProtocolSpec;
 use crate::cluster::interface::system::System;
+use crate::cluster::interface::system_spec::SystemSpec;
+use crate::cluster::plan::Plan;
 use crate::cluster::probe::Leadership;
+use crate::error::Error;
 use crate::execution::play::{Played, Player, Recovery};
 use crate::execution::progress::Silent;
 use crate::execution::recorder::Recorder;
 use crate::folder::Folder;
-use crate::settings::plan::{Plan, Reads};
+use crate::settings::layout::{Layout, Ports};
+use crate::settings::options::Reads;
 
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
 
 struct Sleepers {
-    protocol: &'static dyn Protocol,
+    spec: SystemSpec,
+    protocol: Arc<dyn Protocol>,
 }
 
 impl System for Sleepers {
-    fn name(&self) -> &'static str {
-        "sleepers"
-    }
-
-    fn description(&self) -> &'static str {
-        "processes that sleep"
+    fn spec(&self) -> &SystemSpec {
+        &self.spec
     }
 
     fn protocol(&self) -> &dyn Protocol {
-        self.protocol
+        &*self.protocol
     }
 
-    fn faults(&self) -> &[Kind] {
-        &[Kind::Membership, Kind::SlowDisk]
+    fn layout(&self, nodes: Option<u16>, _: &BTreeMap<String, String>) -> Result<Layout, Error> {
+        Ok(bundled::layout(self.protocol(), nodes))
     }
 
     fn probe(&self, _: NodeId, _: &Endpoints) -> Arc<dyn Probe> {
@@ -70,10 +71,6 @@ impl System for Sleepers {
 
     fn launch(&self, _: NodeId, _: &ClusterMap, _: &Plan) -> Launch {
         Launch { program: "sleep".into(), arguments: vec!["3600".into()], ..Launch::default() }
-    }
-
-    fn joining(&self, launch: Launch) -> Launch {
-        launch
     }
 }
 
@@ -97,13 +94,15 @@ struct Running {
     _out: TempDir,
 }
 
-fn start(protocol: &'static dyn Protocol, nodes: u16) -> Running {
+fn start(protocol: Arc<dyn Protocol>, nodes: u16) -> Running {
     let runtime = Runtime::new().unwrap();
     let out = tempfile::tempdir().unwrap();
-    let plan = Plan { nodes, out: out.path().to_owned(), ..Plan::default() };
-    let system = Arc::new(Sleepers { protocol });
-    let folder = Folder::create(&plan, &*system, SystemTime::now()).unwrap();
-    let cluster = runtime.block_on(Cluster::start(system, &plan, &folder)).unwrap();
+    let spec = SystemSpec { join_arguments: Vec::new(), ..bundled::spec("sleepers", "processes that sleep") };
+    let system = Arc::new(Sleepers { spec, protocol });
+    let mut plan = Plan::new(system, Some(nodes), BTreeMap::new()).unwrap();
+    plan.output.directory = out.path().into();
+    let folder = plan.create_folder(SystemTime::now()).unwrap();
+    let cluster = runtime.block_on(Cluster::start(&plan, &folder)).unwrap();
     Running { cluster, folder, runtime, _out: out }
 }
 
@@ -149,8 +148,8 @@ impl Protocol for Bare {
         unreachable!("no test has clients")
     }
 
-    fn serves(&self, _: &Entry) -> bool {
-        false
+    fn spec(&self) -> ProtocolSpec {
+        ProtocolSpec::new(Ports::starting_at(7000), |_| false)
     }
 
     fn probe(&self, _: NodeId, _: &Endpoints) -> Arc<dyn Probe> {
@@ -174,8 +173,8 @@ impl Protocol for Noting {
         Bare.probe(node, endpoints)
     }
 
-    fn serves(&self, workload: &Entry) -> bool {
-        Bare.serves(workload)
+    fn spec(&self) -> ProtocolSpec {
+        Bare.spec()
     }
 
     fn membership(&self) -> Option<&dyn Membership> {
@@ -216,8 +215,8 @@ fn nemesis_uses_the_membership_of_the_protocol() {
         fault = "membership"
         nodes = ["n2"]
     "#;
-    let protocol: &Noting = Box::leak(Box::default());
-    let running = start(protocol, 3);
+    let protocol = Arc::new(Noting::default());
+    let running = start(protocol.clone(), 3);
     let roles = nemesis::Roles::single(nemesis::cluster(3));
     let limit = Time::default().after(Duration::from_hours(1));
     let player = Player {
@@ -240,14 +239,14 @@ fn nemesis_uses_the_membership_of_the_protocol() {
 
 #[test]
 fn members_cannot_be_replaced_by_default() {
-    let mut running = start(&Bare, 2);
+    let mut running = start(Arc::new(Bare), 2);
     assert_eq!(running.cluster.remove(N2).unwrap_err().kind(), io::ErrorKind::Unsupported);
     assert_eq!(running.cluster.join(N2).unwrap_err().kind(), io::ErrorKind::Unsupported);
 }
 
 #[test]
 fn etcd_and_kurrent_replace_members_of_any_system() {
-    let protocols: [&dyn Protocol; 2] = [&etcd::Etcd, &kurrent::Kurrent::KURRENT];
+    let protocols: [Arc<dyn Protocol>; 2] = [Arc::new(etcd::Etcd), Arc::new(kurrent::Kurrent::KURRENT)];
     for protocol in protocols {
         let mut running = start(protocol, 2);
         running.serve_etcd_members();
@@ -257,8 +256,8 @@ fn etcd_and_kurrent_replace_members_of_any_system() {
 
 #[test]
 fn cache_replaces_members_and_uses_disks() {
-    let protocol = Cache.protocol();
-    let mut running = start(protocol, 2);
+    let protocol = Arc::new(cache::Nodes { is_unsharded: false });
+    let mut running = start(protocol.clone(), 2);
     let (sender, commands) = mpsc::channel();
     let n2 = running.cluster.addresses()[&N2];
     running.runtime.spawn(serve_cache(running.listen_at_n1(), n2, sender));

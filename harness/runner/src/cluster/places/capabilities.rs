@@ -4,7 +4,6 @@
 use nemesis::{Capability, Kind};
 
 use super::traced;
-use crate::settings::overrides::Overrides;
 
 /// The properties of the environment in which the nodes run.
 #[derive(Clone, Copy, Debug)]
@@ -19,21 +18,25 @@ pub struct Capabilities {
     pub(super) has_own_network: bool,
 }
 
-/// The capabilities of every environment that runs nodes as ordinary processes.
-const ORDINARY: Capabilities = Capabilities {
-    faults: None,
-    default_rate: None,
-    repeats_exactly: false,
-    has_own_clock: false,
-    has_own_machine: false,
-    has_own_network: false,
-};
+impl Default for Capabilities {
+    fn default() -> Capabilities {
+        Capabilities::ORDINARY
+    }
+}
 
 impl Capabilities {
-    /// Returns the capabilities of the environment that these overrides select.
-    pub fn of(overrides: &Overrides) -> Capabilities {
-        if traced::is_selected(overrides) { traced::CAPABILITIES } else { ORDINARY }
-    }
+    /// The capabilities of every environment that runs nodes as ordinary processes.
+    pub const ORDINARY: Capabilities = Capabilities {
+        faults: None,
+        default_rate: None,
+        repeats_exactly: false,
+        has_own_clock: false,
+        has_own_machine: false,
+        has_own_network: false,
+    };
+
+    /// The capabilities of virtual time. Such a run must execute under the [tracer](crate::virtual_time).
+    pub const VIRTUAL_TIME: Capabilities = traced::CAPABILITIES;
 
     /// True if this kind of fault can be injected in this environment. The system under test or the host
     /// machine may have further restrictions.

@@ -34,11 +34,10 @@ pub(crate) use self::node_process::NodeProcess;
 use crate::cluster::addresses::ClusterMap;
 use crate::cluster::cleanup::Cleanup;
 use crate::cluster::interface::protocol::Probe;
-use crate::cluster::interface::system::System;
+use crate::cluster::plan::Plan;
 use crate::error::Error;
 use crate::folder::Folder;
-use crate::settings::Settings;
-use crate::settings::plan::NetworkKind;
+use crate::settings::options::NetworkKind;
 
 /// The network environments that `--network` can select.
 pub(crate) static NETWORKS: &[PlaceEntry] = &[private::ENTRY, proxies::ENTRY];
@@ -228,8 +227,7 @@ pub(crate) trait Place: Send + Sync {
 /// The details of a run that are needed to set up its environment.
 #[derive(Clone, Copy)]
 pub(crate) struct Opening<'a> {
-    pub(super) system: &'a dyn System,
-    pub(super) settings: &'a Settings,
+    pub(super) plan: &'a Plan,
     pub(super) folder: &'a Folder,
     /// The list of things to undo if the run is killed.
     pub(super) cleanup: Option<&'a Cleanup>,
@@ -248,17 +246,17 @@ pub(super) async fn open(run: Opening<'_>) -> Result<(Box<dyn Place>, ClusterMap
 }
 
 fn choose(run: Opening<'_>) -> &'static PlaceEntry {
-    if traced::is_selected(&run.settings.overrides) {
+    if run.plan.place.has_own_machine() {
         return &traced::ENTRY;
     }
-    if run.settings.layout.has_containers() {
+    if run.plan.layout.has_containers() {
         return &containers::ENTRY;
     }
     // The harness doesn't control the network of an external cluster, so `--network` doesn't apply.
-    if run.settings.layout.has_running_nodes() {
+    if run.plan.layout.has_running_nodes() {
         return &running::ENTRY;
     }
-    let is_private = run.settings.plan.is_private() || run.system.needs_private_network();
+    let is_private = run.plan.network.is_private() || run.plan.system.spec().needs_private_network();
     let network = if is_private { NetworkKind::Private } else { NetworkKind::Proxy };
     NETWORKS.iter().find(|entry| entry.name == network.as_str()).expect("every network has a place")
 }

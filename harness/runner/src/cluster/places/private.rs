@@ -36,29 +36,32 @@ pub(super) struct Private {
 impl Private {
     /// Opens a private network with the run's settings. `hosts` is left empty for the caller to fill.
     pub(super) fn with_network(
-        Opening { settings, folder, .. }: Opening<'_>,
+        Opening { plan, folder, .. }: Opening<'_>,
         open: impl FnOnce(Settings) -> io::Result<private_net::Network>,
     ) -> Result<Private, Error> {
-        let plan = &settings.plan;
-        let capture = plan.capture.then(|| folder.create_file(CAPTURE)).transpose()?;
-        let network = open(Settings { delay: plan.link_delay, seed: plan.seed, capture }).map_err(failed)?;
+        let capture = plan.network.capture.then(|| folder.create_file(CAPTURE)).transpose()?;
+        let network =
+            open(Settings { delay: plan.network.link_delay, seed: plan.seed, capture }).map_err(failed)?;
         // If faults are triggered by requests, start decoding traffic now. A connection may prepare a
         // statement long before executing it, so it must be decoded from its start.
-        if settings.faults.needs_requests() {
-            let roles = settings.layout.roles.clone();
-            let earlier = settings.overrides.earlier_requests.rows();
-            let limit = Time::default().after(plan.time_limit);
-            let traps = RequestTraps::new(&settings.faults, roles, earlier, plan.seed, limit);
-            let secrets = Arc::clone(&settings.layout.secrets);
+        if plan.faults.needs_requests() {
+            let roles = plan.layout.roles.clone();
+            let earlier = plan.injection.earlier_requests.rows();
+            let limit = Time::default().after(plan.load.time_limit);
+            let traps = RequestTraps::new(&plan.faults, roles, earlier, plan.seed, limit);
+            let secrets = Arc::clone(&plan.layout.secrets);
             network.follow_requests(traps, move |name| secrets.concealed_name(name));
         }
-        Ok(Private { network, hosts: BTreeMap::new(), capture: plan.capture.then(|| folder.file(CAPTURE)) })
+        Ok(Private {
+            network,
+            hosts: BTreeMap::new(),
+            capture: plan.network.capture.then(|| folder.file(CAPTURE)),
+        })
     }
 
     fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
-        let Opening { settings, folder, .. } = run;
-        let layout = &settings.layout;
-        let plan = &settings.plan;
+        let Opening { plan, folder, .. } = run;
+        let layout = &plan.layout;
         let nodes = layout.roles.nodes();
         let mut place = Private::with_network(run, |settings| {
             private_net::Network::open(&nodes, folder.path(), settings)
@@ -66,7 +69,7 @@ impl Private {
         for node in nodes {
             let at = |port| SocketAddr::from((address(node), port));
             let folder = folder.node(node)?;
-            let settings = process::Settings::on(plan.cores).deleting_sockets_in(folder.clone());
+            let settings = process::Settings::on(plan.nodes.cores).deleting_sockets_in(folder.clone());
             let supervisor =
                 place.network.within(node, || Supervisor::start_with(settings)).map_err(failed)??;
             place.hosts.insert(node, (supervisor, folder.clone()));

@@ -31,16 +31,16 @@ struct Proxies {
 
 impl Proxies {
     async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
-        let Opening { system, settings, folder, .. } = run;
-        let plan = &settings.plan;
+        let Opening { plan, folder, .. } = run;
+        let system = &plan.system;
         let mut ports = Vec::new();
         let mut reserve = || match Port::reserve() {
             Ok(port) => Ok(ports.push_mut(port).address()),
             Err(source) => Err(Error::Machine { what: "a free port on loopback", source }),
         };
-        for node in ids::cluster(plan.nodes) {
+        for node in ids::cluster(plan.node_count()) {
             let client = reserve()?;
-            let peer = if system.one_port() { client } else { reserve()? };
+            let peer = if system.spec().has_one_port { client } else { reserve()? };
             map.nodes
                 .insert(node, Endpoints { client, peer, metrics: reserve()?, folder: folder.node(node)? });
         }
@@ -48,25 +48,25 @@ impl Proxies {
         let each = |port: fn(&Endpoints) -> SocketAddr| {
             map.nodes.iter().map(|(node, own)| (*node, port(own))).collect()
         };
-        let mut own = match system.links() {
-            _ if plan.direct => nemesis_net::Network::open([]).await?,
+        let mut own = match system.spec().links {
+            _ if plan.network.direct => nemesis_net::Network::open([]).await?,
             Links::PerPair => nemesis_net::Network::open(links.iter().copied()).await?,
             Links::PerDestination => nemesis_net::Network::open_shared(&each(|node| node.peer)).await?,
         };
         map.dial = links.iter().map(|(link, peer)| (*link, own.entrance(*link).unwrap_or(*peer))).collect();
-        if system.has_second_port(plan) && !plan.direct {
+        if system.spec().has_second_port && plan.node_count() > 1 && !plan.network.direct {
             map.second_ports = own.open_more(&each(|node| node.metrics)).await?;
             links.extend(map.dial.keys().map(|link| (*link, map.nodes[&link.to].metrics)));
         }
-        own.lengthen(plan.link_delay);
+        own.lengthen(plan.network.link_delay);
         own.seed(plan.seed);
-        let toxiproxy = match &plan.toxiproxy {
-            Some(url) if !plan.direct => Some(Toxiproxy::open(url, &map.token, &own, links).await?),
+        let toxiproxy = match &plan.network.toxiproxy {
+            Some(url) if !plan.network.direct => Some(Toxiproxy::open(url, &map.token, &own, links).await?),
             _ => None,
         };
-        let settings = Settings::on(plan.cores).deleting_sockets_in(folder.file("nodes"));
+        let settings = Settings::on(plan.nodes.cores).deleting_sockets_in(folder.file("nodes"));
         let settings =
-            if system.leaves_shared_memory() { settings.with_own_shared_memory() } else { settings };
+            if system.spec().leaves_shared_memory { settings.with_own_shared_memory() } else { settings };
         let supervisor = Supervisor::start_with(settings)?;
         Ok(Box::new(Proxies { supervisor, own, toxiproxy, _ports: ports }))
     }

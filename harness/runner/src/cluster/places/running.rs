@@ -42,9 +42,9 @@ struct Hosts {
 /// Assigns the nodes' addresses. An external node's `peer` is its real address, and its `client` may be a
 /// proxy.
 async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
-    let Opening { system, settings, folder, .. } = run;
-    let layout = &settings.layout;
-    let plan = &settings.plan;
+    let Opening { plan, folder, .. } = run;
+    let layout = &plan.layout;
+    let system = &plan.system;
 
     // Resolve the external nodes' addresses.
     let mut running = BTreeMap::new();
@@ -59,7 +59,7 @@ async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, 
 
     // If the run has network faults, put a proxy in front of each external node.
     let disturbs_links =
-        settings.faults.kinds().iter().any(|kind| matches!(kind, Kind::Partition | Kind::Packets));
+        plan.faults.kinds().iter().any(|kind| matches!(kind, Kind::Partition | Kind::Packets));
     if let Some((host, _)) = running.values().find(|(host, _)| disturbs_links && host.socket.is_some()) {
         return Err(Error::Plan(format!("network faults need TCP, but {host} is a Unix socket")));
     }
@@ -91,8 +91,9 @@ async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, 
         map.nodes.insert(node, Endpoints { client, peer, metrics: reserve()?, folder: folder.node(node)? });
     }
 
-    let settings = Settings::on(plan.cores).deleting_sockets_in(folder.file("nodes"));
-    let settings = if system.leaves_shared_memory() { settings.with_own_shared_memory() } else { settings };
+    let settings = Settings::on(plan.nodes.cores).deleting_sockets_in(folder.file("nodes"));
+    let settings =
+        if system.spec().leaves_shared_memory { settings.with_own_shared_memory() } else { settings };
     Ok(Box::new(Hosts {
         running,
         supervisor: Supervisor::start_with(settings)?,

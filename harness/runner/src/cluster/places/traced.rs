@@ -26,7 +26,6 @@ use super::{Capabilities, Obstacle, Opening, Place, PlaceEntry};
 use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::cluster::disks::traced::DiskRequest;
 use crate::error::Error;
-use crate::settings::overrides::Overrides;
 
 /// The faults that are supported in virtual time.
 pub(crate) const VIRTUAL_FAULTS: &[Kind] =
@@ -52,11 +51,6 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
     has_own_machine: true,
     has_own_network: true,
 };
-
-/// True if the user asked for virtual time.
-pub(super) fn is_selected(overrides: &Overrides) -> bool {
-    overrides.is_virtual
-}
 
 /// A request from a traced run to its tracer. It is sent as a JSON line on stdout, and the response arrives
 /// as a line on stdin.
@@ -131,11 +125,11 @@ struct Traced {
 
 impl Traced {
     fn open(
-        Opening { settings, folder, .. }: Opening<'_>,
+        Opening { plan, folder, .. }: Opening<'_>,
         map: &mut ClusterMap,
     ) -> Result<Box<dyn Place>, Error> {
         let mut folders = BTreeMap::new();
-        for (node, ports) in &settings.layout.ports {
+        for (node, ports) in &plan.layout.ports {
             let at = |port| SocketAddr::from((address(*node), port));
             let folder = folder.node(*node)?;
             let temporary = folder.join("tmp");

@@ -35,7 +35,7 @@ impl Run {
             }
         };
         let lasted = recorder.time().since(Time::default());
-        let planned = self.settings.plan.time_limit;
+        let planned = self.plan.load.time_limit;
         let note =
             format!("stopped early, after {:.1} of {} s: {why}", lasted.as_secs_f64(), planned.as_secs_f64());
         if lasted < MIN_MEANINGFUL_RUN.min(planned / 2) {

@@ -78,7 +78,8 @@ impl Run {
         // further bugs, which must be reported if `--ignore` matches the first violation.
         if self.ending.failings.disagreement.is_none() {
             let nodes = cluster.addresses();
-            let compared = self.cancel.run_until_cancelled(self.system.protocol().disagreement(&nodes)).await;
+            let compared =
+                self.cancel.run_until_cancelled(self.plan.system.protocol().disagreement(&nodes)).await;
             self.ending.failings.disagreement = compared.flatten();
         }
         if let Some(why) = &self.ending.unconfirmed_cluster
@@ -105,14 +106,14 @@ impl Run {
         let avoids_writes = self.has_stopped_early && drive.can_read_keys();
         if !avoids_writes {
             self.await_service(cluster, drive, recorder).await?;
-        } else if self.settings.has_faults() {
+        } else if !self.plan.faults.is_empty() {
             // Give a deposed leader time to notice the heal, as `await_service` would have.
             self.pause(AFTER_HEAL).await;
         }
 
         // Agreement proves that the data is identical only for SQL databases (`isolates`), whose nodes are
         // compared row by row.
-        let agree = self.await_agreement(cluster).await && self.system.protocol().isolates();
+        let agree = self.await_agreement(cluster).await && self.plan.system.protocol().isolates();
         if avoids_writes {
             self.await_reads(drive, recorder).await?;
         }
@@ -130,7 +131,7 @@ impl Run {
     /// application's ops, especially the final ones.
     async fn evaluate_invariants(&mut self, recorder: &Recorder) -> Result<(), Error> {
         let tally = recorder.tally();
-        let missing = self.settings.layout.missing_ops(&|f| tally.by_f.contains_key(f));
+        let missing = self.plan.layout.missing_ops(&|f| tally.by_f.contains_key(f));
         self.ending.doubts.extend(missing.into_iter().map(|sentence| Reason::TooFewOps.because(sentence)));
         if self.ending.misses_final_reads {
             return Ok(());
@@ -165,7 +166,7 @@ impl Run {
             tokio::time::sleep(ASK_EVERY).await;
         }
 
-        let protocol = self.system.protocol();
+        let protocol = self.plan.system.protocol();
         let last_deadline = Instant::now() + limit * MAX_CATCH_UP;
         let mut deadline = Instant::now() + limit;
         let mut last_difference = None;

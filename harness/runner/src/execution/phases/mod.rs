@@ -42,11 +42,12 @@ use self::observer::{Observer, several_leaders};
 use crate::cluster::Cluster;
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::cleanup::Cleanup;
-use crate::cluster::interface::protocol::Protocol;
-use crate::cluster::interface::system::System;
+use crate::cluster::interface::protocol::Transactions;
+use crate::cluster::interface::system::tested_program;
 use crate::cluster::leaders::successions;
 use crate::cluster::outside::left_by_other_runs;
-use crate::cluster::places::{Capabilities, Obstacle};
+use crate::cluster::places::Obstacle;
+use crate::cluster::plan::Plan;
 use crate::cluster::probe::Leadership;
 use crate::error::Error;
 use crate::execution::coverage;
@@ -68,9 +69,7 @@ use crate::execution::schedule::nemesis_of;
 use crate::execution::stalled_election::{ElectionWatch, election_timeout};
 use crate::folder::Folder;
 use crate::paths::is_file;
-use crate::settings::Settings;
 use crate::settings::layout::LeaderSource;
-use crate::settings::plan::Plan;
 
 /// The minimum timeout for creating what clients need, such as tables.
 const PREPARATION: Duration = Duration::from_mins(2);
@@ -79,8 +78,7 @@ const TICK: Duration = Duration::from_millis(200);
 
 /// A run in progress.
 pub(crate) struct Run {
-    system: Arc<dyn System>,
-    settings: Settings,
+    plan: Plan,
     folder: Folder,
     progress: Arc<dyn Progress>,
     cancel: CancellationToken,
@@ -95,19 +93,17 @@ pub(crate) struct Run {
 
 impl Run {
     pub(crate) fn new(
-        system: Arc<dyn System>,
-        settings: Settings,
+        plan: Plan,
         folder: Folder,
         cleanup: Cleanup,
         progress: Arc<dyn Progress>,
         cancel: CancellationToken,
     ) -> Run {
-        let program = Program { system: system.name().to_owned(), ..Program::default() };
+        let program = Program { system: plan.system.spec().name.clone(), ..Program::default() };
         let ending = Ending { program, ..Ending::default() };
         let online = OnlineCheck::new(cancel.child_token());
         Run {
-            system,
-            settings,
+            plan,
             folder,
             progress,
             cancel,
@@ -124,13 +120,13 @@ impl Run {
     pub(crate) async fn run_phases(mut self) -> Result<Outcome, Error> {
         self.warn_of_settings();
         let mut record = RunInfo::default();
-        record.write(&self.settings, &self.folder)?;
+        record.write(&self.plan, &self.folder)?;
 
         // Start the nodes, and create what clients need.
         self.progress.phase(Phase::Starting);
         let began = Instant::now();
         let mut cluster = tokio::select! {
-            started = Cluster::start_for_run(Arc::clone(&self.system), &self.settings, &self.folder, &self.cleanup) => Some(started?),
+            started = Cluster::start_for_run(&self.plan, &self.folder, &self.cleanup) => Some(started?),
             () = self.cancel.cancelled() => None,
         };
         if let Some(cluster) = &mut cluster {
@@ -140,8 +136,8 @@ impl Run {
 
         // Run clients and faults. A run that is interrupted before that still gets a history, which is empty.
         let recorder = Recorder::new(self.folder.create_file("history.jsonl")?);
-        let recorder = Arc::new(recorder.redacting(&self.settings.layout.secrets));
-        let mut ops = ops_of(&self.settings, &recorder)?;
+        let recorder = Arc::new(recorder.redacting(&self.plan.layout.secrets));
+        let mut ops = ops_of(&self.plan, &recorder)?;
         ops.rely_on_file(self.folder.file("history.jsonl"));
         if let Some(cluster) = cluster {
             Box::pin(self.run_on_cluster(cluster, &mut *ops, &recorder, &mut record)).await?;
@@ -156,12 +152,13 @@ impl Run {
         if let Some(redeliveries) = checked.redeliveries {
             self.ending.coverage.add(Fact::REDELIVERY, redeliveries);
         }
-        self.ending.sent =
-            explain_contradiction(&mut checked.checks, self.system.protocol(), &self.settings.plan);
+        if let Some(transactions) = self.plan.system.protocol().transactions() {
+            self.ending.sent = explain_contradiction(&mut checked.checks, transactions, &self.plan);
+        }
 
         let is_invalid = checked.checks.iter().any(|check| matches!(check.verdict, Verdict::Invalid { .. }));
         if !is_invalid && recorder.violations().is_empty() && self.ending.has_healthy_nodes() {
-            discount_bypassed_disks(&mut self.ending, &self.settings.layout.roles);
+            discount_bypassed_disks(&mut self.ending, &self.plan.layout.roles);
         }
 
         // Record an interruption that arrived during the cleanup or the check. Both still ran to completion,
@@ -174,12 +171,13 @@ impl Run {
     }
 
     fn warn_of_settings(&mut self) {
-        let Settings { plan, layout, .. } = &self.settings;
+        let Plan { layout, faults, .. } = &self.plan;
         let mut warnings = Vec::new();
-        if plan.schedule.is_some() && !self.settings.has_faults() {
+        if faults.schedule().is_some() && faults.is_empty() {
             warnings.push("the schedule has no faults".to_owned());
         }
         warnings.extend(layout.warnings.iter().cloned());
+        warnings.extend(faults.note_on_roles(&layout.roles));
         warnings.extend(left_by_other_runs(layout, &self.cleanup));
         for warning in warnings {
             self.warn(warning);
@@ -188,14 +186,14 @@ impl Run {
 
     /// Prepares a started cluster for the first op. Stops the nodes if the preparation fails.
     async fn set_up(&mut self, cluster: &mut Cluster, record: &mut RunInfo) -> Result<(), Error> {
-        let layout = &self.settings.layout;
+        let layout = &self.plan.layout;
         let mut invariants = std::mem::take(&mut cluster.invariants);
         for deadline in invariants.iter_mut().filter_map(|invariant| invariant.eventually.as_mut()) {
-            *deadline = deadline.saturating_add(self.settings.overrides.catch_up_time);
+            *deadline = deadline.saturating_add(self.plan.checks.catch_up_time);
         }
         self.invariants = Evaluation::new(invariants, layout, self.folder.file("history.jsonl"));
         record.nodes = table(cluster);
-        record.write(&self.settings, &self.folder)?;
+        record.write(&self.plan, &self.folder)?;
         cluster.record_own_faults_in(&self.cleanup);
 
         let cancel = self.cancel.clone();
@@ -217,7 +215,7 @@ impl Run {
 
     /// Tells the user about the run's changes to external systems, and records them for cleanup.
     async fn record_changes(&mut self, cluster: &Cluster) -> Result<(), Error> {
-        let has_own_faults = self.settings.faults.kinds().contains(&Kind::Custom);
+        let has_own_faults = self.plan.faults.kinds().contains(&Kind::Custom);
         let changes = cluster.record_changes(&self.cleanup, has_own_faults).await?;
         for warning in changes.warnings {
             self.warn(warning);
@@ -233,7 +231,7 @@ impl Run {
         let statuses = cluster.probes().statuses().await;
         record.versions = statuses.into_iter().map(|(node, status)| (node, status.version)).collect();
         let of_protocol =
-            record.versions.values().next().cloned().filter(|_| self.system.reports_own_version());
+            record.versions.values().next().cloned().filter(|_| self.plan.system.spec().reports_own_version);
         self.ending.program.version = match cluster.version().await {
             None => of_protocol,
             Some(Ok(version)) => Some(version),
@@ -251,20 +249,20 @@ impl Run {
     async fn prepare(&mut self, cluster: &Cluster) -> Result<(), Error> {
         self.record_changes(cluster).await?;
         self.ending.unconfirmed_cluster = cluster.confirm_one_cluster().await?;
-        let protocol = self.system.protocol();
+        let protocol = self.plan.system.protocol();
         let nodes = cluster.addresses();
-        let limit = self.settings.layout.timeouts.for_setup().max(PREPARATION);
+        let limit = self.plan.layout.timeouts.for_setup().max(PREPARATION);
         let prepared = timeout(limit, protocol.prepare(&nodes)).await;
         if let Err(why) = prepared.unwrap_or_else(|_| Err(format!("timed out after {limit:?}"))) {
             let error = Error::Machine { what: "creating the tables", source: io::Error::other(why) };
-            return Err(if self.system.is_user_defined() {
+            return Err(if self.plan.system.spec().is_user_defined() {
                 Error::OwnSystem(Box::new(error))
             } else {
                 error
             });
         }
         self.check_promised_level()?;
-        match self.system.protocol().obstacle(&nodes, &self.settings.plan).await {
+        match self.plan.system.protocol().obstacle(&nodes, &self.plan).await {
             Some(obstacle) => Err(Error::Plan(obstacle)),
             None => self.invariants.try_queries().await,
         }
@@ -287,27 +285,27 @@ impl Run {
         record: &mut RunInfo,
     ) -> Result<(), Error> {
         // Identify the program under test. Fingerprinting it can be slow, so do that in the background.
-        let program = cluster.tested_launch().map(|launch| self.system.program(launch));
-        self.ending.program.path = if is_file(&self.settings.plan.system) {
-            Some(PathBuf::from(&self.settings.plan.system))
+        let program = cluster.tested_launch().map(tested_program);
+        self.ending.program.path = if is_file(self.plan.source()) {
+            Some(PathBuf::from(self.plan.source()))
         } else {
             program
                 .as_deref()
                 .map(resolved)
-                .filter(|_| !self.system.is_user_defined() || self.settings.plan.bin.is_some())
+                .filter(|_| !self.plan.system.spec().is_user_defined() || self.plan.nodes.bin.is_some())
         };
         let binary = tokio::task::spawn_blocking(move || program.map(|path| fingerprint(&path)));
 
         // If there are several roles, record them in the history. The checker needs them to tell whether a
         // quorum survived a fault.
-        if let roles @ [_, _, ..] = self.settings.layout.roles.as_slice() {
+        if let roles @ [_, _, ..] = self.plan.layout.roles.as_slice() {
             let roles = roles.iter().map(|role| (role.name().to_owned(), json!(role.nodes())));
             recorder.nemesis(proof::ROLES, Value::Object(roles.collect()))?;
         }
 
         // Run clients and faults, while leaders and invariants are watched.
         let observer =
-            Observer::start(&cluster, recorder, self.settings.faults.follow_system(), &self.cancel).await;
+            Observer::start(&cluster, recorder, self.plan.faults.follow_system(), &self.cancel).await;
         self.invariants.watch(recorder);
         let mut cluster = self.work(cluster, ops, recorder, &observer).await?;
         self.invariants.stop().await?;
@@ -329,7 +327,7 @@ impl Run {
         self.ending.upgrades = cluster.upgrades(&record.versions).await;
         self.ending.disk_uses = cluster.mounted.uses();
         self.ending.coverage_notes.extend(cluster.limits());
-        let loses_startup_writes = self.settings.overrides.loses_startup_writes;
+        let loses_startup_writes = self.plan.disks.loses_startup_writes;
         self.ending.coverage_notes.extend(cluster.mounted.note_on_startup_files(loses_startup_writes));
         self.ending.played.repairs = std::mem::take(&mut cluster.mounted.repairs);
         self.ending.explanations.splice(..0, cluster.mounted.losses.iter().map(ToString::to_string));
@@ -349,12 +347,12 @@ impl Run {
         self.ending.left = self.cleanup.finish().await;
         self.ending.notes.append(&mut cluster.closing_notes);
         record.binary = binary.await.expect("reading a file does not panic");
-        record.write(&self.settings, &self.folder)
+        record.write(&self.plan, &self.folder)
     }
 
     /// The name of the op with which clients log in.
     fn login(&self) -> Option<&str> {
-        self.settings.layout.ops.iter().find(|(_, op)| op.is_login).map(|(f, _)| f.as_str())
+        self.plan.layout.ops.iter().find(|(_, op)| op.is_login).map(|(f, _)| f.as_str())
     }
 
     fn record_coverage(&mut self, cluster: &Cluster, recorder: &Recorder) {
@@ -365,32 +363,32 @@ impl Run {
         let successions = successions(leadership);
         *leaders = successions.iter().map(|(_, change)| *change).collect();
 
-        let layout = &self.settings.layout;
-        let mut supported = self.system.allowed_faults();
-        supported.retain(|kind| Capabilities::of(&self.settings.overrides).supports(*kind));
+        let layout = &self.plan.layout;
+        let mut supported = self.plan.system.spec().allowed_faults();
+        supported.retain(|kind| self.plan.place.supports(*kind));
         *coverage = recorder.with_log(|log| coverage::tried(layout, &supported, played, &successions, log));
-        if self.settings.faults.sweeps_requests() {
+        if self.plan.faults.sweeps_requests() {
             played.requests.add_to(coverage);
         }
         // Check that clients sent requests to deposed leaders. Skip this if there are fewer clients than
         // nodes, because some nodes then have no client.
-        if self.settings.plan.concurrency() >= layout.clients.len() {
+        if self.plan.concurrency() >= layout.clients.len() {
             let silence = recorder.with_log(|log| coverage::silence(layout, played, &successions, log));
             doubts.extend(silence.map(|why| Reason::TooFewOps.because(why)));
         }
         if let Some(checks) = self.invariants.checks() {
             coverage.add(Fact::INVARIANT_CHECK, checks);
         }
-        if self.settings.overrides.upgrade_to.is_some() {
+        if self.plan.nodes.upgrade_to.is_some() {
             coverage.add(Fact::UPGRADE, cluster.upgraded_nodes());
         }
     }
 
     /// Returns the record in which the player collects the faults of a schedule that ends at `limit`.
     fn new_record_of_faults(&self, observer: &Observer, limit: Time) -> Played {
-        let voters = self.settings.layout.roles.default_role().nodes().clone();
-        let elections = ElectionWatch::new(election_timeout(&self.settings, &*self.system), voters, limit);
-        let retries = Retries::new(&self.settings, &*self.system, limit);
+        let voters = self.plan.layout.roles.default_role().nodes().clone();
+        let elections = ElectionWatch::new(election_timeout(&self.plan), voters, limit);
+        let retries = Retries::new(&self.plan, limit);
         Played::new(self.failovers(), elections, retries, observer.other_roles.clone(), self.ends_at_crash())
     }
 
@@ -404,35 +402,33 @@ impl Run {
     ) -> Result<Cluster, Error> {
         let (faults_sender, active_faults) = watch::channel(Vec::new());
         let _ticker = self.ticker(recorder, &observer.leader, active_faults.clone());
-        if self.settings.plan.fail_fast {
+        if self.plan.checks.fail_fast {
             ops.check_online(&mut self.online);
         }
 
         // Connect the clients.
         self.progress.phase(Phase::Running);
         let outlive_all_nodes = ops.outlive_all_nodes();
-        let system = Arc::clone(&self.system);
-        let protocol = system.client_protocol(&self.settings.plan);
-        let reads = self.settings.plan.reads;
-        let connect = |node, endpoints: &Endpoints| protocol.client(node, endpoints, reads);
+        let plan = self.plan.clone();
+        let connect = |node, endpoints: &Endpoints| plan.system.client(node, endpoints, &plan);
         let mut drive = Drive::of(ops, connect, recorder, cluster.endpoints());
-        if self.settings.layout.follows_leader {
+        if self.plan.layout.follows_leader {
             drive.follow(observer.leader.clone());
         }
         // Warm up client programs, unless the run replays a script, whose ops have fixed times.
-        let warms_up = protocol.starts_programs() && self.settings.overrides.script.is_none();
+        let warms_up = plan.system.protocol().spec().starts_programs && self.plan.load.script.is_none();
         if warms_up && !self.warm_up(&mut drive, recorder).await? {
             return Ok(cluster);
         }
 
         // The nemesis takes ownership of the cluster, and runs on its own thread.
-        cluster.mounted.end_startup(self.settings.overrides.loses_startup_writes);
-        if self.settings.overrides.loses_synced_writes {
+        cluster.mounted.end_startup(self.plan.disks.loses_startup_writes);
+        if self.plan.disks.loses_synced_writes {
             cluster.mounted.set_checkpoints();
         }
-        let limit = Time::default().after(self.settings.plan.time_limit);
+        let limit = Time::default().after(self.plan.load.time_limit);
         let player = Player {
-            nemesis: nemesis_of(&self.settings, &*self.system, limit),
+            nemesis: nemesis_of(&self.plan, limit),
             cluster,
             recorder: Arc::clone(recorder),
             folder: self.folder.clone(),
@@ -454,7 +450,7 @@ impl Run {
 
         // Run the clients until the time limit, or until a violation is found.
         let deadline = recorder.schedule_instant(limit);
-        let follows_system = self.settings.faults.follow_system();
+        let follows_system = self.plan.faults.follow_system();
         let mut failed = None;
         let mut driven = Ok(End::Done);
         tokio::select! {
@@ -534,7 +530,7 @@ impl Run {
         drive.warm_up(&self.cancel).await?;
         recorder.start_schedule();
         let counts = recorder.counts();
-        let limit = self.settings.layout.timeouts.for_client();
+        let limit = self.plan.layout.timeouts.for_client();
         let is_silent = counts.ok + counts.fail == 0 && recorder.time().since(Time::default()) >= limit;
         if is_silent {
             self.interrupt(Reason::ClientSilent.because(format!(
@@ -549,20 +545,18 @@ impl Run {
     /// True if the run should stop at the first node crash. That requires `--fail-fast`, crashes that count
     /// as violations, and a generated chain of faults.
     fn ends_at_crash(&self) -> bool {
-        let Settings { plan, overrides, faults, .. } = &self.settings;
-        plan.fail_fast && overrides.fails_on_crash && faults.chain().is_some()
+        let Plan { checks, faults, .. } = &self.plan;
+        checks.fail_fast && checks.fails_on_crash && faults.chain().is_some()
     }
 
     fn failovers(&self) -> Failovers {
-        let timeouts = self.settings.layout.timeouts;
-        let has_durations =
-            !self.settings.faults.are_drawn() || self.settings.overrides.keeps_fault_durations;
-        let failover =
-            timeouts.failover.filter(|_| self.settings.layout.can_show_failover() && !has_durations);
+        let timeouts = self.plan.layout.timeouts;
+        let has_durations = !self.plan.faults.are_drawn() || self.plan.injection.keeps_durations;
+        let failover = timeouts.failover.filter(|_| self.plan.layout.can_show_failover() && !has_durations);
         Failovers::new(failover.map(|failover| Waiting {
             failover,
             recovery: timeouts.for_recovery(),
-            extends_run: !self.settings.overrides.keeps_time_limit,
+            extends_run: self.plan.injection.may_extend_run,
         }))
     }
 
@@ -575,7 +569,7 @@ impl Run {
         let recorder = Arc::clone(recorder);
         let leadership = leadership.clone();
         let progress = Arc::clone(&self.progress);
-        let is_observed = self.settings.layout.leader == LeaderSource::Observed;
+        let is_observed = self.plan.layout.leader == LeaderSource::Observed;
         AbortOnDropHandle::new(tokio::spawn(async move {
             let mut tick = tokio::time::interval(TICK);
             loop {
@@ -601,10 +595,11 @@ fn doubts_of(cluster: &Cluster) -> Vec<Doubt> {
 
 /// Adds the protocol's caveat to each failed check except durability. Returns the requests that clients sent
 /// for the ops in the first witness.
-fn explain_contradiction(checks: &mut [Check], protocol: &dyn Protocol, plan: &Plan) -> Vec<Sent> {
+fn explain_contradiction(checks: &mut [Check], transactions: &dyn Transactions, plan: &Plan) -> Vec<Sent> {
+    let caveat = plan.checked_level().and_then(|level| transactions.caveat(plan.load.isolation, level));
     for check in &mut *checks {
         if matches!(check.verdict, Verdict::Invalid { .. }) && check.name != Check::DURABILITY {
-            check.remarks.extend(protocol.caveat(plan));
+            check.remarks.extend(caveat.clone());
         }
     }
     let first = checks.iter().find_map(|check| match &check.verdict {
@@ -614,7 +609,7 @@ fn explain_contradiction(checks: &mut [Check], protocol: &dyn Protocol, plan: &P
     let Some(witness) = first else { return Vec::new() };
     let mut sent = Vec::new();
     for op in &witness.ops {
-        let requests = protocol.sent(op, plan);
+        let requests = transactions.sent(op, plan);
         if !requests.is_empty() {
             sent.push(Sent::of(witness, op, requests));
         }

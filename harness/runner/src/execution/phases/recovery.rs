@@ -45,7 +45,7 @@ impl Run {
             // Don't wait if crashes have destroyed the quorum. The verdict is already decided, and the other
             // nodes can't recover.
             if self.ends_at_crash()
-                && self.system.protocol().elects_leaders()
+                && self.plan.system.protocol().spec().elects_leaders
                 && let Some(crashed) = cluster.crashed_quorum()
             {
                 break crashed;
@@ -103,7 +103,7 @@ impl Run {
         self.ending.explanations.extend(cluster.unfinished_recoveries(missing));
         let nodes = missing.iter().join(" ");
         let refusal = cluster.probes().of(*first).refusal().await;
-        let refusal = refusal.map(|why| self.settings.layout.secrets.concealed(&why));
+        let refusal = refusal.map(|why| self.plan.layout.secrets.concealed(&why));
         let refusal = refusal.or_else(|| cluster.health_error(*first));
         let why = refusal.map_or_else(String::new, |why| format!(" ({first}: {why:.300})"));
 
@@ -127,11 +127,11 @@ impl Run {
 
     /// How long clients keep trying after the main phase, while ops fail.
     pub(super) fn service_limit(&self) -> Duration {
-        let timeouts = self.settings.layout.timeouts;
+        let timeouts = self.plan.layout.timeouts;
         if self.ending.played.span().is_none() {
             return timeouts.for_op() * TIMEOUTS_WITHOUT_FAULTS;
         }
-        timeouts.for_recovery().max(timeouts.failover.unwrap_or(self.settings.faults.style().failover_wait()))
+        timeouts.for_recovery().max(timeouts.failover.unwrap_or(self.plan.faults.style().failover_wait()))
     }
 
     /// Lets clients continue until the system has shown that it still serves them.
@@ -144,7 +144,7 @@ impl Run {
         if self.cancel.is_cancelled() {
             return Ok(());
         }
-        let layout = self.settings.layout.clone();
+        let layout = self.plan.layout.clone();
         let login = self.login().map(str::to_owned);
         let requirement = Requirement {
             healed: self.ending.played.span().map(|(_, healed)| healed),
@@ -153,8 +153,8 @@ impl Run {
             // Clients that follow the leader can't return to a former leader, which is now a replica.
             standbys: if layout.follows_leader { &layout.clients } else { &layout.standbys },
             relays_errors: !layout.ops.is_empty() && layout.roles.as_slice().len() > 1,
-            has_plain_refusals: self.system.protocol().starts_programs(),
-            is_scripted: self.settings.overrides.script.is_some(),
+            has_plain_refusals: self.plan.system.protocol().spec().starts_programs,
+            is_scripted: self.plan.load.script.is_some(),
             is_application: !layout.ops.is_empty(),
             login: login.as_deref(),
         };
@@ -162,7 +162,7 @@ impl Run {
         let short_limit = (layout.timeouts.for_op() * TIMEOUTS_TO_RECONNECT).min(limit);
         let mut began = Instant::now();
 
-        if self.settings.has_faults() {
+        if !self.plan.faults.is_empty() {
             drive.go_on();
             drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await?;
         }
@@ -232,13 +232,11 @@ impl Run {
     /// Lets clients continue for a moment. The clients of `favored` first run alone: without competition, a
     /// slow node accepts a write, but a broken one doesn't.
     async fn run_round(&self, drive: &mut Drive<'_>, favored: Option<NodeId>) -> Result<End, Error> {
-        let layout = &self.settings.layout;
+        let layout = &self.plan.layout;
         let mut length = AFTER_HEAL;
         match favored {
             // With fewer clients than nodes, this node's only client may have moved on after a timeout.
-            Some(node)
-                if self.settings.plan.concurrency() < layout.clients.len() && !layout.follows_leader =>
-            {
+            Some(node) if self.plan.concurrency() < layout.clients.len() && !layout.follows_leader => {
                 drive.talk_to(&Nodes::from([node]));
                 drive.go_on();
                 drive.run(Instant::now() + HEAD_START, &self.cancel).await?;
@@ -257,10 +255,10 @@ impl Run {
     /// Returns the `nodes` that the system file's `leader` check or a SQL database calls replicas. The
     /// other protocols' probes are no use here, because the followers that they report do serve clients.
     fn replicas(&self, cluster: &Cluster, nodes: Nodes) -> impl Future<Output = Nodes> + use<> {
-        let layout = &self.settings.layout;
+        let layout = &self.plan.layout;
         let has_leader_check =
             layout.needs_leader && layout.clients.is_subset(layout.roles.default_role().nodes());
-        let can_tell = has_leader_check || self.system.protocol().isolates();
+        let can_tell = has_leader_check || self.plan.system.protocol().isolates();
         let asked = if can_tell && !nodes.is_empty() { layout.clients.clone() } else { Nodes::new() };
         let probes = cluster.probes().only(&asked);
         async move {
@@ -290,7 +288,7 @@ impl Run {
             gap.sentence(waited, if has_long_timeout { "--start-timeout" } else { "--op-timeout" });
         let may_be_standby =
             matches!(gap.cause, Cause::NeverServed(_, Instead::Fails | Instead::RejectsWrites));
-        if may_be_standby && self.system.is_user_defined() {
+        if may_be_standby && self.plan.system.spec().is_user_defined() {
             sentence += &standby_hint(gaps, requirement.standbys);
         }
         let reason = match gap.cause {

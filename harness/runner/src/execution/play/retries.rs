@@ -15,11 +15,10 @@ use nemesis::{End, Start, Step, Time};
 use serde_json::{Value, json};
 
 use super::{Played, Player};
-use crate::cluster::interface::system::System;
+use crate::cluster::plan::Plan;
 use crate::execution::required_faults::RequiredFault;
 use crate::execution::schedule::spare_steps;
 use crate::folder::Folder;
-use crate::settings::Settings;
 
 /// The maximum number of retries for each required fault.
 const MAX_RETRIES: usize = 3;
@@ -64,31 +63,30 @@ impl Candidate {
 
 impl Retries {
     /// Prepares the retries of a run that is planned to end at `limit`.
-    pub(in crate::execution) fn new(settings: &Settings, system: &dyn System, limit: Time) -> Retries {
-        let schedule = settings.faults.schedule();
+    pub(in crate::execution) fn new(plan: &Plan, limit: Time) -> Retries {
+        let schedule = plan.faults.schedule();
         let has_end = schedule.is_some_and(|schedule| schedule.until.is_some());
-        let all = RequiredFault::all(settings);
-        if !settings.overrides.may_retry_faults || has_end || all.is_empty() {
+        let all = RequiredFault::all(plan);
+        if !plan.injection.may_extend_run || has_end || all.is_empty() {
             return Retries::default();
         }
 
-        let steps =
-            schedule.map_or_else(|| spare_steps(settings, system, MAX_RETRIES), |own| own.steps.clone());
+        let steps = schedule.map_or_else(|| spare_steps(plan, MAX_RETRIES), |own| own.steps.clone());
         let mut candidates = Vec::new();
         for required in all {
             let own = steps
                 .iter()
                 .enumerate()
-                .filter(|(position, step)| required.is_injected_by(step, *position, &settings.layout.roles));
+                .filter(|(position, step)| required.is_injected_by(step, *position, &plan.layout.roles));
             let steps = own.map(|(_, step)| step.clone()).collect_vec();
-            let saved = required.name().and_then(|name| settings.overrides.retries.get(&name).copied());
+            let saved = required.name().and_then(|name| plan.injection.retries.get(&name).copied());
             let saved_retries = saved.unwrap_or_default();
             // Faults at every request have no steps, and are injected throughout the run anyway.
             if !steps.is_empty() {
                 candidates.push(Candidate { required, steps, is_tested: false, retries: 0, saved_retries });
             }
         }
-        Retries { candidates, gap: settings.plan.rhythm.off, limit }
+        Retries { candidates, gap: plan.injection.rhythm.off, limit }
     }
 
     /// Returns the position of the next candidate to retry, or `None` if the run may end.
@@ -96,9 +94,9 @@ impl Retries {
         self.candidates.iter().position(Candidate::needs_retry)
     }
 
-    /// Adds the number of retries for each kind of fault to the run's case, so that a replay injects the same
-    /// faults.
-    pub(crate) fn save_in_case(&self, settings: &mut Settings, folder: &Folder) {
+    /// Adds the number of retries for each kind of fault to the `text` of the run's case and saves it, so
+    /// that a replay injects the same faults.
+    pub(crate) fn save_in_case(&self, text: &mut String, folder: &Folder) {
         let mut counts = BTreeMap::new();
         for candidate in self.candidates.iter().filter(|candidate| candidate.retries > 0) {
             if let Some(name) = candidate.required.name() {
@@ -106,7 +104,6 @@ impl Retries {
             }
         }
         if !counts.is_empty()
-            && let Some(text) = &mut settings.overrides.case_file
             && let Ok(Value::Object(mut case)) = text.parse()
         {
             case.insert("retries".to_owned(), json!(counts));

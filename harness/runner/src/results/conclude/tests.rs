@@ -22,13 +22,11 @@ use crate::execution::outcome::Ending;
 use crate::execution::recorder::{Counts, Recorder, Tally};
 use crate::execution::required_faults::Injection;
 use crate::results::judgment::never_acknowledged;
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::Plan;
+use crate::testing::raft_plan;
 
 /// The settings and observations from which `conclude` decides a verdict.
 struct Scenario {
     plan: Plan,
-    overrides: Overrides,
     ending: Ending,
     checked: Checked,
     /// The stdout of n1. `patterns` is the `output` setting of its system file, as TOML.
@@ -64,23 +62,15 @@ fn good_run() -> Scenario {
         fates: None,
         violated: Vec::new(),
     };
-    let plan = Plan { nemesis: vec![Kind::Kill], ..Plan::default() };
-    Scenario {
-        plan,
-        overrides: Overrides::default(),
-        ending,
-        checked,
-        printed: "",
-        patterns: None,
-        can_check_durability: true,
-    }
+    let plan = Plan { faults: vec![Kind::Kill].into(), ..raft_plan() };
+    Scenario { plan, ending, checked, printed: "", patterns: None, can_check_durability: true }
 }
 
 /// Applies `change` to the scenario from `good_run`, and returns the results.
 fn results_after(change: impl FnOnce(&mut Scenario)) -> RealRun {
     let mut scenario = good_run();
     change(&mut scenario);
-    let Scenario { plan, overrides, ending, checked, printed, patterns, can_check_durability } = scenario;
+    let Scenario { mut plan, ending, checked, printed, patterns, can_check_durability } = scenario;
 
     let out = tempfile::tempdir().unwrap();
     let folder = Folder::named(out.path(), "group", "run").unwrap();
@@ -88,12 +78,10 @@ fn results_after(change: impl FnOnce(&mut Scenario)) -> RealRun {
     stdout.append(Instant::now(), printed.as_bytes());
     let output = [Growth::new(NodeId(1), stdout)];
     let recorder = Arc::new(Recorder::new(folder.create_file("history.jsonl").unwrap()));
-    let mut layout = plan.layout(&*plan.check(&Overrides::default()).unwrap()).unwrap();
-    layout.can_check_durability = can_check_durability;
-    layout.output_patterns.extend(patterns.map(|patterns| (NodeId(1), parse_patterns(patterns))));
-    let settings = Settings::new(plan, overrides, layout);
+    plan.layout.can_check_durability = can_check_durability;
+    plan.layout.output_patterns.extend(patterns.map(|patterns| (NodeId(1), parse_patterns(patterns))));
     let outcome = Outcome { recorder, ending, checked };
-    let record = conclude(outcome, &output, &settings, &folder, Commands::default()).unwrap();
+    let record = conclude(outcome, &output, &plan, &folder, None, Commands::default()).unwrap();
 
     // In every scenario, the record on disk must agree with the returned record.
     assert_eq!(json!(Observed::read(folder.path()).unwrap()), json!(record));
@@ -195,7 +183,7 @@ fn restored_bit_still_explains_the_failed_restart_of_its_node() {
 fn failed_restart_names_the_posix_model_only_if_its_node_lost_a_directory_change() {
     let name = |model, node, has_lost_directory_change| {
         let mut results = results_after(|run| {
-            run.overrides.disks.rules.names = model;
+            run.plan.disks.faulty.rules.names = model;
             let loss = PowerLoss {
                 at: Instant::now(),
                 node: NodeId(node),
@@ -271,7 +259,7 @@ fn crash_is_a_finding_but_fails_the_run_only_on_request() {
         let results = results_after(|run| {
             crash(run);
             run.ending.outage = Some("n1 did not resume".to_owned());
-            run.overrides.fails_on_crash = fails_on_crash;
+            run.plan.checks.fails_on_crash = fails_on_crash;
         });
         assert_eq!(results.verdict.word(), verdict);
         assert_eq!(
@@ -287,7 +275,7 @@ fn stalled_election_is_a_finding_but_fails_the_run_only_on_request() {
     for (fails_on_crash, verdict) in [(false, "unknown"), (true, "invalid")] {
         let results = results_after(|run| {
             run.ending.played.elections.stalled = Some((Time::seconds(2), "no node replaced n1".to_owned()));
-            run.overrides.fails_on_crash = fails_on_crash;
+            run.plan.checks.fails_on_crash = fails_on_crash;
         });
         assert_eq!(results.verdict.word(), verdict);
         assert_eq!(signatures(&results.findings), ["no leader was elected"]);
@@ -360,9 +348,9 @@ fn run_without_an_effective_fault_is_unknown() {
 #[test]
 fn each_named_kind_of_fault_must_take_effect() {
     let both = || vec![Kind::Kill, Kind::Pause];
-    assert_verdict("unknown", "the fault `pause` was never injected", |run| run.plan.nemesis = both());
+    assert_verdict("unknown", "the fault `pause` was never injected", |run| run.plan.faults = both().into());
     assert_verdict("unknown", "the fault `pause` had no effect (nobody noticed)", |run| {
-        run.plan.nemesis = both();
+        run.plan.faults = both().into();
         let mut pause = run.ending.played.faults[0].clone();
         pause.fault = Fault::Pause { nodes: nemesis::cluster(1) };
         pause.set_effect(nemesis::Effect::NotObserved("nobody noticed".to_owned()));
@@ -373,8 +361,8 @@ fn each_named_kind_of_fault_must_take_effect() {
 #[test]
 fn each_named_target_must_be_hit() {
     let cut = |run: &mut Scenario, list: &str| {
-        run.plan.nemesis = vec![Kind::Partition];
-        run.overrides.fault_entries = list.parse::<nemesis::FaultList>().unwrap().entries;
+        run.plan.faults = vec![Kind::Partition].into();
+        run.plan.injection.entries = list.parse::<nemesis::FaultList>().unwrap().entries;
         let grudge = nemesis::Grudge::Links(["n1->n2".parse().unwrap()].into());
         run.ending.played.faults[0].fault = Fault::Partition { grudge, sever: nemesis::Sever::Hold };
     };
@@ -390,7 +378,7 @@ fn on_step_must_take_effect_even_if_a_timed_step_of_its_kind_did() {
         let kill = "[[step]]\nlasting = '1s'\nfault = 'kill'\nnodes = 'all'\n";
         let text = format!("{kill}at = '1s'\n{kill}at = '5s'\n{on}");
         let roles = nemesis::Roles::single(nemesis::cluster(3));
-        run.overrides.faults = Some(nemesis::Schedule::parse(&text, &roles).unwrap().into());
+        run.plan.faults = nemesis::Schedule::parse(&text, &roles).unwrap().into();
     };
     let fire = |run: &mut Scenario, took_effect| {
         with_step(run, "on = { output = 'snapshot' }");
@@ -409,14 +397,14 @@ fn on_step_must_take_effect_even_if_a_timed_step_of_its_kind_did() {
 #[test]
 fn optional_kind_of_fault_decides_only_if_strict() {
     let optional = |run: &mut Scenario| {
-        run.plan.nemesis = vec![Kind::Kill, Kind::Pause];
-        run.overrides.has_optional_kinds = true;
+        run.plan.faults = vec![Kind::Kill, Kind::Pause].into();
+        run.plan.injection.has_optional_kinds = true;
     };
     let report = results_after(optional);
     assert_eq!((report.verdict.word(), report.details.untested[0].fault.as_str()), ("valid", "pause"));
     assert_verdict("unknown", "requested but not tested: pause", |run| {
         optional(run);
-        run.plan.strict = true;
+        run.plan.checks.strict = true;
     });
 }
 
@@ -562,7 +550,7 @@ fn frequent_op_must_succeed_once() {
 #[test]
 fn fault_that_a_finding_names_counts_as_tried() {
     let forced_restart = |scenario: &mut Scenario| {
-        scenario.plan.nemesis = vec![Kind::Restart];
+        scenario.plan.faults = vec![Kind::Restart].into();
         scenario.ending.coverage.add_faults("restart", 0);
         let report = &mut scenario.ending.played.faults[0];
         report.fault = Fault::Restart { nodes: nemesis::cluster(1) };

@@ -5,7 +5,7 @@ use std::fs;
 use itertools::Itertools as _;
 use system_file::url::Account;
 
-use crate::containers::databases::{DATABASES, Database, base_name, lists};
+use crate::containers::databases::{DATABASES, Database, LoginScheme, base_name, lists};
 use crate::containers::{Engine, Image, Service, Source};
 
 /// The images of proxies, dashboards and other services that support a database. They are never the user's
@@ -75,7 +75,7 @@ impl<'a> Inspected<'a> {
         let of_image = DATABASES.iter().find(|database| lists(database.images, image));
         // Don't recognize CockroachDB by its command alone, because its subcommands are common words such as
         // `start`.
-        let by_program = || DATABASES.iter().filter(|database| database.name != "cockroach");
+        let by_program = || DATABASES.iter().filter(|database| !database.has_generic_commands);
         let server = of_image.filter(|database| has_only_arguments || lists(database.servers, last));
         let server = server.or_else(|| by_program().find(|database| lists(database.servers, last)));
         let is_tool =
@@ -121,30 +121,30 @@ impl<'a> Inspected<'a> {
     /// root password is random or hashed.
     pub(super) fn login(&self) -> Option<Account> {
         let or = |names, default: &str| self.setting(names).unwrap_or(default.to_owned());
-        let (mut account, passwords) = match self.database()?.name {
-            "postgres" => {
+        let (mut account, passwords) = match self.database()?.login? {
+            LoginScheme::PostgresVariables => {
                 let user = or("POSTGRES_USER POSTGRESQL_USERNAME", "postgres");
                 let account = Account::new(&user, &or("POSTGRES_DB POSTGRESQL_DATABASE", &user));
                 (account, "POSTGRES_PASSWORD POSTGRESQL_PASSWORD")
             }
-            "mysql" if self.setting(HIDDEN_ROOT_PASSWORD).is_some() => {
+            LoginScheme::MySqlVariables if self.setting(HIDDEN_ROOT_PASSWORD).is_some() => {
                 let user = or("MARIADB_USER MYSQL_USER", "root");
                 let account = Account::new(&user, &or("MARIADB_DATABASE MYSQL_DATABASE", ""));
                 (account, "MARIADB_PASSWORD MYSQL_PASSWORD")
             }
-            "mysql" => {
+            LoginScheme::MySqlVariables => {
                 let account = Account::new("root", &or("MARIADB_DATABASE MYSQL_DATABASE", "mysql"));
                 (account, "MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD")
             }
-            "cockroach" => (Account::new("root", "defaultdb"), ""),
-            "tidb" => (Account::new("root", "test"), ""),
+            LoginScheme::Root { database } => (Account::new("root", database), ""),
             // Only Bitnami's images read the password from environment variables. The official Redis image
             // ignores them.
-            "redis" if self.service.image.as_ref().is_some_and(|image| image.contains("bitnami")) => {
+            LoginScheme::RequirePass
+                if self.service.image.as_ref().is_some_and(|image| image.contains("bitnami")) =>
+            {
                 (Account::default(), "requirepass REDIS_PASSWORD VALKEY_PASSWORD")
             }
-            "redis" => (Account::default(), "requirepass"),
-            _ => return None,
+            LoginScheme::RequirePass => (Account::default(), "requirepass"),
         };
         account.password = or(passwords, "").into();
         Some(account)

@@ -17,6 +17,7 @@ use self::ranking::Candidate;
 use super::databases::{Inspected, Kind};
 use super::roles::inspect;
 use crate::containers::Project;
+use crate::registry;
 
 /// Words in a service's name that suggest a one-shot job, which runs once and exits.
 const ONE_SHOT_WORDS: &str = "bootstrap init migrate migration migrations provision seed setup";
@@ -141,7 +142,7 @@ pub(super) fn for_application(project: &Project, file_name: &str) -> String {
     let _ = writeln!(text, "protocol = \"{}\"\nconnect-to = \"{target}\"", best.protocol);
     if best.protocol == COMMAND {
         text += "client = [\"./client\"]    # write this program, which executes the operations\n";
-    } else if !is_well_known && ["postgres", "mysql"].contains(&best.protocol) {
+    } else if !is_well_known && registry::speaks_sql(best.protocol) {
         text += "# The login is unknown, so set `user`, `password` and `database` here.\n";
     }
     for (name, members) in &roles {
@@ -197,11 +198,11 @@ fn header(
 fn destination(role: &str, protocol: &str, members: &[&Inspected<'_>]) -> String {
     let count: u16 = members.iter().map(|member| member.service.replicas).sum();
     let has_one_primary = members.iter().any(|member| {
-        member.database().is_some_and(|database| database.name == "postgres")
+        member.database().is_some_and(|database| database.has_one_primary)
             || Evidence::new(member).is_named("patroni spilo")
             || is_replica(member.service)
     });
-    let is_sql = matches!(protocol, "postgres" | "mysql");
+    let is_sql = registry::speaks_sql(protocol);
     if is_sql && count > 1 && has_one_primary { format!("{role}.leader") } else { role.to_owned() }
 }
 

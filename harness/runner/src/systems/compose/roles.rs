@@ -12,6 +12,7 @@ use system_file::{Description, RoleSpec};
 use super::databases::{Inspected, Kind};
 use crate::containers::{Deployment, Engine, Project};
 use crate::error::Error;
+use crate::registry;
 
 /// The default startup timeout for containers. It is long because images often initialize a database on their
 /// first start.
@@ -69,7 +70,7 @@ impl Services {
             }
             // The system file's `user`, `password` and `database` override the service's login. They apply to
             // the built-in client if there is one, or else to the SQL queries of invariants.
-            let speaks_sql = role.protocol.is_some_and(|protocol| ["postgres", "mysql"].contains(&protocol));
+            let speaks_sql = role.protocol.is_some_and(registry::speaks_sql);
             if role.name == client_role && file.protocol.built_in().is_some() {
                 let default = role.login.clone().or(file.login.take()).unwrap_or_default();
                 file.login = Some(file.given_login.over(default));
@@ -90,6 +91,7 @@ impl Services {
         &self,
         roles: impl Iterator<Item = (&'a RoleSpec, &'a Nodes)>,
         clients: &Nodes,
+        known_images: BTreeMap<String, String>,
     ) -> Deployment {
         let mut nodes = BTreeMap::new();
         let mut with_ready_check = Vec::new();
@@ -113,6 +115,7 @@ impl Services {
             nodes,
             with_ready_check,
             database_ports: self.database_ports.clone(),
+            known_images,
         }
     }
 
@@ -127,7 +130,9 @@ fn complete_other_role(role: &mut RoleSpec, members: &[&Inspected<'_>]) {
     // Set the protocol if all members are the same kind of SQL database, so that invariants can query the
     // role. If no invariant queries it, its readiness probe tolerates a wrongly guessed login.
     let protocols = members.iter().map(|member| member.database().map(|database| database.protocol));
-    if let Ok(Some(protocol @ ("postgres" | "mysql"))) = protocols.unique().exactly_one() {
+    if let Ok(Some(protocol)) = protocols.unique().exactly_one()
+        && registry::speaks_sql(protocol)
+    {
         role.protocol.get_or_insert(protocol);
     }
     // Wait for a listening port only if the role is known to be a server. Other services may have no port, or

@@ -10,19 +10,18 @@ use nemesis_net::Launch;
 
 use super::roster::{Role, Roster};
 use crate::cluster::addresses::ClusterMap;
-use crate::cluster::interface::system::System;
+use crate::cluster::plan::Plan;
 use crate::error::Error;
-use crate::settings::plan::Plan;
 
 /// Checks that the role's system is installed and supports the role's settings.
-pub(super) fn check(roster: &Roster, role: &Role, system: &dyn System, plan: &Plan) -> Result<(), Error> {
-    system.check(&own_plan(roster, role.first(), system, plan))
+pub(super) fn check(roster: &Roster, role: &Role, plan: &Plan) -> Result<(), Error> {
+    let own = own_plan(roster, role.first(), plan)?;
+    own.system.check(&own)
 }
 
 /// Returns the command that starts a node of a bundled server.
 pub(super) fn launch(roster: &Roster, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
     let role = roster.role_of(node);
-    let system = role.system.as_deref().expect("a role without a command has a system");
     let numbers: BTreeMap<NodeId, NodeId> = role.nodes.iter().copied().zip((1..).map(NodeId)).collect();
     let renumbered = |link: &Link| Some(Link::new(*numbers.get(&link.from)?, *numbers.get(&link.to)?));
     let own_map = ClusterMap {
@@ -31,21 +30,17 @@ pub(super) fn launch(roster: &Roster, node: NodeId, map: &ClusterMap, plan: &Pla
         dial: map.dial.iter().filter_map(|(link, address)| Some((renumbered(link)?, *address))).collect(),
         second_ports: BTreeMap::new(),
     };
-    system.launch(numbers[&node], &own_map, &own_plan(roster, node, system, plan))
+    let own = own_plan(roster, node, plan).expect("the plan was checked");
+    own.system.launch(numbers[&node], &own_map, &own)
 }
 
 /// Returns the plan for the bundled system that `node` runs, as if the node's role were the whole cluster.
-fn own_plan(roster: &Roster, node: NodeId, system: &dyn System, plan: &Plan) -> Plan {
+fn own_plan(roster: &Roster, node: NodeId, plan: &Plan) -> Result<Plan, Error> {
     let role = roster.role_of(node);
-    let (_, settings) = roster.settings_of(node, &plan.settings);
-    let own = Plan {
-        system: system.name().to_owned(),
-        nodes: u16::try_from(role.nodes.len()).expect("a cluster has few nodes"),
-        concurrency: Some(plan.concurrency()),
-        bin: role.program.clone(),
-        settings,
-        network: plan.network,
-        ..Plan::default()
-    };
-    own.settled(system)
+    let system = role.system.clone().expect("a role without a command has a system");
+    let count = u16::try_from(role.nodes.len()).expect("a cluster has few nodes");
+    let (_, settings) = roster.settings_of(node, &plan.nodes.settings);
+    let mut own = Plan::new(system, Some(count), settings)?;
+    own.nodes.bin.clone_from(&role.program);
+    Ok(own)
 }

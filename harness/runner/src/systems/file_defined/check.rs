@@ -8,17 +8,16 @@ use super::installed::SearchPath;
 use super::roster::{Role, Roster};
 use super::{Described, bundled_roles, invariants, running, services};
 use crate::cluster::clocks::{faketime, foreign_clock};
-use crate::cluster::interface::system::reject_bugs_and_lossy_disks;
-use crate::cluster::places::Capabilities;
+use crate::cluster::plan::Plan;
 use crate::error::Error;
 use crate::paths::is_program;
-use crate::settings::plan::Plan;
+use crate::settings::options::Disk;
 
 pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Error> {
-    reject_bugs_and_lossy_disks(system, plan)?;
-    running::check(roster, plan, &system.overrides)?;
+    reject_bugs_and_lossy_disks(&system.file.name, plan)?;
+    running::check(roster, plan)?;
     if system.services.is_some() {
-        services::check(roster, plan, &system.overrides)?;
+        services::check(roster, plan)?;
     }
     let path = SearchPath::with(&roster.path);
     for role in &roster.roles {
@@ -30,13 +29,23 @@ pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(
     }
     let checked = references(system, roster).and_then(|()| programs(system, roster, plan));
     checked.map_err(|why| why.of(&system.file.name))?;
-    if plan.faults().contains(&Kind::Clock) && !Capabilities::of(&system.overrides).has_own_clock() {
+    if plan.faults.kinds().contains(&Kind::Clock) && !plan.place.has_own_clock() {
         clocks(roster)?;
     }
-    for role in &roster.roles {
-        if let Some(system) = &role.system {
-            bundled_roles::check(roster, role, &**system, plan)?;
-        }
+    for role in roster.roles.iter().filter(|role| role.system.is_some()) {
+        bundled_roles::check(roster, role, plan)?;
+    }
+    Ok(())
+}
+
+/// Rejects a plan that uses `--bug` or a lossy disk, because only the bundled servers support those.
+fn reject_bugs_and_lossy_disks(name: &str, plan: &Plan) -> Result<(), Error> {
+    if let Some(bug) = plan.nodes.bugs.first() {
+        return Err(Error::Plan(format!("`{bug}` cannot be enabled: {name} has no bugs for `--bug`")));
+    }
+    if plan.disks.kind == Disk::Lossy {
+        let why = format!("{name} has no lossy disk: only raft and event-store can lose unsynced writes");
+        return Err(Error::Plan(why));
     }
     Ok(())
 }
@@ -84,7 +93,7 @@ fn references(system: &Described, roster: &Roster) -> Result<(), ConfigError> {
 fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), ConfigError> {
     let path = SearchPath::with(&roster.path);
     // Skip a `needs` entry if the user supplies the program with `--bin`, or with a `--set` of the same name.
-    let passed_on = || plan.settings.keys().filter(|name| !roster.options.contains_key(*name));
+    let passed_on = || plan.nodes.settings.keys().filter(|name| !roster.options.contains_key(*name));
     let is_replaced = |name: &str| {
         roster.roles.iter().any(|role| role.program.is_some() && role.program_name() == Some(name))
             || passed_on().any(|setting| setting.replace('_', "-") == name)
@@ -104,8 +113,7 @@ fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Conf
         system.file.application.invariants.iter().filter_map(|invariant| invariant.rule.command());
     // Include all commands of the requested custom faults, so that no fault is injected whose heal program is
     // missing.
-    let requested = system.overrides.requested_faults(plan);
-    let faults = requested.names().into_iter().filter_map(|name| system.file.own_faults.get(name));
+    let faults = plan.faults.names().into_iter().filter_map(|name| system.file.own_faults.get(name));
     let of_faults = faults.flat_map(|fault| fault.commands.with_keys());
     for (key, command) in of_roles.chain(of_file).chain(of_invariants).chain(of_faults) {
         path.find_program(command).map_err(|why| why.at(format!("`{key}`")))?;

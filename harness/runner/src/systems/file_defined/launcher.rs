@@ -15,7 +15,7 @@ use system_file::{CommandLine, Placeholders};
 use super::installed::SearchPath;
 use super::roster::{Role, Roster};
 use crate::cluster::addresses::{ClusterMap, Endpoints, Links};
-use crate::settings::plan::Plan;
+use crate::cluster::plan::Plan;
 
 /// The placeholder values and paths that one node's commands need.
 #[derive(Clone, Debug, Default)]
@@ -79,7 +79,7 @@ impl Launcher {
         }
 
         // The placeholders for the system file's options.
-        let (options, _) = roster.settings_of(node, &plan.settings);
+        let (options, _) = roster.settings_of(node, &plan.nodes.settings);
         for (name, value) in options {
             values.set(&name, value);
         }

@@ -11,6 +11,7 @@ mod check;
 mod commands;
 mod data_directory;
 mod error;
+mod faults;
 mod installed;
 mod invariants;
 mod launcher;
@@ -20,42 +21,42 @@ mod roster;
 mod running;
 pub(super) mod secrets;
 mod services;
+mod spec;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Duration;
 
-use itertools::Itertools as _;
-use nemesis::{Capability, Kind, NodeId, Roles};
+use nemesis::{NodeId, Roles};
 use nemesis_net::Launch;
 use nix::sys::signal::Signal;
-use system_file::{CommandLine, Description, Files, HTTP, Runs, Speaks, Variation};
+use system_file::{CommandLine, Description, HTTP, Runs, Speaks};
 
+use self::faults::SupportedFaults;
 use self::launcher::{Launcher, Launchers};
 use self::node_check::NodeCheck;
 use self::probe::{FileProbe, LeaderCheck, WithoutPort};
 use self::roster::{Role, Roster, Settings};
 use self::running::ExternalRoles;
-use crate::cluster::addresses::{ClusterMap, Endpoints, Links, url};
+use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::cluster::claims::Claims;
 use crate::cluster::interface::client_entry::{ClientEntry, IdentityCheck};
 use crate::cluster::interface::pagination::LatestPages;
 use crate::cluster::interface::protocol::{Probe, Protocol};
-use crate::cluster::interface::system::{Commands, System, ports_of};
-use crate::cluster::places::Capabilities;
+use crate::cluster::interface::system::{Commands, System};
+use crate::cluster::interface::system_spec::SystemSpec;
+use crate::cluster::plan::Plan;
 use crate::cluster::probe::Listening;
 use crate::cluster::programs::Programs;
 use crate::containers::Project;
 use crate::error::Error;
+use crate::paths::is_compose_file;
 use crate::registry;
 use crate::settings::layout::{Layout, LeaderSource, Ports};
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::{NetworkKind, Plan};
 use crate::settings::secrets::Secrets;
+use crate::systems::Lookup;
 use crate::systems::compose::roles::Services;
 
 /// A system under test that is defined by a system file.
@@ -63,16 +64,9 @@ pub(super) struct Described {
     file: Description,
     /// True if the harness generated the file from a Compose file.
     is_inferred: bool,
-    overrides: Overrides,
+    lookup: Lookup,
     protocol: Box<dyn Protocol>,
-    /// The kinds of fault that the roles support by default. Opt-in faults, which must be requested by name,
-    /// are in `faults_by_name`.
-    faults: Vec<Kind>,
-    faults_by_name: Vec<Kind>,
-    /// The reason why disk faults are not supported, if any.
-    no_disk: Option<String>,
-    /// The reason why clock faults are not supported even though the file lists them, if any.
-    no_clock: Option<String>,
+    spec: SystemSpec,
     programs: Programs,
     launchers: Launchers,
     running: ExternalRoles,
@@ -101,42 +95,13 @@ impl Current {
 }
 
 impl Described {
-    pub(super) fn new(
-        mut file: Description,
-        is_inferred: bool,
-        overrides: &Overrides,
-    ) -> Result<Described, Error> {
+    pub(super) fn new(mut file: Description, source: String, lookup: &Lookup) -> Result<Described, Error> {
         let project = file.compose.as_ref().map(Project::load).transpose()?;
         let services = project.map(|project| Services::complete(&mut file, project)).transpose()?;
-        let roster = Roster::new(&file, None, &Settings::new(), &Overrides::default());
+        let roster = Roster::new(&file, None, &Settings::new(), &Lookup::default());
         let roster = roster.map_err(|why| why.of(&file.name))?;
 
-        // Include the faults of roles that are disabled by default, because an option may enable these roles.
-        let of_file = file.roles.iter().flat_map(|role| role.faults.iter().flatten());
-        let mut faults =
-            roster.roles.iter().flat_map(Role::faults).chain(of_file).copied().unique().collect_vec();
-        let has_own_clock = Capabilities::of(overrides).has_own_clock();
-        let no_clock = if has_own_clock { None } else { check::clock_obstacle(&roster) };
-        if check::clock_is_only_by_name(&roster) {
-            faults.retain(|kind| *kind != Kind::Clock);
-        }
-
-        // Remove the faults that can't be injected, even if the file lists them: disk faults without a faulty
-        // disk, and faults that containers don't support.
-        let no_disk = data_directory::obstacle(&file, &roster);
-        let is_possible = |kind: &Kind| {
-            (no_disk.is_none() || !kind.needs(Capability::Disks))
-                && (services.is_none() || services::obstacle(*kind).is_none())
-        };
-        faults.retain(is_possible);
-        let is_by_name = |kind: &Kind| kind.needs(Capability::Disks) || !faults.contains(kind);
-        let mut faults_by_name = roster.roles.iter().flat_map(Role::allowed_faults).unique().collect_vec();
-        faults_by_name
-            .retain(|kind| is_by_name(kind) && is_possible(kind) && !file.unsupported.contains_key(kind));
-        faults_by_name.retain(|kind| *kind != Kind::Clock || no_clock.is_none());
-
         let running = ExternalRoles::of(&file);
-        running.restrict(&mut faults, &mut faults_by_name);
 
         let launchers = Launchers::default();
         let secrets = Arc::new(Secrets::new(file.application.secrets.clone()));
@@ -146,18 +111,16 @@ impl Described {
         }
         let programs = Programs::new(secrets::capture(&file, &secrets));
         let latest_pages = LatestPages::default();
-        let protocol =
-            protocol_of(&file, overrides, &running, &launchers, &programs, &secrets, &latest_pages);
+        let protocol = protocol_of(&file, &running, &launchers, &programs, &secrets, &latest_pages);
+        let faults = SupportedFaults::new(&file, &roster, &running, lookup.place);
+        let spec = spec::of_file(&file, source, faults, &running, &*protocol);
         let current = Mutex::new(Current::of(roster, &running));
         Ok(Described {
             file,
-            is_inferred,
-            overrides: overrides.clone(),
+            is_inferred: is_compose_file(&spec.source),
+            lookup: lookup.clone(),
             protocol,
-            faults,
-            faults_by_name,
-            no_disk,
-            no_clock,
+            spec,
             programs,
             launchers,
             running,
@@ -169,16 +132,24 @@ impl Described {
     }
 
     fn roster(&self, nodes: Option<u16>, settings: &Settings) -> Result<Roster, Error> {
-        let roster = Roster::new(&self.file, nodes, settings, &self.overrides);
+        let roster = Roster::new(&self.file, nodes, settings, &self.lookup);
         roster.map_err(|why| why.of(&self.file.name))
     }
 
     /// Returns the roles and their nodes for a plan. The plan's `--bin` applies to the role that clients use.
     fn roster_of(&self, plan: &Plan) -> Result<Roster, Error> {
-        let mut roster = self.roster(Some(plan.nodes), &plan.settings)?;
+        let mut roster = self.roster(Some(plan.node_count()), &plan.nodes.settings)?;
         let program = &mut roster.roles[roster.client_role].program;
-        *program = plan.bin.clone().or(program.take());
+        *program = plan.nodes.bin.clone().or(program.take());
         Ok(roster)
+    }
+
+    /// Returns the plan with the system file's own settings added, and with the values of secret settings
+    /// read from the environment.
+    fn with_all_settings(&self, plan: &Plan) -> Result<Plan, Error> {
+        let mut plan = plan.clone();
+        plan.nodes.settings = secrets::resolve(&self.file, &plan.all_settings(), &self.secrets)?;
+        Ok(plan)
     }
 
     fn current(&self) -> Arc<Current> {
@@ -186,7 +157,7 @@ impl Described {
     }
 
     fn launcher(&self, node: NodeId, roster: &Roster, map: &ClusterMap, plan: &Plan) -> Launcher {
-        Launcher::new(node, roster, map, self.links(), plan)
+        Launcher::new(node, roster, map, self.spec.links, plan)
     }
 
     /// Returns the settings for checking that the servers that clients use form one cluster.
@@ -225,10 +196,10 @@ impl Described {
 
     fn ports_of(&self, role: &Role) -> Ports {
         if let Some(system) = &role.system {
-            return ports_of(&**system);
+            return system.protocol().spec().ports;
         }
         let protocol = role.spec.protocol.map(|name| client(name).protocol());
-        let usual = protocol.as_ref().unwrap_or(&self.protocol).ports();
+        let usual = protocol.as_ref().unwrap_or(&self.protocol).spec().ports;
         let port = role.spec.port.unwrap_or(usual.client);
         let peer = if role.spec.one_port { port } else { role.spec.peer_port.unwrap_or(usual.peer) };
         Ports { client: port, peer, ..usual }
@@ -274,34 +245,12 @@ impl Described {
 }
 
 impl System for Described {
-    fn name(&self) -> &str {
-        &self.file.name
-    }
-
-    fn description(&self) -> &str {
-        &self.file.about
+    fn spec(&self) -> &SystemSpec {
+        &self.spec
     }
 
     fn protocol(&self) -> &dyn Protocol {
         &*self.protocol
-    }
-
-    fn faults(&self) -> &[Kind] {
-        &self.faults
-    }
-
-    fn faults_by_name(&self) -> Vec<Kind> {
-        self.faults_by_name.clone()
-    }
-
-    fn obstacle(&self, fault: Kind) -> Option<String> {
-        if let Some(why) = self.services.as_ref().and(services::obstacle(fault)) {
-            return Some(why.to_owned());
-        }
-        let no_disk = self.no_disk.as_ref().filter(|_| fault.needs(Capability::Disks));
-        let no_clock = self.no_clock.as_ref().filter(|_| fault == Kind::Clock);
-        let reason = self.file.unsupported.get(&fault).or(no_clock).or(no_disk).cloned();
-        reason.or_else(|| self.running.obstacle().filter(|_| !self.allowed_faults().contains(&fault)))
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn Probe> {
@@ -322,105 +271,9 @@ impl System for Described {
         })
     }
 
-    fn is_secret_setting(&self, name: &str) -> bool {
-        secrets::is_secret_option(&self.file, name)
-    }
-
-    fn is_user_defined(&self) -> bool {
-        matches!(self.file.files, Files::Folder(_))
-    }
-
-    fn missing_feature(&self) -> Option<&'static str> {
-        // Also check each role's protocol, which probes and invariants use. Include optional roles, because
-        // the run's options aren't known here.
-        let conditions = self.file.roles.iter().map(|role| role.only_if.clone()).unique();
-        let rosters =
-            conditions.filter_map(|condition| self.roster(None, &condition.into_iter().collect()).ok());
-        let mut roles = rosters.flat_map(|roster| roster.roles);
-        let for_role =
-            roles.find_map(|role| registry::client(role.spec.protocol?)?.protocol().missing_feature());
-        self.running.missing_feature().or(self.protocol.missing_feature()).or(for_role)
-    }
-
-    fn has_running_nodes(&self) -> bool {
-        !self.running.is_empty()
-    }
-
-    /// Uses one proxy per destination if there are several roles, or if nodes advertise their address. A node
-    /// can advertise only one address, so all of its peers must share a proxy.
-    fn links(&self) -> Links {
-        if self.file.advertises_addresses() || self.file.roles.len() > 1 {
-            Links::PerDestination
-        } else {
-            Links::PerPair
-        }
-    }
-
-    fn needs_private_network(&self) -> bool {
-        self.file.network == Some(NetworkKind::Private)
-    }
-
-    fn accepts_any_network(&self) -> bool {
-        self.file.network.is_none()
-    }
-
-    fn hides_from_local_users(&self) -> bool {
-        self.file.random_password
-    }
-
-    fn has_second_port(&self, plan: &Plan) -> bool {
-        plan.nodes > 1 && self.file.advertises_second_ports()
-    }
-
-    fn leaves_shared_memory(&self) -> bool {
-        self.file.roles.iter().any(|role| role.leaves_shared_memory)
-    }
-
-    fn start_time(&self) -> Duration {
-        self.file.timeouts.for_start()
-    }
-
-    /// Returns the `set` values of a system file without roles. The `set` values of a named role are left
-    /// out, because they apply only to that role.
-    fn settings(&self) -> Settings {
-        self.file.roles.iter().filter(|role| role.is_implicit).flat_map(|role| role.set.clone()).collect()
-    }
-
-    fn ports(&self) -> Ports {
-        let Current { roster, .. } = &*self.current();
-        self.ports_of(&roster.roles[roster.client_role])
-    }
-
-    fn one_port(&self) -> bool {
-        self.file.default_client_role().one_port
-    }
-
-    fn loses_data(&self) -> bool {
-        self.current().roster.forgets
-    }
-
-    fn usual_nodes(&self) -> u16 {
-        let Current { roster, .. } = &*self.current();
-        roster.roles[roster.client_role].spec.nodes.expect("each role has a default")
-    }
-
-    fn reports_own_version(&self) -> bool {
-        self.file.protocol.built_in().is_some()
-    }
-
     fn check(&self, plan: &Plan) -> Result<(), Error> {
-        secrets::resolve(&self.file, &plan.settings, &self.secrets)?;
+        secrets::resolve(&self.file, &plan.nodes.settings, &self.secrets)?;
         check::plan(self, &self.roster_of(plan)?, plan)
-    }
-
-    fn prepare(&self, plan: &Plan) -> Result<BTreeMap<String, String>, Error> {
-        let Some(services) = &self.services else { return Ok(BTreeMap::new()) };
-        let prepared = services.project.prepare(&plan.run_directories(), &self.overrides.images)?;
-        Ok(prepared.images.iter().map(|(service, image)| (service.clone(), image.id.clone())).collect())
-    }
-
-    fn variations(&self) -> Vec<Variation> {
-        self.file.variations.clone()
     }
 
     fn layout(&self, nodes: Option<u16>, settings: &Settings) -> Result<Layout, Error> {
@@ -471,7 +324,7 @@ impl System for Described {
         let needs_leader = roster.roles[default].spec.leader.is_some() || roster.follows_leader;
         // Decide whether the user could fix the system file if several nodes claim to be the leader. Exclude
         // external clusters, which may really have several primaries, or be given by a URL without any file.
-        let is_correctable = self.is_user_defined() && self.running.is_empty();
+        let is_correctable = self.spec.is_user_defined() && self.running.is_empty();
         let nodes_where = |is_meant: fn(&&Role) -> bool| {
             roster.roles.iter().filter(is_meant).flat_map(|role| role.nodes.clone()).collect()
         };
@@ -489,6 +342,7 @@ impl System for Described {
             },
             needs_leader,
             expects_one_leader: needs_leader || is_correctable,
+            loses_data: roster.forgets,
             ports,
             stop_signals,
             output_patterns,
@@ -501,6 +355,7 @@ impl System for Described {
             has_deadlines: self.file.application.invariants.iter().any(|spec| spec.eventually.is_some()),
             requirements: invariants::requirements(&self.file),
             start_files: roster.start_files(),
+            role_programs: self.lookup.role_programs.clone(),
             without_port: nodes_where(|role| !role.spec.listens),
             supervised: nodes_where(|role| role.spec.is_supervised),
             warnings: self
@@ -511,14 +366,13 @@ impl System for Described {
                 .collect(),
         };
         if let Some(services) = &self.services {
-            services::add_containers(&mut layout, services, &roster);
+            services::add_containers(&mut layout, services, &roster, self.lookup.images.clone());
         }
         Ok(layout)
     }
 
     fn commands(&self, map: &ClusterMap, plan: &Plan) -> Result<Commands, Error> {
-        let settings = secrets::resolve(&self.file, &plan.settings, &self.secrets)?;
-        let plan = &Plan { settings, ..plan.clone() };
+        let plan = &self.with_all_settings(plan)?;
         let roster = self.roster_of(plan)?;
         let launchers: BTreeMap<NodeId, Launcher> =
             map.nodes.keys().map(|node| (*node, self.launcher(*node, &roster, map, plan))).collect();
@@ -565,10 +419,9 @@ impl System for Described {
             // External nodes and containers have no start command.
             _ => return Launch::default(),
         };
-        let (_, passed_on) = roster.settings_of(node, &plan.settings);
-        let settings =
-            secrets::resolve(&self.file, &plan.settings, &self.secrets).expect("the plan was checked");
-        let launcher = self.launcher(node, &roster, map, &Plan { settings, ..plan.clone() });
+        let (_, passed_on) = roster.settings_of(node, &plan.nodes.settings);
+        let plan = self.with_all_settings(plan).expect("the plan was checked");
+        let launcher = self.launcher(node, &roster, map, &plan);
         commands::start(start, role, &launcher, passed_on)
     }
 
@@ -577,30 +430,12 @@ impl System for Described {
         let path = installed::SearchPath::with(&roster.path);
         Ok(roster.roles.iter().filter_map(|role| role.program(&path)).collect())
     }
-
-    fn program(&self, launch: &Launch) -> PathBuf {
-        let variable = launch.environment.iter().find(|(name, _)| name == "HARNESS_PROGRAM");
-        variable.and_then(|(_, value)| value.clone()).map_or_else(|| launch.program.clone(), PathBuf::from)
-    }
-
-    fn peer_url(&self, node: NodeId, map: &ClusterMap) -> String {
-        match self.links() {
-            Links::PerDestination => url(map.advertised(node)),
-            Links::PerPair => url(map.nodes[&node].peer),
-        }
-    }
-
-    fn joining(&self, mut launch: Launch) -> Launch {
-        launch.arguments.extend(self.file.default_client_role().join.iter().map(OsString::from));
-        launch
-    }
 }
 
 /// Creates the workload's client for the system file's `protocol`: a user's program, the HTTP client, or a
 /// built-in database client.
 fn protocol_of(
     file: &Description,
-    overrides: &Overrides,
     running: &ExternalRoles,
     launchers: &Launchers,
     programs: &Programs,
@@ -616,7 +451,7 @@ fn protocol_of(
             let launch = move |node, endpoints: &Endpoints| {
                 launchers.of(node, endpoints).for_client().launch(&command)
             };
-            let start_timeout = overrides.timeouts.or(file.timeouts).for_client();
+            let start_timeout = file.timeouts.for_client();
             return registry::program_client(
                 Box::new(launch),
                 programs.clone(),
@@ -635,7 +470,7 @@ fn protocol_of(
             api: Arc::clone(&file.application.http),
             transport: login.transport,
             secrets: Arc::clone(secrets),
-            login_timeout: overrides.timeouts.or(file.timeouts).for_client(),
+            login_timeout: file.timeouts.for_client(),
             latest_pages: latest_pages.clone(),
             cookie_hint: OnceLock::new(),
         };

@@ -19,9 +19,8 @@ use super::{running, services};
 use crate::cluster::interface::system::System;
 use crate::paths::{is_file, is_program};
 use crate::registry::bundled;
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::{MOST_NODES, NetworkKind};
-use crate::systems::{catalogue, load};
+use crate::settings::options::{MOST_NODES, NetworkKind};
+use crate::systems::{Lookup, catalogue, load};
 
 /// The maximum nesting depth of system files. Deeper nesting is treated as an include cycle.
 const MAX_DEPTH: usize = 4;
@@ -144,10 +143,10 @@ impl Roster {
         file: &Description,
         nodes: Option<u16>,
         settings: &Settings,
-        overrides: &Overrides,
+        lookup: &Lookup,
     ) -> Result<Roster, ConfigError> {
         let mut roster = Roster::of_file(file, settings, 0)?;
-        for name in overrides.role_nodes.keys().chain(overrides.role_programs.keys()) {
+        for name in lookup.named_roles() {
             roster.check_role(name)?;
         }
         if roster.roles.len() > 1 {
@@ -156,7 +155,7 @@ impl Roster {
             }
         }
         running::restrict_others(&mut roster)?;
-        roster.number_nodes(nodes, overrides)?;
+        roster.number_nodes(nodes, lookup)?;
         roster.check_settings(settings)?;
         Ok(roster)
     }
@@ -210,7 +209,7 @@ impl Roster {
             let file = load::read(&path).map_err(|error| ConfigError::Unreadable(Box::new(error)))?;
             return self.include(spec, &file, settings, depth);
         }
-        let Some(system) = bundled().into_iter().find(|system| system.name() == name) else {
+        let Some(system) = bundled().into_iter().find(|system| system.spec().name == *name) else {
             let known = catalogue::names();
             let known = known.iter().map(String::as_str).collect_vec();
             let hint = match meant_by(name, &known) {
@@ -219,13 +218,14 @@ impl Roster {
             };
             return Err(ConfigError::UnknownSystem { name: name.clone(), hint });
         };
-        self.timeouts.start.get_or_insert(system.start_time());
-        self.forgets |= system.loses_data();
-        spec.nodes.get_or_insert(system.usual_nodes());
+        let layout = system.layout(None, &Settings::new()).expect("a bundled server has a default layout");
+        self.timeouts.start.get_or_insert(layout.timeouts.for_start());
+        self.forgets |= layout.loses_data;
+        spec.nodes.get_or_insert(layout.client_node_count());
         // By default, allow only network and process faults. Other faults need the bundled server's
         // cooperation, which is only available if it makes up the whole cluster.
         let is_external = |kind: &&Kind| matches!(kind, Kind::Kill | Kind::Pause | Kind::Restart);
-        let of_processes = system.faults().iter().filter(is_external).copied();
+        let of_processes = system.spec().faults.iter().filter(is_external).copied();
         spec.faults.get_or_insert([Kind::Partition, Kind::Packets].into_iter().chain(of_processes).collect());
         self.push(spec, Some(system))
     }
@@ -352,7 +352,7 @@ impl Roster {
         Ok(())
     }
 
-    fn number_nodes(&mut self, client_nodes: Option<u16>, overrides: &Overrides) -> Result<(), ConfigError> {
+    fn number_nodes(&mut self, client_nodes: Option<u16>, lookup: &Lookup) -> Result<(), ConfigError> {
         let client_role = self.client_role;
         let others = (0..self.roles.len()).filter(|index| *index != client_role);
         let mut numbered = 0_u16;
@@ -360,14 +360,14 @@ impl Roster {
             let role = &mut self.roles[index];
             let name = &role.spec.name;
             let chosen =
-                client_nodes.filter(|_| index == client_role).or(overrides.role_nodes.get(name).copied());
+                client_nodes.filter(|_| index == client_role).or(lookup.role_nodes.get(name).copied());
             let count = chosen.or(role.spec.nodes).expect("each role has a default");
             if let Err(why) = role.spec.node_limits.check(count) {
                 let why = ConfigError::from(why);
                 return Err(if role.spec.is_implicit { why } else { why.at(format!("role `{name}`")) });
             }
             role.nodes = (numbered + 1..=numbered + count).map(NodeId).collect();
-            role.program = overrides.role_programs.get(name).cloned();
+            role.program = lookup.role_programs.get(name).cloned();
             numbered += count;
             if numbered > MOST_NODES {
                 return Err(ConfigError::TooManyNodes);
@@ -474,10 +474,10 @@ mod tests {
         text: &str,
         nodes: Option<u16>,
         set: &[(&str, &str)],
-        overrides: &Overrides,
+        lookup: &Lookup,
     ) -> Result<Roster, ConfigError> {
         let file = load::parse(text, &Files::Folder("/app".into())).unwrap();
-        Roster::new(&file, nodes, &settings(set), overrides)
+        Roster::new(&file, nodes, &settings(set), lookup)
     }
 
     fn numbers(roster: &Roster) -> String {
@@ -490,7 +490,7 @@ mod tests {
 
     #[test]
     fn included_file_brings_its_roles_and_clients_come_first() {
-        let roster = roster(APP, None, &[], &Overrides::default()).unwrap();
+        let roster = roster(APP, None, &[], &Lookup::default()).unwrap();
         assert_eq!(numbers(&roster), "etcd n3 n4 n5; store n6 n7 n8; app n1 n2");
         assert_eq!(roster.role_of(NodeId(6)).aliases, ["db"]);
         assert_eq!(roster.options["sync"].default, "on");
@@ -498,15 +498,15 @@ mod tests {
 
     #[test]
     fn flags_and_options_change_the_roles() {
-        let overrides = Overrides { role_nodes: [("etcd".to_owned(), 1)].into(), ..Overrides::default() };
-        let roster = roster(APP, Some(1), &[("haproxy", "on")], &overrides).unwrap();
+        let lookup = Lookup { role_nodes: [("etcd".to_owned(), 1)].into(), ..Lookup::default() };
+        let roster = roster(APP, Some(1), &[("haproxy", "on")], &lookup).unwrap();
         assert_eq!(numbers(&roster), "etcd n2; db n3 n4 n5; store n6; app n1");
     }
 
     #[test]
     fn specific_setting_wins_and_flags_stay_with_their_role() {
         let set = [("sync", "off"), ("n7:sync", "on"), ("log", "1"), ("etcd:log", "2")];
-        let roster = roster(APP, None, &set, &Overrides::default()).unwrap();
+        let roster = roster(APP, None, &set, &Lookup::default()).unwrap();
         let of = |node| {
             let (options, passed_on) = roster.settings_of(NodeId(node), &settings(&set));
             format!("sync={} log={:?}", options["sync"], passed_on.get("log"))
@@ -518,22 +518,22 @@ mod tests {
 
     #[test]
     fn included_file_keeps_its_meaning() {
-        let patroni = roster(APP, None, &[], &Overrides::default()).unwrap();
+        let patroni = roster(APP, None, &[], &Lookup::default()).unwrap();
         assert_eq!((patroni.agree_role.as_deref(), patroni.forgets), (Some("store"), false));
 
         let cache = APP.replace("patroni", "cache");
-        assert!(roster(&cache, None, &[], &Overrides::default()).unwrap().forgets);
+        assert!(roster(&cache, None, &[], &Lookup::default()).unwrap().forgets);
 
         // Patroni's files use `{db.addresses}`, so the including file can't have its own role named `db`.
         let clash =
-            roster(&APP.replace("app", "db"), None, &[], &Overrides::default()).err().unwrap().to_string();
+            roster(&APP.replace("app", "db"), None, &[], &Lookup::default()).err().unwrap().to_string();
         assert!(clash.ends_with("both have a role `db`"), "{clash}");
     }
 
     #[test]
     fn impossible_choice_is_rejected() {
         let error = |text: &str, nodes, set: &[_]| {
-            roster(text, nodes, set, &Overrides::default()).err().unwrap().to_string()
+            roster(text, nodes, set, &Lookup::default()).err().unwrap().to_string()
         };
         assert_eq!(error(APP, None, &[("sync", "yes")]), "--set sync=yes: expected one of off, on");
         assert!(error(APP, None, &[("haproxi", "on")]).contains("did you mean the option `haproxy`?"));
@@ -547,7 +547,7 @@ mod tests {
     #[test]
     fn imported_server_can_be_cut_off_from_other_roles() {
         let allows_partition = |text: &str| {
-            let roster = roster(text, None, &[], &Overrides::default()).unwrap();
+            let roster = roster(text, None, &[], &Lookup::default()).unwrap();
             roster.roles[0].faults().contains(&Kind::Partition)
         };
         let with_app = APP.replace("patroni", "postgres");
@@ -558,8 +558,7 @@ mod tests {
 
     #[test]
     fn top_level_environment_reaches_imported_roles() {
-        let roster =
-            roster(&format!("environment.TZ = 'UTC'{APP}"), None, &[], &Overrides::default()).unwrap();
+        let roster = roster(&format!("environment.TZ = 'UTC'{APP}"), None, &[], &Lookup::default()).unwrap();
         assert!(roster.roles.iter().all(|role| role.spec.environment["TZ"] == "UTC"));
     }
 }

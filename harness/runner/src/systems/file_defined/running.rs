@@ -14,11 +14,10 @@ use super::error::ConfigError;
 use super::roster::{Role, Roster};
 use crate::cluster::foreign_data::{ForeignData, new_prefix};
 use crate::cluster::interface::protocol::Protocol;
+use crate::cluster::plan::Plan;
 use crate::connection::{Login, Remote};
 use crate::error::Error;
 use crate::registry;
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::Plan;
 
 /// The explanation for a built-in fault that external nodes don't support.
 const EXTERNAL_FAULT_HINT: &str = "the harness did not start these nodes; to inject faults with your own commands, add a [fault.NAME] \
@@ -111,7 +110,7 @@ impl ExternalRoles {
     /// Returns a Cargo feature that an external role needs, but that is disabled in this build.
     pub(super) fn missing_feature(&self) -> Option<&'static str> {
         self.0.values().find_map(|role| {
-            let of_client = role.data.as_ref().and_then(|data| data.protocol().missing_feature());
+            let of_client = role.data.as_ref().and_then(|data| data.protocol().spec().missing_feature);
             of_client.or(role.remote.lacks_tls().then_some("tls"))
         })
     }
@@ -161,7 +160,7 @@ fn unique_offset(now: SystemTime) -> u64 {
 }
 
 /// Rejects flags and faults that would need control over external nodes.
-pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Result<(), Error> {
+pub(super) fn check(roster: &Roster, plan: &Plan) -> Result<(), Error> {
     let roles = || roster.roles.iter().filter(|role| role.spec.running().is_some());
     if roles().next().is_none() {
         return Ok(());
@@ -171,13 +170,13 @@ pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Resu
 
     let flags = [
         ("--bin", roles().any(|role| role.program.is_some())),
-        ("--set", nodes.iter().any(|node| !roster.settings_of(*node, &plan.settings).1.is_empty())),
-        ("--upgrade-to", has_clients && overrides.upgrade_to.is_some()),
-        ("--disk faulty", overrides.mounts_disks),
-        ("--network private", plan.is_private()),
-        ("--capture", plan.capture),
-        ("--toxiproxy", plan.toxiproxy.is_some()),
-        ("--link-delay", !plan.link_delay.is_zero()),
+        ("--set", nodes.iter().any(|node| !roster.settings_of(*node, &plan.nodes.settings).1.is_empty())),
+        ("--upgrade-to", has_clients && plan.nodes.upgrade_to.is_some()),
+        ("--disk faulty", plan.disks.always_mounts),
+        ("--network private", plan.network.is_private()),
+        ("--capture", plan.network.capture),
+        ("--toxiproxy", plan.network.toxiproxy.is_some()),
+        ("--link-delay", !plan.network.link_delay.is_zero()),
     ];
     if let Some((flag, _)) = flags.iter().find(|(_, is_given)| *is_given) {
         return Err(Error::Plan(format!("{flag} is not supported with external nodes")));
@@ -185,7 +184,7 @@ pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Resu
 
     let is_proxied =
         |link: &Link| link.has_clients() && (nodes.contains(&link.from) || nodes.contains(&link.to));
-    let faults = overrides.requested_faults(plan);
+    let faults = &plan.faults;
     for kind in faults.kinds().iter().filter(|kind| kind.is_generic()) {
         if !kind.needs(Capability::Links) {
             if let Some(node) = faults.named_nodes(*kind).intersection(&nodes).next() {

@@ -1,6 +1,7 @@
 //! Roles that run as Compose services: their containers, their probes, and the faults and flags that they
 //! don't support.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use nemesis::{Capability, Kind, NodeId};
@@ -9,10 +10,9 @@ use super::roster::{Role, Roster};
 use super::{Described, client, invariants};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::protocol::Probe;
+use crate::cluster::plan::Plan;
 use crate::error::Error;
 use crate::settings::layout::Layout;
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::Plan;
 use crate::systems::compose::roles::Services;
 
 const NO_DISK: &str = "the container engine mounts the volumes, so the harness can't replace them with its faulty disk; to \
@@ -21,9 +21,14 @@ const NO_CLOCK: &str = "containers share the machine's clock, and the harness do
      faults, describe the nodes with `start` commands instead of a Compose file";
 
 /// Adds the containers to a layout. The services of one role can have different ports and restart policies.
-pub(super) fn add_containers(layout: &mut Layout, services: &Services, roster: &Roster) {
-    let deployment =
-        services.deployment(roster.roles.iter().map(|role| (&role.spec, &role.nodes)), &layout.clients);
+pub(super) fn add_containers(
+    layout: &mut Layout,
+    services: &Services,
+    roster: &Roster,
+    known_images: BTreeMap<String, String>,
+) {
+    let roles = roster.roles.iter().map(|role| (&role.spec, &role.nodes));
+    let deployment = services.deployment(roles, &layout.clients, known_images);
     for (node, (service, _)) in &deployment.nodes {
         if let Some((ports, port)) = layout.ports.get_mut(node).zip(services.port(service)) {
             ports.client = port;
@@ -70,15 +75,15 @@ pub(super) fn obstacle(fault: Kind) -> Option<&'static str> {
 }
 
 /// Rejects the flags that need control of the nodes' processes.
-pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Result<(), Error> {
+pub(super) fn check(roster: &Roster, plan: &Plan) -> Result<(), Error> {
     const IN_FILE: &str = "the Compose file decides what the nodes run; change it, or add an override file";
     let mut nodes = roster.roles.iter().flat_map(|role| &role.nodes);
     let flags = [
-        ("--virtual-time", overrides.is_virtual, "the tracer must start the nodes itself"),
-        ("--disk faulty", overrides.mounts_disks, NO_DISK),
+        ("--virtual-time", plan.place.has_own_machine(), "the tracer must start the nodes itself"),
+        ("--disk faulty", plan.disks.always_mounts, NO_DISK),
         ("--bin", roster.roles.iter().any(|role| role.program.is_some()), IN_FILE),
-        ("--upgrade-to", overrides.upgrade_to.is_some(), IN_FILE),
-        ("--set", nodes.any(|node| !roster.settings_of(*node, &plan.settings).1.is_empty()), IN_FILE),
+        ("--upgrade-to", plan.nodes.upgrade_to.is_some(), IN_FILE),
+        ("--set", nodes.any(|node| !roster.settings_of(*node, &plan.nodes.settings).1.is_empty()), IN_FILE),
     ];
     match flags.iter().find(|(_, is_given, _)| *is_given) {
         Some((flag, _, why)) => Err(Error::Plan(format!("{flag} is not supported with containers: {why}"))),

@@ -7,9 +7,7 @@ use nemesis::ids::cluster;
 use nemesis::{Link, NodeId};
 
 use crate::cluster::addresses::{ClusterMap, Endpoints};
-use crate::settings::overrides::Overrides;
-use crate::settings::plan::Plan;
-use crate::systems::find;
+use crate::testing::plan;
 
 /// Returns the addresses for one node, or for two nodes with a proxy each.
 fn map(nodes: u16, run_folder: &Path) -> ClusterMap {
@@ -32,12 +30,12 @@ fn map(nodes: u16, run_folder: &Path) -> ClusterMap {
 #[test]
 fn etcd_member_is_known_by_its_proxy_and_listens_elsewhere() {
     let run = tempfile::tempdir().unwrap();
-    let etcd = find("etcd", &Overrides::default()).unwrap();
-    let plan = Plan { nodes: 2, bin: Some("/opt/etcd".into()), settings: etcd.settings(), ..Plan::default() };
+    let mut plan = plan("etcd", 2);
+    plan.nodes.bin = Some("/opt/etcd".into());
     let map = map(2, run.path());
 
-    etcd.commands(&map, &plan).unwrap();
-    let launch = etcd.launch(NodeId(1), &map, &plan);
+    plan.system.commands(&map, &plan).unwrap();
+    let launch = plan.system.launch(NodeId(1), &map, &plan);
 
     assert_eq!((launch.program.as_path(), launch.folder), (Path::new("/opt/etcd"), None));
     let arguments = itertools::join(launch.arguments.iter().map(|argument| argument.display()), " ");
@@ -55,12 +53,11 @@ fn etcd_member_is_known_by_its_proxy_and_listens_elsewhere() {
 fn start_script_is_written_before_a_node_starts() {
     for name in ["redis", "postgres", "mariadb", "galera"] {
         let run = tempfile::tempdir().unwrap();
-        let system = find(name, &Overrides::default()).unwrap();
-        let plan = Plan { nodes: 1, ..Plan::default() };
+        let plan = plan(name, 1);
         let map = map(1, run.path());
 
-        system.commands(&map, &plan).unwrap();
-        let launch = system.launch(NodeId(1), &map, &plan);
+        plan.system.commands(&map, &plan).unwrap();
+        let launch = plan.system.launch(NodeId(1), &map, &plan);
 
         assert!(launch.folder.unwrap().join(&launch.arguments[0]).is_file(), "{name}");
     }

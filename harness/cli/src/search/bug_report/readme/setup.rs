@@ -21,7 +21,7 @@ const MAX_QUOTED_LINES: usize = 12;
 impl Readme<'_> {
     /// Returns the first reproduction step, as in `Start 3 nodes: api (n1, n2) and db (n3).`
     pub(super) fn first_step(&self) -> String {
-        let roles = self.report.settings.layout.roles();
+        let roles = self.report.plan.layout.roles();
         let nodes = count(roles.nodes().len(), "node");
         if roles.as_slice().len() == 1 {
             return format!("Start {nodes}.");
@@ -49,7 +49,7 @@ impl Readme<'_> {
     }
 
     pub(super) fn add_configuration(&self, out: &mut Markdown<'_>, started: &RunSetup) {
-        let BugReport { plan, settings, results, .. } = self.report;
+        let BugReport { plan, results, .. } = self.report;
         let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let unknown =
             if results.details.program.version.is_none() { " (it doesn't report its version)" } else { "" };
@@ -59,19 +59,19 @@ impl Readme<'_> {
         ];
         out.block("## Versions", &versions);
 
-        let mut lines = vec![format!("nodes: {}", settings.layout.roles().nodes().len())];
+        let mut lines = vec![format!("nodes: {}", plan.layout.roles().nodes().len())];
         let stored = self.case.clone().without_secrets().flags().settings;
         lines.extend(stored.iter().map(|setting| format!("--set {}={}", setting.name, setting.value)));
-        lines.extend(plan.bugs.iter().map(|bug| format!("enabled bug: {bug}")));
-        if plan.disk == Disk::Lossy {
+        lines.extend(plan.nodes.bugs.iter().map(|bug| format!("enabled bug: {bug}")));
+        if plan.disks.kind == Disk::Lossy {
             lines.push("a killed node loses all writes that it has not synced".to_owned());
         }
-        if !plan.link_delay.is_zero() {
-            lines.push(format!("latency between nodes: {:?} in each direction", plan.link_delay));
+        if !plan.network.link_delay.is_zero() {
+            lines.push(format!("latency between nodes: {:?} in each direction", plan.network.link_delay));
         }
         out.block("## Configuration", &lines);
         if results.faults.iter().any(|fault| fault.kind == nemesis::Kind::Power.name()) {
-            out.paragraph(&crash_model(settings.overrides.disks.rules));
+            out.paragraph(&crash_model(plan.disks.faulty.rules));
         }
 
         let containers = started.nodes.iter().flatten().filter_map(|(name, node)| {
@@ -84,7 +84,7 @@ impl Readme<'_> {
         out.block("The nodes are these Compose services:", &containers.collect_vec());
 
         // Show only the first node of each role, because the others differ only in their names and addresses.
-        let roles = settings.layout.roles().as_slice();
+        let roles = plan.layout.roles().as_slice();
         for role in roles {
             let Some(&node) = role.nodes().first() else { continue };
             let label = if roles.len() > 1 { format!("{} ({node})", role.name()) } else { node.to_string() };
@@ -94,7 +94,7 @@ impl Readme<'_> {
 
     /// Adds the command that starts a node, with its scripts and configuration files.
     fn add_start(&self, out: &mut Markdown<'_>, started: &RunSetup, node: NodeId, label: &str) {
-        let BugReport { settings, run, .. } = self.report;
+        let BugReport { plan, run, .. } = self.report;
         let process = started.nodes.as_ref().and_then(|nodes| nodes.get(&node.to_string()));
         let Some(process) = process.filter(|process| process.program != Path::new("")) else { return };
         let program = process.program_name.clone().unwrap_or_else(|| file_name(&process.program));
@@ -108,7 +108,7 @@ impl Readme<'_> {
 
         // Include only the scripts of catalog systems, because the user's own scripts have already been
         // copied into the report.
-        let scripts = settings.layout.unpacked_scripts(node, run);
+        let scripts = plan.layout.unpacked_scripts(node, run);
         let mut files = scripts.as_deref().map_or_default(files_in);
         files.retain(|script| words.iter().any(|word| Path::new(word).file_name() == script.file_name()));
         files.extend(files_in(&run.join(format!("nodes/{node}/config"))));

@@ -19,19 +19,19 @@ use futures_util::future::{BoxFuture, join_all};
 use itertools::Itertools as _;
 use nemesis::NodeId;
 use wire::etcdserverpb::StatusRequest;
-use workload::registry::Entry;
 
 pub(super) use self::identity::{identify, marker};
 pub(super) use self::namespace::Namespace;
 use self::probe::Probe;
 pub(super) use self::survey::survey;
-use super::{Client, Etcd};
+use super::{Client, STORE};
 use crate::clients::grpc::STATUS;
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::protocol::{self, Protocol};
+use crate::cluster::interface::protocol_spec::ProtocolSpec;
+use crate::cluster::plan::Plan;
 use crate::connection::Login;
-use crate::settings::layout::Ports;
-use crate::settings::plan::{Plan, Reads};
+use crate::settings::options::Reads;
 
 pub(super) struct RunningEtcd(Arc<Namespace>);
 
@@ -54,21 +54,16 @@ impl RunningEtcd {
 }
 
 impl Protocol for RunningEtcd {
+    fn spec(&self) -> ProtocolSpec {
+        ProtocolSpec {
+            forbidden_workloads: &[("watch", "it compacts the history of the whole store")],
+            ..STORE
+        }
+    }
+
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
         let node = self.0.channel(endpoints.client);
         Box::new(Client { node, reads, watches: Vec::new(), namespace: Some(Arc::clone(&self.0)) })
-    }
-
-    fn serves(&self, workload: &Entry) -> bool {
-        Etcd.serves(workload) && self.objection_to(workload).is_none()
-    }
-
-    fn objection_to(&self, workload: &Entry) -> Option<&'static str> {
-        (workload.name() == "watch").then_some("it compacts the history of the whole store")
-    }
-
-    fn ports(&self) -> Ports {
-        Etcd.ports()
     }
 
     fn probe(&self, _: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {

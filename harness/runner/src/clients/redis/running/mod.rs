@@ -16,17 +16,16 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use nemesis::NodeId;
 use workload::redis::{Command, Dialect};
-use workload::registry::Entry;
 
 use self::probe::Probe;
 pub(super) use self::survey::survey;
-use super::{Client, PORTS, replicas};
+use super::{Client, SERVER, replicas};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::claims::Claims;
 use crate::cluster::interface::protocol::{self, NoAgreement, Protocol};
+use crate::cluster::interface::protocol_spec::ProtocolSpec;
 use crate::connection::Login;
-use crate::settings::layout::Ports;
-use crate::settings::plan::Reads;
+use crate::settings::options::Reads;
 
 pub(super) struct RunningRedis {
     login: Login,
@@ -47,17 +46,13 @@ impl RunningRedis {
 }
 
 impl Protocol for RunningRedis {
+    fn spec(&self) -> ProtocolSpec {
+        SERVER
+    }
+
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
         let client = Client::new(endpoints.client, Dialect::Redis, reads);
         Box::new(Client { login: self.login.clone(), prefix: Some(self.prefix.clone()), ..client })
-    }
-
-    fn serves(&self, workload: &Entry) -> bool {
-        Dialect::Redis.supports(workload)
-    }
-
-    fn ports(&self) -> Ports {
-        PORTS
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {

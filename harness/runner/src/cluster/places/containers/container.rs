@@ -90,13 +90,13 @@ pub(super) enum Phase {
 
 impl Container {
     pub(super) fn new(
-        Opening { settings, folder, .. }: Opening<'_>,
+        Opening { plan, folder, .. }: Opening<'_>,
         prepared: &Prepared,
         host: &Host,
         name: String,
         has_had_fault: &Arc<AtomicBool>,
     ) -> Result<Container, Error> {
-        let deployment = settings.layout.containers.as_ref().expect("the run has containers");
+        let deployment = plan.layout.containers.as_ref().expect("the run has containers");
         let service = &deployment.project.services[&host.service];
         let image = prepared.images[&host.service].clone();
         let directory =
@@ -109,11 +109,11 @@ impl Container {
             project: Arc::clone(&deployment.project),
             output: Output {
                 directory,
-                secrets: Arc::clone(&settings.layout.secrets),
-                capture: settings.layout.output.clone(),
+                secrets: Arc::clone(&plan.layout.secrets),
+                capture: plan.layout.output.clone(),
             },
             database: deployment.database_ports.get(&host.service).map(|port| (host.address(), *port).into()),
-            may_finish: settings.layout.without_port.contains(&host.id),
+            may_finish: plan.layout.without_port.contains(&host.id),
             has_had_fault: Arc::clone(has_had_fault),
             resolves: Arc::new(AtomicBool::new(true)),
             exec_lock: Mutex::default(),

@@ -74,10 +74,10 @@ struct ComposePlace {
 
 impl ComposePlace {
     fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
-        let Opening { settings, folder, cleanup, .. } = run;
-        let deployment = Arc::clone(settings.layout.containers.as_ref().expect("the run has containers"));
+        let Opening { plan, folder, cleanup } = run;
+        let deployment = Arc::clone(plan.layout.containers.as_ref().expect("the run has containers"));
         let prepared =
-            deployment.project.prepare(&settings.plan.run_directories(), &settings.overrides.images)?;
+            deployment.project.prepare(&plan.output.run_directories(), &deployment.known_images)?;
         let hosts = Hosts::assign(&deployment)?;
 
         // Start the holder containers first, because they own the network namespaces that the services join.
@@ -152,13 +152,13 @@ impl ComposePlace {
 }
 
 fn add_endpoints(
-    Opening { settings, folder, .. }: Opening<'_>,
+    Opening { plan, folder, .. }: Opening<'_>,
     deployment: &Deployment,
     containers: &BTreeMap<NodeId, Arc<Container>>,
     map: &mut ClusterMap,
 ) -> Result<(), Error> {
     let at = |node: &NodeId, port| SocketAddr::from((containers[node].host.address(), port));
-    let ports = &settings.layout.ports;
+    let ports = &plan.layout.ports;
     for node in deployment.nodes.keys() {
         // Use the node's Sentinel, if any, as its `metrics` address, which is where the Redis probe looks for
         // it.

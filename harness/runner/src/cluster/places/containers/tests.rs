@@ -19,6 +19,7 @@ fn hosts(project: Project) -> Hosts {
         project.long_running().flat_map(|service| (1..=service.replicas).map(|n| (service.name.clone(), n)));
     let nodes = (1..).map(NodeId).zip(replicas).collect();
     let deployment = Deployment {
+        known_images: [].into(),
         project: Arc::new(project),
         nodes,
         with_ready_check: Vec::new(),

@@ -17,6 +17,9 @@ use crate::systems::compose::databases::Inspected;
 /// The score difference that the best candidate needs over the second best. A smaller difference counts as a
 /// tie.
 const CLEAR_LEAD: i32 = 10;
+/// The protocols of coordination services, and words in the names of those that have no built-in client.
+const COORDINATION_PROTOCOLS: [&str; 1] = ["etcd"];
+const COORDINATION_WORDS: &str = "consul keeper zookeeper";
 /// Common gRPC ports.
 const RPC_PORTS: [u16; 2] = [7233, 50051];
 const WORKER_WORDS: &str = "beat celery consumer cron job jobs queue scheduler sidekiq test tests worker";
@@ -122,7 +125,7 @@ fn store(
     }
     // Rank a coordination service such as etcd or Consul lower if there is another database, because it
     // probably only coordinates that database's servers.
-    let can_coordinate = protocol == "etcd" || evidence.is_named("consul keeper zookeeper");
+    let can_coordinate = COORDINATION_PROTOCOLS.contains(&protocol) || evidence.is_named(COORDINATION_WORDS);
     let is_other_store =
         |other: &Evidence<'_>| matches!(other.purpose(), Purpose::Store(_, other_port) if other_port != port);
     let score = 30
