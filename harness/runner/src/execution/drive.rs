@@ -18,10 +18,11 @@ use tokio_util::sync::CancellationToken;
 use workload::{Remark, Turn};
 
 use crate::cluster::addresses::Endpoints;
+use crate::cluster::interface::pending_op::PendingOp;
 use crate::cluster::interface::protocol::{Client, ClientError};
 use crate::cluster::probe::Leadership;
 use crate::error::Error;
-use crate::execution::ops::{AnyOp, Ops};
+use crate::execution::ops::Ops;
 use crate::execution::recorder::Recorder;
 
 /// How long clients continue after a fault that was injected late.
@@ -51,7 +52,7 @@ struct Ended {
     process: Process,
     node: NodeId,
     client: Box<dyn Client>,
-    op: Box<dyn AnyOp>,
+    op: PendingOp,
     result: Result<(), ClientError>,
 }
 
@@ -263,11 +264,11 @@ impl<'a> Drive<'a> {
         }
     }
 
-    fn begin(&mut self, process: Process, node: NodeId, mut op: Box<dyn AnyOp>) {
+    fn begin(&mut self, process: Process, node: NodeId, mut op: PendingOp) {
         let known = self.clients[self.ops.slots().place(process)].take();
         // Reuse the slot's client only for the same process and node, and not if this op closes the client.
         // Dropping the old client closes its connection.
-        let ends_client = op.ends_client();
+        let ends_client = op.typed.ends_client();
         let mut client =
             match known.filter(|(owner, target, _)| *owner == process && *target == node && !ends_client) {
                 Some((_, _, client)) => client,
@@ -277,7 +278,7 @@ impl<'a> Drive<'a> {
             let result = if ends_client {
                 op.answered(&Answered { value: Value::Null, result: None })
             } else {
-                client.ask(&mut *op).await
+                client.ask(&mut op).await
             };
             Ended { process, node, client, op, result }
         }));
@@ -313,7 +314,6 @@ mod tests {
     use workload::{FIRST_REST, Generator, Next, Now, Registers};
 
     use super::*;
-    use crate::cluster::interface::protocol::PendingOp;
     use crate::execution::ops::OpsOf;
 
     /// The op for which [`Scripted`] returns an invalid response.
@@ -327,7 +327,7 @@ mod tests {
     }
 
     impl Client for Scripted {
-        fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+        fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
             let asked = pending.asked().1;
             ready(match asked.f.as_str() {
                 "write" if asked == INVALID_OP.ask() => Err(InvalidResponse("42".to_owned()).into()),

@@ -1,56 +1,34 @@
 //! An op that a client is executing, translated to each protocol that its workload supports.
 
-use std::borrow::Cow;
+use std::any::Any;
+use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use history::{Answered, Asked, Key, Operation as _, Outcome};
 use workload::Workload;
-use workload::application::RETRY_OF;
 use workload::redis::{Command, Commands, Dialect, Reply as RedisReply};
 use workload::registry::{Exchange, Translations};
-use workload::sql::Terms;
 use workload::store::{InvalidResponse, OVERTAKEN, Reply, Request};
 
-use super::ops::AnyOp;
-use crate::cluster::interface::protocol::{ClientError, PendingOp};
-use crate::settings::secrets::Secrets;
+use crate::cluster::interface::pending_op::{RedisOp, StoreOp, TypedOp};
+use crate::cluster::interface::protocol::ClientError;
 
 const IS_SERVED: &str = "a client gets only the ops of workloads that it serves";
 
-/// An op in progress.
+/// The part of an op in progress that depends on the workload's types.
 pub(super) struct Open<W: Workload> {
     workload: Arc<W>,
     translations: Translations<W>,
     key: Option<Key>,
     pub(super) op: W::Op,
-    /// The time at which the op was invoked.
-    pub(super) since: Instant,
-    timeout: Duration,
-    sql: Option<Terms>,
-    /// The application's secrets. The op contains placeholders, and only the client sees the real values.
-    pub(super) secrets: Option<Arc<Secrets>>,
     /// The progress of the op's requests to an etcd-style key-value store. `None` before the first request.
     exchange: Option<Box<dyn Exchange<W>>>,
     pub(super) outcome: Option<Outcome<W::Ret>>,
-    pub(super) cause: Option<Cause>,
-}
-
-/// The reason why an op didn't succeed, if the client can classify the error.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) enum Cause {
-    /// The op conflicted with concurrent ops.
-    Conflict,
-    /// An etcd-style transaction found that a key had changed since the op read it. This is a conflict too,
-    /// but the client backs off afterward, because saved virtual-time cases depend on that timing.
-    FailedCondition,
-    /// The system rejected the op because of the current data.
-    Refusal,
-    /// The client's login session ended.
-    Logout,
-    /// A check in the client failed with this message.
-    Doubt(String),
+    /// True if an etcd-style transaction found that a key had changed since the op read it. This is a
+    /// conflict too, but the client backs off afterward, because saved virtual-time cases depend on that
+    /// timing.
+    pub(super) has_failed_condition: bool,
 }
 
 impl<W: Workload> Open<W> {
@@ -59,78 +37,30 @@ impl<W: Workload> Open<W> {
         translations: Translations<W>,
         key: Option<Key>,
         op: W::Op,
-        sql: Option<Terms>,
-        timeout: Duration,
     ) -> Open<W> {
-        let since = Instant::now();
-        Open {
-            workload,
-            translations,
-            key,
-            op,
-            since,
-            timeout,
-            sql,
-            secrets: None,
-            exchange: None,
-            outcome: None,
-            cause: None,
-        }
+        Open { workload, translations, key, op, exchange: None, outcome: None, has_failed_condition: false }
     }
 
-    /// True if the client reported that the op lost a race against concurrent ops.
-    pub(super) fn has_conflict(&self) -> bool {
-        matches!(self.cause, Some(Cause::Conflict | Cause::FailedCondition))
+    /// Recovers the types of an op that the workload `W` has created.
+    pub(super) fn downcast(op: Box<dyn Any>) -> Open<W> {
+        *op.downcast().expect("an op returns to its workload")
     }
 
-    /// Replaces the secrets in a response with placeholders, so that it can be recorded in the history.
-    fn concealed<'a>(&self, answer: &'a Answered) -> Cow<'a, Answered> {
-        let Some(secrets) = &self.secrets else { return Cow::Borrowed(answer) };
-        let mut answer = answer.clone();
-        answer.result.iter_mut().for_each(|result| secrets.conceal(result));
-        if answer.value == self.asked().1.value {
-            answer.value = self.op.ask().value;
-        } else {
-            secrets.conceal(&mut answer.value);
-        }
-        Cow::Owned(answer)
-    }
-
-    fn concealed_error(&self, why: String) -> String {
-        self.secrets.as_ref().map(|secrets| secrets.concealed(&why)).unwrap_or(why)
-    }
-
-    fn redis(&self) -> &dyn Commands<Op = W::Op, Ret = W::Ret> {
+    fn commands(&self) -> &dyn Commands<Op = W::Op, Ret = W::Ret> {
         self.translations.redis(&self.workload).expect(IS_SERVED)
     }
 }
 
-impl<W: Workload> AnyOp for Open<W> {
+impl<W: Workload> TypedOp for Open<W> {
+    fn asked(&self) -> (Option<&Key>, Asked) {
+        (self.key.as_ref(), self.op.ask())
+    }
+
     fn ends_client(&self) -> bool {
         self.workload.ends_client(&self.op)
     }
-}
 
-impl<W: Workload> PendingOp for Open<W> {
-    fn timeout(&self) -> Duration {
-        self.timeout
-    }
-
-    fn asked(&self) -> (Option<&Key>, Asked) {
-        let mut asked = self.op.ask();
-        // Remove the retry marker, which is only for the history. To the system, a retry must look like the
-        // first attempt.
-        if let Some(arguments) = asked.value.as_object_mut() {
-            arguments.shift_remove(RETRY_OF);
-        }
-        if let Some(secrets) = &self.secrets {
-            secrets.reveal(&mut asked.value);
-        }
-        (self.key.as_ref(), asked)
-    }
-
-    fn answered(&mut self, answer: &Answered) -> Result<(), ClientError> {
-        let answer = &*self.concealed(answer);
+    fn succeed(&mut self, answer: &Answered) -> Result<(), ClientError> {
         let ret = self.op.read_answer(answer).map_err(|why| {
             if self.op.is_impossible(answer) {
                 InvalidResponse(format!("something that no correct system returns: {why}")).into()
@@ -142,34 +72,23 @@ impl<W: Workload> PendingOp for Open<W> {
         Ok(())
     }
 
-    fn failed(&mut self, why: String) {
-        self.outcome = Some(Outcome::Fail(self.concealed_error(why)));
+    fn end_without_result(&mut self, outcome: Outcome<Infallible>) {
+        self.outcome = Some(match outcome {
+            Outcome::Fail(why) => Outcome::Fail(why),
+            Outcome::Info(why) => Outcome::Info(why),
+        });
     }
 
-    fn conflicted(&mut self, why: String) {
-        self.cause = Some(Cause::Conflict);
-        self.failed(why);
+    fn store(&mut self) -> &mut dyn StoreOp {
+        self
     }
 
-    fn refused(&mut self, why: String) {
-        self.cause = Some(Cause::Refusal);
-        self.failed(why);
+    fn redis(&mut self) -> &mut dyn RedisOp {
+        self
     }
+}
 
-    fn logged_out(&mut self, why: String) {
-        self.cause = Some(Cause::Logout);
-        self.failed(why);
-    }
-
-    fn doubted(&mut self, why: String) {
-        self.cause = Some(Cause::Doubt(self.concealed_error(why.clone())));
-        self.unknown(why);
-    }
-
-    fn unknown(&mut self, why: String) {
-        self.outcome = Some(Outcome::Info(self.concealed_error(why)));
-    }
-
+impl<W: Workload> StoreOp for Open<W> {
     fn request(&mut self) -> Request {
         let begun = self.translations.begin(&self.workload, &self.op, self.key.as_ref());
         let (request, exchange) = begun.expect(IS_SERVED);
@@ -183,39 +102,35 @@ impl<W: Workload> PendingOp for Open<W> {
             ControlFlow::Continue(request) => Ok(Some(request)),
             ControlFlow::Break(outcome) => {
                 // A workload marks a conflict with this constant.
-                if matches!(&outcome, Outcome::Fail(why) if why == OVERTAKEN) {
-                    self.cause = Some(Cause::FailedCondition);
-                }
+                self.has_failed_condition = matches!(&outcome, Outcome::Fail(why) if why == OVERTAKEN);
                 self.outcome = Some(outcome);
                 Ok(None)
             }
         }
     }
+}
 
+impl<W: Workload> RedisOp for Open<W> {
     fn command(&self, dialect: Dialect) -> Command {
-        self.redis().command(&self.op, self.key.as_ref(), dialect)
+        self.commands().command(&self.op, self.key.as_ref(), dialect)
     }
 
     fn fallback(&self, error: &str) -> Option<Command> {
-        self.redis().fallback(&self.op, self.key.as_ref(), error)
+        self.commands().fallback(&self.op, self.key.as_ref(), error)
     }
 
-    fn redis_replied(&mut self, reply: RedisReply) -> Result<(), InvalidResponse> {
-        let ret = self.redis().replied(&self.op, reply)?;
+    fn transaction(&self, watched: &RedisReply) -> Result<Vec<Command>, InvalidResponse> {
+        self.commands().transaction(&self.op, self.key.as_ref(), watched)
+    }
+
+    fn replied(&mut self, reply: RedisReply) -> Result<(), InvalidResponse> {
+        let ret = self.commands().replied(&self.op, reply)?;
         self.outcome = Some(Outcome::Ok(ret));
         Ok(())
     }
 
-    fn transaction(&self, watched: &RedisReply) -> Result<Vec<Command>, InvalidResponse> {
-        self.redis().transaction(&self.op, self.key.as_ref(), watched)
-    }
-
-    fn sql(&self) -> Option<Terms> {
-        self.sql
-    }
-
     fn keeps_values(&self) -> bool {
-        self.translations.redis(&self.workload).is_some_and(Commands::keeps_values)
+        self.commands().keeps_values()
     }
 }
 
@@ -227,13 +142,18 @@ pub(crate) async fn ask<W: workload::store::Asking + Commands>(
     key: Option<&Key>,
     op: &W::Op,
 ) -> Result<Outcome<W::Ret>, ClientError> {
+    use workload::sql::Terms;
+
+    use crate::cluster::interface::pending_op::PendingOp;
+
     let (workload, key, op) = (Arc::new(workload.clone()), key.cloned(), op.clone());
     let table = workload::sql::Table::Registers;
     let sql = Some(Terms { table, isolation: workload::Isolation::Serializable, stays_open: 0 });
     let translations = Translations::NONE.with_store().with_redis();
-    let mut open = Open::new(workload, translations, key, op, sql, workload::PATIENCE);
-    client.ask(&mut open).await?;
-    Ok(open.outcome.expect("a client records an outcome or returns an error"))
+    let open = Open::new(workload, translations, key, op);
+    let mut pending = PendingOp::new(Box::new(open), workload::PATIENCE, sql);
+    client.ask(&mut pending).await?;
+    Ok(Open::<W>::downcast(pending.typed).outcome.expect("a client records an outcome or returns an error"))
 }
 
 #[cfg(test)]
@@ -250,7 +170,7 @@ mod tests {
             let banks = Arc::new(Banks::default());
             let op = bank::Op::Transfer { from: 0, to: 1, amount: 4 };
             let translations = Translations::NONE.with_store();
-            let mut open = Open::new(banks, translations, None, op, None, workload::PATIENCE);
+            let mut open = Open::new(banks, translations, None, op);
             open.request();
 
             let accounts = Answer::Range(Vec::new());
@@ -259,7 +179,7 @@ mod tests {
                 open.advance(Reply { revision: Revision(1), answer }).unwrap();
             }
 
-            assert_eq!(open.has_conflict(), !succeeded);
+            assert_eq!(open.has_failed_condition, !succeeded);
         }
     }
 }

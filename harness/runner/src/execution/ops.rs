@@ -23,14 +23,14 @@ use workload::sql::Terms;
 use workload::store::InvalidResponse;
 use workload::{ClientSlots, Generator, PATIENCE, Remark, Slots, Turn, Workload};
 
-use crate::cluster::interface::protocol::PendingOp;
+use crate::cluster::interface::pending_op::{Cause, PendingOp};
 use crate::cluster::plan::Plan;
 use crate::error::Error;
 use crate::execution::any_history::AnyHistory;
 use crate::execution::final_check::{Checkable, Checked, FinalCheck};
 use crate::execution::long_history::LongHistory;
 use crate::execution::online_check::{AnyLine, Feeds, OnlineCheck};
-use crate::execution::open_op::{Cause, Open};
+use crate::execution::open_op::Open;
 use crate::execution::read_round::ReadRound;
 use crate::execution::recorder::{Meaning, PlainLine, Recorder};
 use crate::execution::resources::{check_budget, max_resident_history};
@@ -43,16 +43,12 @@ use crate::settings::secrets::Secrets;
 pub(crate) trait Ops: Send {
     /// Decides what the clients do next. For a new operation, records the invocation and returns the
     /// operation.
-    fn next(&mut self) -> Result<Turn<Box<dyn AnyOp>>, Error>;
+    fn next(&mut self) -> Result<Turn<PendingOp>, Error>;
 
     /// Records the outcome of an operation that a client executed. `invalid` is set if the server sent a
     /// response that no correct server could send.
-    fn end(
-        &mut self,
-        process: Process,
-        op: Box<dyn AnyOp>,
-        invalid: Option<InvalidResponse>,
-    ) -> Result<(), Error>;
+    fn end(&mut self, process: Process, op: PendingOp, invalid: Option<InvalidResponse>)
+    -> Result<(), Error>;
 
     /// Asks the generator to give priority to these kinds of operation.
     fn prefer(&mut self, ops: &[String]);
@@ -109,12 +105,6 @@ pub(crate) trait Ops: Send {
         may_lose_from: Option<u64>,
         agreed_from: Option<u64>,
     ) -> Checked;
-}
-
-/// An operation for a client to execute. It must be returned to the [`Ops`] that created it.
-pub(crate) trait AnyOp: PendingOp + Any {
-    /// True if the operation [terminates the client](Workload::ends_client) instead of sending a request.
-    fn ends_client(&self) -> bool;
 }
 
 /// Creates the [`Ops`] for the workload of this plan.
@@ -261,7 +251,7 @@ impl<'a, W: Workload> OpsOf<'a, W> {
 }
 
 impl<W: Workload> Ops for OpsOf<'_, W> {
-    fn next(&mut self) -> Result<Turn<Box<dyn AnyOp>>, Error> {
+    fn next(&mut self) -> Result<Turn<PendingOp>, Error> {
         Ok(match self.clients.next(self.recorder.time().0) {
             Turn::Ask { process, node, key, mut op } => {
                 if let Some(secrets) = &self.secrets
@@ -274,9 +264,10 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
                 self.observe(line, Kind::Invoke(op.clone()));
                 let workload = Arc::clone(&self.workload);
                 let sql = self.sql.map(|terms| Terms { stays_open: workload.stays_open(&op), ..terms });
-                let mut open = Open::new(workload, self.translations, key.clone(), op, sql, self.timeout);
-                open.secrets.clone_from(&self.secrets);
-                Turn::Ask { process, node, key, op: Box::new(open) }
+                let open = Open::new(workload, self.translations, key.clone(), op);
+                let mut pending = PendingOp::new(Box::new(open), self.timeout, sql);
+                pending.secrets.clone_from(&self.secrets);
+                Turn::Ask { process, node, key, op: pending }
             }
             Turn::Wait { until } => Turn::Wait { until },
             Turn::Done => Turn::Done,
@@ -286,13 +277,12 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
     fn end(
         &mut self,
         process: Process,
-        op: Box<dyn AnyOp>,
+        op: PendingOp,
         invalid: Option<InvalidResponse>,
     ) -> Result<(), Error> {
-        let op: Box<dyn Any> = op;
-        let open = op.downcast::<Open<W>>().expect("an op returns to its workload");
-        let has_conflict = open.has_conflict();
-        let Open { op, outcome, since, cause, .. } = *open;
+        let PendingOp { typed, since, cause, .. } = op;
+        let Open { op, outcome, has_failed_condition, .. } = Open::<W>::downcast(typed);
+        let has_conflict = has_failed_condition || cause == Some(Cause::Conflict);
 
         // An invalid response is quoted in the history, so remove any secrets from it.
         let invalid = invalid.map(|response| match &self.secrets {

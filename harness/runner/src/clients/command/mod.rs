@@ -37,7 +37,8 @@ use workload::{PATIENCE, application};
 
 use crate::capture::Transcript;
 use crate::cluster::addresses::Endpoints;
-use crate::cluster::interface::protocol::{self, ClientError, PendingOp, Protocol};
+use crate::cluster::interface::pending_op::PendingOp;
+use crate::cluster::interface::protocol::{self, ClientError, Protocol};
 use crate::cluster::interface::protocol_spec::ProtocolSpec;
 use crate::cluster::probe::Listening;
 use crate::cluster::programs::Programs;
@@ -196,7 +197,7 @@ enum Kind {
 }
 
 impl protocol::Client for Client {
-    fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         self.execute(pending).boxed()
     }
 
@@ -210,7 +211,7 @@ impl protocol::Client for Client {
 }
 
 impl Client {
-    async fn execute(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
+    async fn execute(&mut self, pending: &mut PendingOp) -> Result<(), ClientError> {
         let secrets = &self.program.secrets;
         let (key, asked) = pending.asked();
         let sent = line(key, &asked);
@@ -236,7 +237,7 @@ impl Client {
         }
 
         // Send the op and wait for the response.
-        let mut limit = pending.timeout();
+        let mut limit = pending.timeout;
         let exchanged = if running.answered {
             timeout(limit, running.exchange(&sent)).await.ok()
         } else {
@@ -265,7 +266,7 @@ impl Client {
                     Some(_) => "",
                     None => ", and it did not respond to any earlier op either",
                 };
-                pending.unknown(format!("client program: no response within {:?}{hint}", pending.timeout()));
+                pending.unknown(format!("client program: no response within {:?}{hint}", pending.timeout));
                 return Ok(());
             }
         };
@@ -307,7 +308,7 @@ fn line(key: Option<&Key>, Asked { f, value }: &Asked) -> String {
 
 /// Records the outcome that the program printed.
 fn record_outcome(
-    pending: &mut dyn PendingOp,
+    pending: &mut PendingOp,
     sent: &str,
     answer: &str,
     value_is_asked_for: bool,

@@ -44,7 +44,8 @@ use workload::store::{Answer, InvalidResponse, Reply, Request, Revision, Watch};
 use crate::clients::grpc::{COMPACT, LEASE_GRANT, LEASE_KEEP_ALIVE, LEASE_REVOKE, PUT, RANGE, TXN};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::{ClientEntry, ForRunning};
-use crate::cluster::interface::protocol::{self, ClientError, PendingOp, Protocol};
+use crate::cluster::interface::pending_op::PendingOp;
+use crate::cluster::interface::protocol::{self, ClientError, Protocol};
 use crate::cluster::interface::protocol_spec::ProtocolSpec;
 use crate::cluster::membership::Membership;
 use crate::settings::layout::Ports;
@@ -152,14 +153,14 @@ pub fn channel(address: SocketAddr) -> Channel {
 }
 
 impl protocol::Client for Client {
-    fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         self.execute(pending).boxed()
     }
 }
 
 impl Client {
-    async fn execute(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
-        let limit = pending.timeout();
+    async fn execute(&mut self, pending: &mut PendingOp) -> Result<(), ClientError> {
+        let limit = pending.timeout;
         let deadline = Instant::now() + limit;
         // Only `read` ops may use local reads. A write must be based on a linearizable read, or the client
         // could reject an op because of stale data.
@@ -172,13 +173,15 @@ impl Client {
                 return Ok(());
             }
         };
-        let mut next = Some(pending.request());
+        let mut next = Some(pending.typed.store().request());
         while let Some(request) = next.take() {
             let changes = request.changes();
             match timeout_at(deadline, self.call_in_namespace(request, serializable, token.clone())).await {
-                Ok(Ok(reply)) => next = pending.advance(reply?)?,
+                Ok(Ok(reply)) => next = pending.typed.store().advance(reply?)?,
                 Ok(Err(status)) => match answer_in(&status) {
-                    Some(answer) => next = pending.advance(Reply { revision: Revision(0), answer })?,
+                    Some(answer) => {
+                        next = pending.typed.store().advance(Reply { revision: Revision(0), answer })?;
+                    }
                     None => classify(pending, changes, &status),
                 },
                 Err(_elapsed) => pending.unanswered(changes, format!("no response within {limit:?}")),
@@ -288,7 +291,7 @@ fn answer_in(status: &Status) -> Option<Answer> {
 
 /// Records the op as `fail` or `info` after one of its calls returned `status`. `changes` is true if that
 /// call was a write.
-fn classify(pending: &mut dyn PendingOp, changes: bool, status: &Status) {
+fn classify(pending: &mut PendingOp, changes: bool, status: &Status) {
     if !was_sent(status) {
         pending.failed(format!("not sent: {}", root(status)));
     } else if DEFINITE.contains(&(status.code(), status.message())) {

@@ -46,7 +46,7 @@ async fn invoke<W: Asking + Commands>(
 struct Refused(bool, Status);
 
 impl protocol::Client for Refused {
-    fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         classify(pending, self.0, &self.1);
         std::future::ready(Ok(())).boxed()
     }

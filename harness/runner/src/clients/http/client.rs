@@ -22,7 +22,8 @@ use super::login_pages::{Target, Visit, login_pages};
 use super::request::{self, Request};
 use super::response::{self, Response, header_text};
 use super::{AnyError, Service};
-use crate::cluster::interface::protocol::{self, ClientError, PendingOp};
+use crate::cluster::interface::pending_op::PendingOp;
+use crate::cluster::interface::protocol::{self, ClientError};
 use crate::connection::Transport;
 use crate::connection::http::Connection;
 use crate::settings::secrets::for_each_scalar;
@@ -79,10 +80,10 @@ impl Cause {
 }
 
 impl protocol::Client for Client {
-    fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         let ask = async move {
             let (_, Asked { f, value }) = pending.asked();
-            match self.execute(&f, &value, pending.timeout()).await {
+            match self.execute(&f, &value, pending.timeout).await {
                 Ok(answer) => return pending.answered(&Answered { value, result: Some(answer) }),
                 Err(Failure { cause: Cause::NoEffect, why }) => pending.failed(why),
                 Err(Failure { cause: Cause::Refusal, why }) => pending.refused(why),

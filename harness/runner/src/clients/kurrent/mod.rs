@@ -45,7 +45,8 @@ use crate::clients::etcd::membership::Members;
 use crate::clients::etcd::{channel, root, was_sent};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::ClientEntry;
-use crate::cluster::interface::protocol::{self, ClientError, PendingOp, Protocol};
+use crate::cluster::interface::pending_op::PendingOp;
+use crate::cluster::interface::protocol::{self, ClientError, Protocol};
 use crate::cluster::interface::protocol_spec::ProtocolSpec;
 use crate::cluster::membership::Membership;
 use crate::settings::layout::Ports;
@@ -149,7 +150,7 @@ enum OpOutcome<R = Ret> {
 }
 
 impl protocol::Client for Client {
-    fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         self.execute(pending).boxed()
     }
 }
@@ -169,8 +170,8 @@ impl Client {
         }
     }
 
-    async fn execute(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
-        let limit = pending.timeout();
+    async fn execute(&mut self, pending: &mut PendingOp) -> Result<(), ClientError> {
+        let limit = pending.timeout;
         let (key, asked) = pending.asked();
         if matches!(asked.f.as_str(), "enqueue" | "dequeue" | "ack") {
             return self.execute_queue_op(&asked, pending).await;
@@ -336,7 +337,7 @@ impl Client {
 fn record<O: Operation>(
     op: &O,
     heard: OpOutcome<O::Ret>,
-    pending: &mut dyn PendingOp,
+    pending: &mut PendingOp,
 ) -> Result<(), ClientError> {
     match heard {
         OpOutcome::Answer(ret) => pending.answered(&op.answer(&ret))?,

@@ -29,7 +29,8 @@ use workload::store::InvalidResponse;
 use super::login::AuthorizedChannel;
 use super::{Client, OpOutcome, error_message, is_rejection, read};
 use crate::clients::etcd::was_sent;
-use crate::cluster::interface::protocol::{ClientError, PendingOp};
+use crate::cluster::interface::pending_op::PendingOp;
+use crate::cluster::interface::protocol::ClientError;
 
 const GROUP: &str = "workers";
 /// The maximum number of unacknowledged events per consumer.
@@ -228,9 +229,9 @@ impl Client {
     pub(super) async fn execute_queue_op(
         &mut self,
         Asked { f, value }: &Asked,
-        pending: &mut dyn PendingOp,
+        pending: &mut PendingOp,
     ) -> Result<(), ClientError> {
-        let limit = pending.timeout();
+        let limit = pending.timeout;
         let op = async {
             match (f.as_str(), value.as_u64()) {
                 ("enqueue", Some(message)) => Ok(self.queue.enqueue(message).await),

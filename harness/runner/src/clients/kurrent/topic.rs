@@ -10,7 +10,8 @@ use tokio::time::timeout;
 use wire::event_store::client::streams::read_req::{options, stream_options};
 
 use super::{Client, OpOutcome, append, error_message, read};
-use crate::cluster::interface::protocol::{ClientError, PendingOp};
+use crate::cluster::interface::pending_op::PendingOp;
+use crate::cluster::interface::protocol::ClientError;
 
 /// The maximum number of events that a poll returns.
 const MAX_POLLED: u64 = 500;
@@ -24,9 +25,9 @@ impl Client {
         &mut self,
         stream: &Key,
         Asked { f, value }: &Asked,
-        pending: &mut dyn PendingOp,
+        pending: &mut PendingOp,
     ) -> Result<(), ClientError> {
-        let limit = pending.timeout();
+        let limit = pending.timeout;
         let late = || format!("no response within {limit:?}");
         let heard = match f.as_str() {
             "send" => {

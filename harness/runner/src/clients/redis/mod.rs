@@ -32,7 +32,8 @@ use workload::store::InvalidResponse;
 
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::{ClientEntry, ForRunning};
-use crate::cluster::interface::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol};
+use crate::cluster::interface::pending_op::PendingOp;
+use crate::cluster::interface::protocol::{self, ClientError, NoAgreement, Protocol};
 use crate::cluster::interface::protocol_spec::ProtocolSpec;
 use crate::cluster::plan::Plan;
 use crate::connection::{Login, Stream};
@@ -127,7 +128,7 @@ struct Client {
 }
 
 impl protocol::Client for Client {
-    fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         self.execute(pending).boxed()
     }
 }
@@ -154,14 +155,14 @@ impl Client {
     }
 
     /// Sends the op to the client's node, and follows redirects.
-    async fn execute(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
-        let command = self.on_own_keys(pending.command(self.dialect));
-        if pending.keeps_values()
+    async fn execute(&mut self, pending: &mut PendingOp) -> Result<(), ClientError> {
+        let command = self.on_own_keys(pending.typed.redis().command(self.dialect));
+        if pending.typed.redis().keeps_values()
             && let Some(reply) = self.kept.reply_to(&command, &mut self.connections)
         {
-            return Ok(pending.redis_replied(reply)?);
+            return Ok(pending.typed.redis().replied(reply)?);
         }
-        let deadline = Instant::now() + pending.timeout();
+        let deadline = Instant::now() + pending.timeout;
         let mut address = self.address;
         for _ in 0..REDIRECTIONS {
             // Resending after a `MOVED` redirect is safe, because the redirecting node didn't execute the
@@ -190,10 +191,10 @@ impl Client {
         address: SocketAddr,
         command: &Command,
         deadline: Instant,
-        pending: &mut dyn PendingOp,
+        pending: &mut PendingOp,
     ) -> Result<Option<Moved>, ClientError> {
-        let keeps_values = pending.keeps_values();
-        let limit = pending.timeout();
+        let keeps_values = pending.typed.redis().keeps_values();
+        let limit = pending.timeout;
         let opened = match self.connections.remove(&address) {
             Some(connection) => Ok(connection),
             None => {
@@ -237,7 +238,7 @@ impl Client {
         // command. This is safe, because the node has executed nothing.
         if self.dialect == Dialect::Cache
             && let Ok(Ok(Answer::Error(error))) = &response
-            && let Some(fallback) = pending.fallback(error)
+            && let Some(fallback) = pending.typed.redis().fallback(error)
         {
             let fallback = self.on_own_keys(fallback);
             response = timeout_at(deadline, connection.call(&fallback.words)).await;
@@ -256,7 +257,7 @@ impl Client {
                 self.connections.insert(address, connection);
                 match answer {
                     Answer::Error(said) if redirected(&said).is_some() => return Ok(redirected(&said)),
-                    Answer::Reply(reply) => pending.redis_replied(reply)?,
+                    Answer::Reply(reply) => pending.typed.redis().replied(reply)?,
                     Answer::Error(said) if is_definite(&said) => pending.failed(said),
                     Answer::Error(said) => pending.unanswered(command.changes, said),
                 }

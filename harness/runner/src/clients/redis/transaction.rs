@@ -13,7 +13,8 @@ use workload::redis::{Answer, Reply, is_definite};
 use workload::store::OVERTAKEN;
 
 use super::{Client, Connection, Moved, late, redirected};
-use crate::cluster::interface::protocol::{ClientError, PendingOp};
+use crate::cluster::interface::pending_op::PendingOp;
+use crate::cluster::interface::protocol::ClientError;
 
 impl Client {
     /// Runs the transaction on a connection that is already watching `keys`.
@@ -23,17 +24,16 @@ impl Client {
         mut connection: Connection,
         keys: &[Bytes],
         deadline: Instant,
-        pending: &mut dyn PendingOp,
+        pending: &mut PendingOp,
     ) -> Result<Option<Moved>, ClientError> {
-        let limit = pending.timeout();
+        let limit = pending.timeout;
         let watched = match connection.reply(&[&["MGET".into()], keys].concat(), deadline, limit).await {
             Ok(watched) => watched,
             Err(why) => return Ok(not_executed(why, pending)),
         };
         let mut queued = vec![vec!["MULTI".into()]];
-        queued.extend(
-            pending.transaction(&watched)?.into_iter().map(|command| self.on_own_keys(command).words),
-        );
+        let commands = pending.typed.redis().transaction(&watched)?;
+        queued.extend(commands.into_iter().map(|command| self.on_own_keys(command).words));
         for words in queued {
             if let Err(why) = connection.reply(&words, deadline, limit).await {
                 return Ok(not_executed(why, pending));
@@ -44,7 +44,7 @@ impl Client {
                 self.connections.insert(address, connection);
                 match reply {
                     Reply::Nil => pending.conflicted(OVERTAKEN.to_owned()),
-                    reply => pending.redis_replied(reply)?,
+                    reply => pending.typed.redis().replied(reply)?,
                 }
             }
             Err(why) if is_definite(&why) || why.starts_with("EXECABORT ") => {
@@ -58,7 +58,7 @@ impl Client {
 
 /// Handles an error that means the transaction wasn't executed. Returns the target of a `MOVED` redirect, and
 /// records any other error as `fail`.
-fn not_executed(why: String, pending: &mut dyn PendingOp) -> Option<Moved> {
+fn not_executed(why: String, pending: &mut PendingOp) -> Option<Moved> {
     let moved = redirected(&why);
     if moved.is_none() {
         pending.failed(why);

@@ -50,9 +50,8 @@ use self::tables::Tables;
 use self::transaction::{Stop, Transaction};
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::{ClientEntry, ForRunning, ForSql, Statements};
-use crate::cluster::interface::protocol::{
-    self, ClientError, NoAgreement, PendingOp, Protocol, Transactions,
-};
+use crate::cluster::interface::pending_op::PendingOp;
+use crate::cluster::interface::protocol::{self, ClientError, NoAgreement, Protocol, Transactions};
 use crate::cluster::interface::protocol_spec::ProtocolSpec;
 use crate::cluster::plan::Plan;
 use crate::connection::Login;
@@ -247,14 +246,14 @@ struct Client {
 }
 
 impl protocol::Client for Client {
-    fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
+    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
         self.execute(pending).boxed()
     }
 }
 
 impl Client {
-    async fn execute(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
-        let limit = pending.timeout();
+    async fn execute(&mut self, pending: &mut PendingOp) -> Result<(), ClientError> {
+        let limit = pending.timeout;
         let deadline = Instant::now() + limit;
         let mut session = match self.session.take() {
             Some(session) => session,
@@ -272,7 +271,7 @@ impl Client {
         };
         let (key, asked) = pending.asked();
         let key = key.map_or_default(ToString::to_string);
-        let terms = pending.sql();
+        let terms = pending.sql;
         let level = terms.map_or(Isolation::Serializable, |terms| terms.isolation);
         let mut transaction = Transaction::new(&mut *session, self.dialect, level, deadline, limit);
         let outcome = if let Some(statements) = &self.statements {

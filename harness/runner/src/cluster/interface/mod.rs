@@ -7,6 +7,7 @@
 pub(crate) mod client_entry;
 pub(crate) mod invariant;
 pub(crate) mod pagination;
+pub(crate) mod pending_op;
 pub(crate) mod protocol;
 pub(crate) mod protocol_spec;
 pub(crate) mod system;

@@ -7,25 +7,19 @@
 //! A client never retries an operation that may have taken effect. It records `fail` only if the operation
 //! definitely didn't happen, and `info` if it can't tell. A hidden retry or a wrong `fail` could make a
 //! correct system look broken.
-//!
-//! [`PendingOp`] hides the operation types of each workload, so a client is compiled once instead of once per
-//! workload.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use checker::WitnessOp;
 use futures_util::future::{BoxFuture, FutureExt as _, ready};
-use history::{Answered, Asked, Key};
 use nemesis::NodeId;
 use workload::Isolation;
-use workload::redis::{Command, Dialect, Reply as RedisReply};
-use workload::sql::Terms;
-use workload::store::{InvalidResponse, Reply, Request};
+use workload::store::InvalidResponse;
 
+use super::pending_op::PendingOp;
 use super::protocol_spec::ProtocolSpec;
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::membership::Membership;
@@ -158,7 +152,7 @@ pub trait Client: Send {
     /// # Errors
     /// Returns an error if the response is impossible for this operation, or if a client program violates its
     /// protocol.
-    fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>>;
+    fn ask<'a>(&'a mut self, pending: &'a mut PendingOp) -> BoxFuture<'a, Result<(), ClientError>>;
 
     /// Pauses the client until its next operation. Its background work, such as renewing a lease, is paused
     /// too.
@@ -174,74 +168,6 @@ pub enum ClientError {
     /// The user's client program violated the client protocol. The node is not at fault.
     #[error("{0}")]
     Program(String),
-}
-
-/// An operation in progress, from any workload. The trait has methods that translate the operation for each
-/// protocol, and a client calls only the methods for its own protocol.
-pub trait PendingOp: Send {
-    /// Returns the key and the operation as they appear in the history.
-    fn asked(&self) -> (Option<&Key>, Asked);
-
-    /// Records `ok` with a result in the history's format. Returns an error if the result is impossible for
-    /// this operation. The error says whether the node or the client program is at fault.
-    fn answered(&mut self, answer: &Answered) -> Result<(), ClientError>;
-
-    /// Records `fail`: the operation definitely didn't happen.
-    fn failed(&mut self, why: String);
-
-    /// Records `fail` because the operation conflicted with another client's operation. The node is healthy.
-    fn conflicted(&mut self, why: String);
-
-    /// Records `fail` because the application rejected the operation, for example when a seat is already
-    /// booked. The system is healthy.
-    fn refused(&mut self, why: String);
-
-    /// Records `fail` because the system no longer accepts the client's login.
-    fn logged_out(&mut self, why: String);
-
-    /// Records `info`: the operation may have happened, or may still happen.
-    fn unknown(&mut self, why: String);
-
-    /// Records `info` because a check inside the client was inconclusive. The run's verdict can then be
-    /// *unknown* or *invalid*, but not *valid*.
-    fn doubted(&mut self, why: String);
-
-    /// Returns how long the client waits for the outcome.
-    fn timeout(&self) -> Duration;
-
-    /// Returns this operation's first request for an etcd-style [key-value store](workload::store).
-    fn request(&mut self) -> Request;
-
-    /// Handles the store's reply to the last request. Returns the next call, or `None` if the operation is
-    /// complete.
-    fn advance(&mut self, reply: Reply) -> Result<Option<Request>, InvalidResponse>;
-
-    /// Returns the command to send to [Redis](workload::redis), or to a server with the same protocol.
-    fn command(&self, dialect: Dialect) -> Command;
-
-    /// Returns the command to send instead, after `cache-server` has rejected the Redis command with `error`.
-    fn fallback(&self, error: &str) -> Option<Command>;
-
-    /// Handles the reply to the Redis command.
-    fn redis_replied(&mut self, reply: RedisReply) -> Result<(), InvalidResponse>;
-
-    /// Returns the commands to send between `MULTI` and `EXEC`, given the values of the watched keys. Used
-    /// only if the Redis command is `WATCH`.
-    fn transaction(&self, watched: &RedisReply) -> Result<Vec<Command>, InvalidResponse>;
-
-    /// Returns the table and transaction settings for a SQL database, if the workload supports SQL.
-    fn sql(&self) -> Option<Terms>;
-
-    /// True if the client caches each value that it reads, and keeps it until the server invalidates it.
-    fn keeps_values(&self) -> bool;
-}
-
-impl dyn PendingOp + '_ {
-    /// Records that a call got no response. The outcome is `info` if the call could have changed state
-    /// (`changes`), and `fail` otherwise.
-    pub(crate) fn unanswered(&mut self, changes: bool, why: String) {
-        if changes { self.unknown(why) } else { self.failed(why) }
-    }
 }
 
 /// Queries the state of one node.
