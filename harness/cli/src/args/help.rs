@@ -20,28 +20,30 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("More", &["list", "toxiproxy", "completions"]),
 ];
 
-const WORKLOAD: &str = "Workload and checks";
+pub(super) const WORKLOAD: &str = "Workload and checks";
+pub(super) const FAULTS: &str = "Faults";
+pub(super) const DISKS: &str = "Disks";
+pub(super) const NETWORK: &str = "Network";
+pub(super) const TIMEOUTS: &str = "Timeouts";
+pub(super) const SEEDS: &str = "Seeds and series";
 const OUTPUT: &str = "Output";
 
-/// The help headings in display order, each with its flags. `heading_of` adds the flags of workloads and
-/// report formats. Any other flag is listed under "Options".
+/// The help headings in display order, each with the flags that it has in every command. A flag can instead
+/// name its heading where it is declared. `heading_of` adds the flags of workloads and report formats. Any
+/// other flag is listed under "Options".
 const HEADINGS: &[(&str, &str)] = &[
     ("System", "system nodes node-count bin set bug check"),
     (
         WORKLOAD,
-        "workload model model-program concurrency rate time-limit reads isolation consistency-models expect initial \
-         availability strict stay-open topology key-count max-txn-length max-writes-per-key max-messages max-memory \
-         online fail-fast fail-on-crash",
+        "workload model model-program concurrency rate time-limit isolation consistency-models expect initial \
+         availability strict topology key-count max-txn-length max-writes-per-key max-messages max-memory online",
     ),
     ("Input", "format semantics time-unit together"),
-    (
-        "Faults",
-        "nemesis schedule chain long-fault steer-elections failover-time recovery-time interval nemesis-interval upgrade-to",
-    ),
-    ("Disks", "disk lose-startup-writes crash-model sector sync-delay disk-size"),
-    ("Network", "network link-delay latency latency-dist capture toxiproxy"),
-    ("Timeouts", "start-timeout setup-timeout op-timeout failover-timeout"),
-    ("Seeds and series", "seed seeds test-count part threads real-time virtual-time replay no-shrink"),
+    (FAULTS, "nemesis schedule nemesis-interval"),
+    (DISKS, "crash-model sector"),
+    (NETWORK, "latency latency-dist"),
+    (TIMEOUTS, ""),
+    (SEEDS, "seed seeds test-count part threads real-time replay no-shrink"),
     (OUTPUT, "out keep html json verbose trace log-stderr log-net-send log-net-recv"),
 ];
 
@@ -174,7 +176,11 @@ fn heading_of(command: &str, arg: &Arg) -> Option<&'static str> {
     if workload::registry::flags().iter().any(|registered| registered.name() == flag) {
         return Some(WORKLOAD);
     }
-    HEADINGS.iter().find(|(_, flags)| has_flag(flags, flag)).map(|(heading, _)| *heading)
+    let declared = arg.get_help_heading();
+    HEADINGS
+        .iter()
+        .find(|(heading, flags)| declared == Some(heading) || has_flag(flags, flag))
+        .map(|(heading, _)| *heading)
 }
 
 /// Adds aliases to all of a command's flags.

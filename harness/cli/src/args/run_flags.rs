@@ -1,7 +1,7 @@
 //! The flags that define a run.
 //!
 //! A new flag is declared here and nowhere else. Its field serves both as an argument of `run` and `search`,
-//! and as a key in `case.json`.
+//! and as a key in `case.json`. It names its `help_heading`, unless another command has the same flag.
 //!
 //! Flags are merged in layers: the user's choices override generated values, which override the defaults. A
 //! flag that was not given must therefore be `None`, false or empty, so that a lower layer can supply it. The
@@ -17,6 +17,7 @@ use report::flags::{LONGEST, in_seconds, seconds};
 use serde::{Deserialize, Serialize};
 
 use super::common::Common;
+use super::help::{DISKS, FAULTS, NETWORK, SEEDS, TIMEOUTS, WORKLOAD};
 use super::registered::{Expected, WorkloadFlags, network};
 use super::values::{DiskArg, Level, Network, ReadsArg, Setting};
 
@@ -35,34 +36,38 @@ pub(crate) struct RunFlags {
 
     /// Duration of each fault, and of the fault-free period after it, in seconds; one number sets both. With
     /// this flag, faults do not wait for a failover [default: 5,5]
-    #[arg(long, value_name = "ON[,OFF]")]
+    #[arg(long, help_heading = FAULTS, value_name = "ON[,OFF]")]
     pub(crate) interval: Option<String>,
 
     /// Inject N faults that react to the system instead of following the clock, for example by hitting a new
     /// leader immediately or a node that is recovering. The run ends after the last fault
-    #[arg(long, value_name = "N", conflicts_with_all = ["interval", "schedule", "check"],
+    #[arg(long, help_heading = FAULTS, value_name = "N",
+        conflicts_with_all = ["interval", "schedule", "check"],
         value_parser = clap::builder::RangedU64ValueParser::<u32>::new().range(CHAIN_LENGTHS))]
     pub(crate) chain: Option<u32>,
 
     /// In a chain, aim the first partition, kill or pause at the leader, and make it last this long
-    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    #[arg(long, help_heading = FAULTS, value_name = "SECONDS", allow_negative_numbers = true,
+        value_parser = in_seconds)]
     pub(crate) long_fault: Option<f64>,
 
     /// In a chain, time faults to disrupt elections and the recovery after them
-    #[arg(long)]
+    #[arg(long, help_heading = FAULTS)]
     pub(crate) steer_elections: bool,
 
     /// How long a failover typically takes. A chain stretches its faults and waits to match [default: 1]
-    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    #[arg(long, help_heading = FAULTS, value_name = "SECONDS", allow_negative_numbers = true,
+        value_parser = in_seconds)]
     pub(crate) failover_time: Option<f64>,
 
     /// How long the nodes typically take to recover from a fault. A chain waits up to twice that long between
     /// faults, or up to 10 s if that is longer [default: none]
-    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    #[arg(long, help_heading = FAULTS, value_name = "SECONDS", allow_negative_numbers = true,
+        value_parser = in_seconds)]
     pub(crate) recovery_time: Option<f64>,
 
     /// What happens to unsynced writes when a node is killed [default: real]
-    #[arg(long, value_name = "DISK", value_enum)]
+    #[arg(long, help_heading = DISKS, value_name = "DISK", value_enum)]
     pub(crate) disk: Option<DiskArg>,
 
     #[command(flatten)]
@@ -70,21 +75,21 @@ pub(crate) struct RunFlags {
     pub(crate) crash_model: CrashModelArgs,
 
     /// Let power failures also lose unsynced files that the nodes wrote before the clients started
-    #[arg(long)]
+    #[arg(long, help_heading = DISKS)]
     pub(crate) lose_startup_writes: bool,
 
     /// How long each sync takes on a faulty disk, in milliseconds [default: 1]
-    #[arg(long, value_name = "MS", allow_negative_numbers = true,
+    #[arg(long, help_heading = DISKS, value_name = "MS", allow_negative_numbers = true,
         value_parser = clap::value_parser!(u64).range(DELAYS_MS))]
     pub(crate) sync_delay: Option<u64>,
 
     /// Capacity of each node's faulty disk, in MiB; its data is kept in memory [default: 2048]
-    #[arg(long, value_name = "MIB", allow_negative_numbers = true,
+    #[arg(long, help_heading = DISKS, value_name = "MIB", allow_negative_numbers = true,
         value_parser = clap::value_parser!(u64).range(DISK_SIZES_MIB))]
     pub(crate) disk_size: Option<u64>,
 
     /// Read consistency that clients request [default: linearizable]
-    #[arg(long, value_name = "READS", value_enum)]
+    #[arg(long, help_heading = WORKLOAD, value_name = "READS", value_enum)]
     pub(crate) reads: Option<ReadsArg>,
 
     /// Isolation level to request from a SQL database and to check: read-committed, repeatable-read,
@@ -99,7 +104,7 @@ pub(crate) struct RunFlags {
 
     /// On SQL databases, keep some transactions open while up to this many others commit; 0 disables
     /// long-running transactions [default: 3000, or 0 on an external cluster]
-    #[arg(long, value_name = "COMMITS")]
+    #[arg(long, help_heading = WORKLOAD, value_name = "COMMITS")]
     pub(crate) stay_open: Option<u32>,
 
     // This field collects every key that no other field recognizes, so it must be the last flattened field.
@@ -109,25 +114,25 @@ pub(crate) struct RunFlags {
 
     /// Latency to add between nodes, in milliseconds in each direction. Keep it well below a third of the
     /// election timeout, or no leader will be elected [default: 0]
-    #[arg(long, value_name = "MS", allow_negative_numbers = true,
+    #[arg(long, help_heading = NETWORK, value_name = "MS", allow_negative_numbers = true,
         value_parser = clap::value_parser!(u64).range(DELAYS_MS))]
     pub(crate) link_delay: Option<u64>,
 
     /// How the nodes are connected [default: private if the system or the faults need it]
-    #[arg(long, value_name = "NETWORK", value_parser = network())]
+    #[arg(long, help_heading = NETWORK, value_name = "NETWORK", value_parser = network())]
     pub(crate) network: Option<Network>,
 
     /// Run nodes and clients under a tracer, so that a seed reproduces a run exactly
-    #[arg(long)]
+    #[arg(long, help_heading = SEEDS)]
     pub(crate) virtual_time: bool,
 
     /// Capture all packets for Wireshark in traffic.pcapng in the run directory, with the faults as comments
-    #[arg(long)]
+    #[arg(long, help_heading = NETWORK)]
     pub(crate) capture: bool,
 
     /// Inject network faults through a Toxiproxy server on this machine, such as `http://127.0.0.1:8474`
     /// [default: harness injects them itself]
-    #[arg(long, value_name = "URL")]
+    #[arg(long, help_heading = NETWORK, value_name = "URL")]
     pub(crate) toxiproxy: Option<String>,
 
     /// Set an option of the system, such as sync=on [see: harness list options], or pass a flag to its nodes,
@@ -143,37 +148,40 @@ pub(crate) struct RunFlags {
 
     /// New executable for the `upgrade` fault, a rolling restart of the nodes that clients connect to.
     /// Without --schedule, this flag implies that fault
-    #[arg(long, value_name = "PATH", conflicts_with = "check")]
+    #[arg(long, help_heading = FAULTS, value_name = "PATH", conflicts_with = "check")]
     pub(crate) upgrade_to: Option<PathBuf>,
 
     /// How long the nodes may take to start, and to recover after the last fault [default: 30, unless the
     /// system sets it]
-    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    #[arg(long, help_heading = TIMEOUTS, value_name = "SECONDS", allow_negative_numbers = true,
+        value_parser = in_seconds)]
     pub(crate) start_timeout: Option<f64>,
 
     /// How long each `prepare` or `setup` command of a system file may take [default: same as
     /// --start-timeout]
-    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    #[arg(long, help_heading = TIMEOUTS, value_name = "SECONDS", allow_negative_numbers = true,
+        value_parser = in_seconds)]
     pub(crate) setup_timeout: Option<f64>,
 
     /// How long a client waits for the result of an operation [default: 1, unless the system sets it]
-    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    #[arg(long, help_heading = TIMEOUTS, value_name = "SECONDS", allow_negative_numbers = true,
+        value_parser = in_seconds)]
     pub(crate) op_timeout: Option<f64>,
 
     /// How long to wait for a failover. The first fault of each kind stays on the leader until another node
     /// is the leader and accepts writes; if that takes longer, the verdict is unknown. With --schedule, this
     /// only extends the wait after the last fault [default: depends on the system]
-    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds,
-        conflicts_with = "interval")]
+    #[arg(long, help_heading = TIMEOUTS, value_name = "SECONDS", allow_negative_numbers = true,
+        value_parser = in_seconds, conflicts_with = "interval")]
     pub(crate) failover_timeout: Option<f64>,
 
     /// Check the history during the run, and stop at the first violation
-    #[arg(long)]
+    #[arg(long, help_heading = WORKLOAD)]
     pub(crate) fail_fast: bool,
 
     /// Make the verdict invalid instead of unknown if a node crashes or fails to restart, or the cluster
     /// doesn't recover
-    #[arg(long)]
+    #[arg(long, help_heading = WORKLOAD)]
     pub(crate) fail_on_crash: bool,
 
     /// Random seed for operations and faults; the timing varies, except with --virtual-time [default: chosen
