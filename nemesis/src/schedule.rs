@@ -193,15 +193,6 @@ impl Schedule {
         self
     }
 
-    /// Makes every step choose its targets from the whole cluster. The simulator has no roles.
-    #[must_use]
-    pub fn without_roles(mut self) -> Schedule {
-        for step in &mut self.steps {
-            step.scope = None;
-        }
-        self
-    }
-
     /// True if a step affects a link between the [clients](NodeId::CLIENTS) and a node.
     pub fn names_clients(&self) -> bool {
         self.steps

@@ -183,7 +183,7 @@ impl Schedule {
     /// Parses a TOML schedule for a simulated cluster of these nodes. Rejects the steps that need real
     /// processes.
     pub fn parse_simulated(text: &str, nodes: &Nodes) -> Result<Schedule, BadSchedule> {
-        Ok(Schedule::read(text, &Roles::single(nodes.clone()), true)?.without_roles())
+        Schedule::read(text, &Roles::single(nodes.clone()), true)
     }
 
     fn read(text: &str, roles: &Roles, is_simulated: bool) -> Result<Schedule, BadSchedule> {

@@ -1,8 +1,8 @@
 //! Tests that schedule files round-trip through TOML, and that parse errors give the line and the problem.
 
 use nemesis::{
-    AppliedFault, Harm, Kind, Nemesis, NodeId, RandomFaults, Rhythm, Roles, Schedule, Seen, Start, Step,
-    Time, Turn, Wait, Weights, cluster,
+    AppliedFault, Fault, Harm, Kind, Nemesis, NodeId, RandomFaults, Rhythm, Roles, Schedule, Seen, Start,
+    Step, Time, Turn, Wait, Weights, cluster,
 };
 use proptest::prelude::*;
 
@@ -25,6 +25,19 @@ fn reads_as_written(schedule: &Schedule, nodes: u16) -> Result<(), TestCaseError
     let read = Schedule::parse_simulated(&text, &cluster(nodes));
     prop_assert_eq!(read.as_ref(), Ok(schedule), "{}", text);
     Ok(())
+}
+
+#[test]
+fn simulated_partition_isolates_the_selected_nodes() {
+    let text = "[[step]]\nat = '1s'\nlasting = '1s'\nfault = 'partition'\nnodes = 'majority'";
+    let schedule = Schedule::parse_simulated(text, &cluster(5)).unwrap();
+
+    for seed in 0..10 {
+        let applied = play(schedule.clone(), 5, seed).exact_faults().unwrap();
+        let Fault::Partition { grudge, .. } = &applied[0].fault else { panic!("{applied:?}") };
+        // Three nodes are cut off from the other two, in both directions.
+        assert_eq!(grudge.links().len(), 3 * 2 * 2, "seed {seed}");
+    }
 }
 
 proptest! {

@@ -187,7 +187,7 @@ impl Common {
                 "--schedule: the fault `{kind}` needs real processes; use `harness run`"
             )));
         }
-        Ok(Some(schedule.without_roles()))
+        Ok(Some(schedule))
     }
 
     /// Returns `--time-limit`, which must not exceed `max`. The default is one second after the schedule's
