@@ -9,7 +9,6 @@
 
 mod fault;
 mod file;
-mod findings;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -36,10 +35,10 @@ pub struct RunRecord<Details = Map<String, Value>> {
     /// The reason why the run is not valid.
     pub reason: Option<String>,
     /// The bugs, most serious first. A crash is listed even if it leaves the verdict *unknown*.
-    #[serde(with = "findings")]
+    #[serde(with = "stored::findings")]
     pub findings: Vec<Finding>,
     /// The problems that aren't bugs but rule out a *valid* verdict, such as a checker that timed out.
-    #[serde(with = "findings")]
+    #[serde(with = "stored::findings")]
     pub doubts: Vec<Finding>,
     format: u64,
     /// True if the record was converted from a file without a `format` key, as release 0.1.5 wrote.

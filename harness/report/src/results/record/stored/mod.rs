@@ -3,6 +3,8 @@
 //!
 //! Each release added keys, so a missing key gets its default. A key of the wrong type is still an error.
 
+pub(super) mod findings;
+
 use std::collections::BTreeMap;
 
 use itertools::Itertools as _;
