@@ -12,7 +12,7 @@ use std::io::{BufRead as _, BufReader};
 use itertools::Itertools as _;
 use nemesis::{Kind, Link, NodeId};
 use report::recheck::SavedFinding;
-use report::{RecordedFault, RunRecord, SavedEngine, Targets};
+use report::{InjectedFault, RunRecord, SavedEngine, Targets};
 use runner::RealRun;
 use serde_json::Value;
 use workload::application::RETRY_OF;
@@ -35,7 +35,7 @@ pub(crate) fn finding_of(name: &str, run: &RealRun) -> SavedFinding {
         if relevant == Targets::default() {
             continue;
         }
-        let targets = saved.targets.entry(fault.kind.clone()).or_default();
+        let targets = saved.targets.entry(fault.name().to_owned()).or_default();
         // Record the targets only if the system has named roles. If all nodes are identical, the kind of
         // fault is enough.
         if run.nodes.iter().any(|node| node.role != RunRecord::DEFAULT_ROLE) {
@@ -62,14 +62,14 @@ fn retried_ops(run: &RealRun) -> Option<BTreeSet<String>> {
 /// - The fault had an effect.
 /// - A correct fix could explain why it had no effect.
 /// - Faults of this kind had no effect in the original failed run either.
-fn counts(fault: &RecordedFault, saved: &SavedFinding, run: &RealRun) -> bool {
-    fault.took_effect == Some(true) || needs_no_effect(fault, run) || !saved.faults.contains(&fault.kind)
+fn counts(fault: &InjectedFault, saved: &SavedFinding, run: &RealRun) -> bool {
+    fault.took_effect() || needs_no_effect(fault, run) || !saved.faults.iter().any(|kind| kind == fault.name())
 }
 
 /// True if a correct fix could explain why this fault had no effect. For example, a power failure loses
 /// nothing once every write is synced, and a partition blocks nothing once the two roles no longer depend on
 /// each other.
-pub(crate) fn needs_no_effect(fault: &RecordedFault, run: &RealRun) -> bool {
+pub(crate) fn needs_no_effect(fault: &InjectedFault, run: &RealRun) -> bool {
     let calls = calls_between_roles(run);
     // Treat two roles as independent only if both still have traffic. A role without any traffic may just
     // have been replaced by another role that the fault doesn't hit.
@@ -82,7 +82,7 @@ pub(crate) fn needs_no_effect(fault: &RecordedFault, run: &RealRun) -> bool {
             && !depends_on(&other, &one, &calls)
     };
     let links = &fault.targets.links;
-    fault.kind == Kind::Power.name() || (!links.is_empty() && links.iter().all(is_independent))
+    fault.name() == Kind::Power.name() || (!links.is_empty() && links.iter().all(is_independent))
 }
 
 /// Returns each pair of a calling role and a different role that it calls.
@@ -118,10 +118,10 @@ pub(crate) fn without_unused_links(targets: &Targets, run: &RealRun) -> Targets 
 /// Returns a message if `run` lacks a fault that the saved finding requires.
 pub(crate) fn missing_fault(saved: &SavedFinding, run: &RealRun) -> Option<String> {
     saved.targets.iter().find_map(|(kind, needed)| {
-        if run.faults.iter().all(|fault| fault.kind != *kind) {
+        if run.faults.iter().all(|fault| fault.name() != kind) {
             return Some(format!("the fault {kind} was not injected"));
         }
-        let faults = run.faults.iter().filter(|fault| fault.kind == *kind && counts(fault, saved, run));
+        let faults = run.faults.iter().filter(|fault| fault.name() == kind && counts(fault, saved, run));
         let hit = faults.flat_map(|fault| target_names(&fault.targets, run)).collect();
         needed.difference(&hit).next().map(|target| format!("the fault {kind} had no effect on {target}"))
     })
@@ -164,7 +164,7 @@ pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool 
         return run.nodes.len() == 1;
     }
     // Otherwise, a replica must have restored the lost data. The run itself has already checked that.
-    let has_effect = run.faults.iter().any(|fault| fault.kind == power && fault.took_effect == Some(true));
+    let has_effect = run.faults.iter().any(|fault| fault.name() == power && fault.took_effect());
     !has_effect || run.details.nodes_without_data.iter().any(is_relevant)
 }
 
@@ -210,10 +210,18 @@ pub(crate) fn link_target(link: Link, run: &RealRun) -> String {
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use nemesis::{Effect, Fault, Time};
     use report::Verdict;
     use report::recheck::FailureRate;
 
     use super::*;
+
+    /// Returns a fault with this name that took effect on one node.
+    pub(crate) fn injected(name: &str, node: u16) -> InjectedFault {
+        let fault = Fault::Custom { name: name.to_owned(), nodes: [NodeId(node)].into() };
+        let effect = Some(Effect::Observed(String::new()));
+        InjectedFault { effect, ..InjectedFault::new(fault, Time::default(), Time::default()) }
+    }
 
     /// Returns a run whose nodes have these roles. Each fault has a kind and a node, and takes effect.
     pub(crate) fn run(roles: &[&str], faults: &[(&str, u16)]) -> RealRun {
@@ -223,13 +231,7 @@ pub(crate) mod tests {
             run.add_role(role, nodes);
         }
         for (kind, node) in faults {
-            let mut fault = RecordedFault {
-                kind: (*kind).to_owned(),
-                took_effect: Some(true),
-                ..RecordedFault::default()
-            };
-            fault.targets.nodes.insert(NodeId(*node));
-            run.faults.push(fault);
+            run.faults.push(injected(kind, *node));
             run.coverage.add_faults(kind, 1);
         }
         run
@@ -240,7 +242,7 @@ pub(crate) mod tests {
         let saved = finding_of("lost write", &run(&["api", "db"], &[("pause", 2)]));
         let mut scaled = run(&["api", "api", "db"], &[("pause", 2), ("pause", 3)]);
         assert_eq!(missing_fault(&saved, &scaled), None);
-        scaled.faults[1].took_effect = Some(false);
+        scaled.faults[1].effect = Some(Effect::NotObserved(String::new()));
         assert_eq!(missing_fault(&saved, &scaled).unwrap(), "the fault pause had no effect on db");
     }
 
@@ -251,7 +253,9 @@ pub(crate) mod tests {
         let mut run = run(&["api", "broker", "db", "other"], &[("partition", 1)]);
         run.faults[0].targets.nodes.clear();
         run.faults[0].targets.links.extend(links(cut));
-        run.faults[0].took_effect = Some(took_effect);
+        if !took_effect {
+            run.faults[0].effect = Some(Effect::NotObserved(String::new()));
+        }
         run.details.calls = links(calls);
         run
     }

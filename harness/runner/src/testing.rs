@@ -1,4 +1,4 @@
-//! Helpers for tests: plans, and a clock for tests of clients that use real sockets and processes.
+//! Helpers for tests: plans, faults, and a clock for tests of clients that use real sockets and processes.
 //!
 //! An op times out after a second, and a busy machine can stall a server for longer. Tests therefore stop the
 //! clock, and advance it explicitly to test a timeout.
@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use nemesis::{Effect, Fault, Time};
+use report::InjectedFault;
 use workload::PATIENCE;
 
 use crate::cluster::plan::Plan;
@@ -43,4 +45,14 @@ pub(crate) fn stop_clock() -> StoppedClock {
 /// Advances a stopped clock beyond the timeout of the ops that have begun.
 pub(crate) async fn let_ops_time_out() {
     tokio::time::advance(2 * PATIENCE).await;
+}
+
+/// Returns the record of a fault that lasted from 1 s to 2 s, and overlapped with one op.
+pub(crate) fn injected(fault: Fault, took_effect: bool, reason: &str) -> InjectedFault {
+    let effect = if took_effect { Effect::Observed } else { Effect::NotObserved };
+    InjectedFault {
+        ops: 1,
+        effect: Some(effect(reason.to_owned())),
+        ..InjectedFault::new(fault, Time::seconds(1), Time::seconds(2))
+    }
 }

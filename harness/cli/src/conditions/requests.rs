@@ -4,7 +4,7 @@
 
 use nemesis::{Kind, RequestCounts, RequestFault, Roles, Step};
 use report::recheck::SavedFinding;
-use report::{RecordedFault, RequestTable};
+use report::{InjectedFault, RequestTable};
 use runner::RealRun;
 
 use super::{needs, target_names};
@@ -27,12 +27,12 @@ pub(super) fn faulted(run: &RealRun) -> RequestTable {
 
 /// Returns the sender, receiver and name of the request that a fault hit, as a table row with zero counts.
 /// Returns `None` if the fault didn't target a request.
-pub(crate) fn request_of(fault: &RecordedFault) -> Option<RequestCounts> {
-    let request = fault.details.get("request")?;
+pub(crate) fn request_of(fault: &InjectedFault) -> Option<RequestCounts> {
+    let request = fault.request.as_ref()?;
     let mut row = RequestCounts::default();
-    request["from"].as_str()?.clone_into(&mut row.from);
-    request["to"].as_str()?.clone_into(&mut row.to);
-    request["name"].as_str()?.clone_into(&mut row.name);
+    row.from.clone_from(&request.from);
+    row.to.clone_from(&request.to);
+    row.name.clone_from(&request.name);
     Some(row)
 }
 
@@ -55,8 +55,8 @@ pub(crate) fn waits_for(step: &Step, row: &RequestCounts, roles: &Roles) -> bool
 }
 
 /// True if `step` matches the recorded request fault, both in its kind and in the request that it waits for.
-pub(crate) fn injects(step: &Step, fault: &RecordedFault, roles: &Roles) -> bool {
-    fault.kind == step.aim.name() && request_of(fault).is_some_and(|row| waits_for(step, &row, roles))
+pub(crate) fn injects(step: &Step, fault: &InjectedFault, roles: &Roles) -> bool {
+    fault.name() == step.aim.name() && request_of(fault).is_some_and(|row| waits_for(step, &row, roles))
 }
 
 /// True if a timed fault of `kind` on `target` can have the same effect as the request fault `fault` on a
@@ -98,7 +98,7 @@ pub(crate) fn without_substituted_faults(saved: &SavedFinding, run: &RealRun) ->
     let was_hit = |row: &RequestCounts| {
         hit.rows().iter().any(|other| other.from == row.from)
             || run.faults.iter().any(|fault| {
-                target_names(&fault.targets, run).iter().any(|target| can_hit(&fault.kind, target, row))
+                target_names(&fault.targets, run).iter().any(|target| can_hit(fault.name(), target, row))
             })
     };
     let has_substitute = |kind: &str, target: &str| {
@@ -123,7 +123,7 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::conditions::finding_of;
-    use crate::conditions::tests::run;
+    use crate::conditions::tests::{injected, run};
 
     pub(crate) fn roles() -> Roles {
         let role = |name, node| Role::new(name, [NodeId(node)].into(), &Kind::GENERIC, true);
@@ -143,8 +143,8 @@ pub(crate) mod tests {
         for (name, times) in requests {
             let row =
                 json!({ "from": "api", "to": "db", "name": name, "seen": 9, "faults": { kind: times } });
-            let mut fault = run(&[], &[(kind, 1)]).faults.remove(0);
-            fault.details.insert("request".to_owned(), row.clone());
+            let mut fault = injected(kind, 1);
+            fault.request = Some(serde_json::from_value(row.clone()).unwrap());
             record.faults.extend(vec![fault; *times]);
             record.details.requests.merge(&[serde_json::from_value(row).unwrap()]);
         }

@@ -132,7 +132,7 @@ pub(super) fn details(record: &RealRun) -> String {
     }
     out.add(format_args!("checked in {:.2} s", figures.check_seconds));
     for fault in &record.faults {
-        out.add(&fault.text);
+        out.add(fault);
     }
     let notes = observed.notes.iter().filter(|note| !coverage_notes.contains(note));
     for line in observed.skipped.iter().chain(notes) {
@@ -217,7 +217,7 @@ mod tests {
         run.figures.ops.fail = 1;
         run.figures.reasons = vec![(forged(), 1)];
         let mut record = report::RunRecord::new(report::SavedEngine::Run, 0, report::Verdict::Invalid);
-        record.faults.push_mut(report::RecordedFault::default()).text = forged();
+        record.faults.push_mut(crate::conditions::tests::injected("kill", 1)).description = Some(forged());
         record.add_finding(report::Finding::new(report::Kind::History, forged(), forged().repeat(1000)));
         let text = details(&record.with_details(run));
         assert!(text.lines().all(|line| !line.starts_with("verdict:")), "{text}");

@@ -152,7 +152,7 @@ pub(super) fn outcome(plan: &Plan, record: &RealRun) -> Outcome {
 /// unreachable.
 fn has_takeover(record: &RealRun) -> bool {
     let requested = [nemesis::Kind::Transfer.name(), nemesis::Kind::Membership.name()];
-    let mut faults = record.faults.iter().filter(|fault| !requested.contains(&fault.kind.as_str()));
+    let mut faults = record.faults.iter().filter(|fault| !requested.contains(&fault.name()));
     faults.any(|fault| {
         record.details.leaders.iter().any(|change| (fault.began..=fault.heal_requested).contains(&change.at))
     })

@@ -88,7 +88,7 @@ pub(super) fn calibrate(
         return Ok(None);
     };
     // Check that the failover step ran, because it is skipped if no leader was ever seen.
-    let first_fault = run.faults.first().map(|fault| &fault.kind);
+    let first_fault = run.faults.first().map(report::InjectedFault::name);
     let has_waited = leader_fault.is_some_and(|kind| first_fault.is_some_and(|name| name == kind.name()));
     let calibration = Calibration::from_run(&run, has_waited.then_some(wait));
     Ok(Some((calibration, run.details.calls)))
@@ -195,7 +195,8 @@ mod tests {
             run.details = serde_json::from_value(details).unwrap();
             for period in [["1s", "18.25s"], ["19s", "19.1s"]] {
                 let [from, until] = period.map(|time| time.parse().unwrap());
-                run.faults.push(report::RecordedFault::new("kill", from, until, String::new()));
+                let kill = nemesis::Fault::Kill { nodes: cluster(1) };
+                run.faults.push(report::InjectedFault::new(kill, from, until));
             }
             Calibration::from_run(&run, wait).to_string()
         };

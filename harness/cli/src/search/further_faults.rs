@@ -26,11 +26,11 @@ pub(super) fn without_known_faults(
     let needs_no_fault = known.iter().any(|saved| saved.faults.is_empty() && saved.targets.is_empty());
     let has_further_fault = run.faults.iter().any(|fault| {
         if let Some(request) = requests::request_of(fault) {
-            return !is_known_request(known, &fault.kind, &request);
+            return !is_known_request(known, fault.name(), &request);
         }
         target_names(&without_unused_links(&fault.targets, run), run)
             .iter()
-            .any(|target| !is_known(known, &fault.kind, target))
+            .any(|target| !is_known(known, fault.name(), target))
     });
     if needs_no_fault || !has_further_fault {
         return Ok(None);

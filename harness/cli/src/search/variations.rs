@@ -333,8 +333,8 @@ fn check_conditions(finding: &SavedFinding, outcome: &mut Outcome) -> Result<(),
 /// nothing once all writes are synced.
 fn count_harmless_faults(outcome: &mut Outcome, run: &RealRun) {
     for fault in run.faults.iter().filter(|fault| conditions::needs_no_effect(fault, run)) {
-        if outcome.coverage.effective(&fault.kind) == 0 {
-            outcome.coverage.add_faults(&fault.kind, 1);
+        if outcome.coverage.effective(fault.name()) == 0 {
+            outcome.coverage.add_faults(fault.name(), 1);
         }
     }
     if outcome.coverage == run.coverage {

@@ -2,7 +2,7 @@
 //! totals.
 
 use nemesis::{AppliedFault, Kind, Time};
-use report::{RecordedFault, RunRecord, SavedEngine, Targets, Verdict};
+use report::{InjectedFault, RunRecord, SavedEngine, Verdict};
 use serde_json::{Value, json};
 use sim::{Failure, RunResult};
 
@@ -24,8 +24,8 @@ pub(super) fn of_failure(
     for AppliedFault { at, until, fault } in &result.faults {
         // Clamp the fault's end to the end of the run, which may have failed while the fault was active.
         let until = Time(result.lasted.saturating_sub(result.began)).min(*until).max(*at);
-        let recorded = RecordedFault::new(fault.name(), *at, until, format!("{at} to {until}: {fault}"));
-        record.faults.push_mut(recorded).targets = Targets::from(fault);
+        let description = Some(format!("{at} to {until}: {fault}"));
+        record.faults.push(InjectedFault { description, ..InjectedFault::new(fault.clone(), *at, until) });
     }
     record.add_finding(findings::convert(failure, result));
     record.coverage = series::coverage(plan.system, plan.nodes, result);

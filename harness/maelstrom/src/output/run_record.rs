@@ -1,7 +1,7 @@
 //! Converts a Maelstrom run into the engine-independent [`RunRecord`].
 
 use nemesis::{Grudge, Link, NodeId, Time};
-use report::{Coverage, Finding, Folder, Kind, RecordedFault, RunRecord, SavedEngine};
+use report::{Coverage, Finding, Folder, Kind, InjectedFault, RunRecord, SavedEngine, Targets};
 
 use super::{seconds, typed};
 use crate::driver::{Fault, PlannedFault, Record, Results, Verdict};
@@ -34,12 +34,10 @@ pub(super) fn new(
     record
 }
 
-/// Converts a fault into a [`RecordedFault`]. The fault's times are relative to `began`, the start of the
+/// Converts a fault into an [`InjectedFault`]. The fault's times are relative to `began`, the start of the
 /// workload.
-fn convert(PlannedFault { from, until, fault, .. }: &PlannedFault, began: u64) -> RecordedFault {
-    let text = format!("{:.1} s to {:.1} s: {fault}", seconds(*from), seconds(*until));
-    let mut recorded = RecordedFault::new(fault.name(), Time(began + from), Time(began + until), text);
-    let targets = &mut recorded.targets;
+fn convert(PlannedFault { from, until, fault, .. }: &PlannedFault, began: u64) -> InjectedFault {
+    let mut targets = Targets::default();
     match fault {
         Fault::Pause { node } | Fault::Kill { node } => targets.nodes = [NodeId(node.0)].into(),
         Fault::Cut { links } => {
@@ -51,5 +49,11 @@ fn convert(PlannedFault { from, until, fault, .. }: &PlannedFault, began: u64) -
         }
         _ => {}
     }
-    recorded
+    // The nemesis doesn't define the faults of this engine, so they count as custom faults.
+    let custom = nemesis::Fault::Custom { name: fault.name().to_owned(), nodes: targets.nodes.clone() };
+    InjectedFault {
+        targets,
+        description: Some(format!("{:.1} s to {:.1} s: {fault}", seconds(*from), seconds(*until))),
+        ..InjectedFault::new(custom, Time(began + from), Time(began + until))
+    }
 }

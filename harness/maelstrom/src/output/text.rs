@@ -115,7 +115,7 @@ impl Report {
     pub(crate) fn details(&self) -> String {
         let mut lines = Lines::default();
         self.figures().into_iter().for_each(|(name, text)| lines.add(format_args!("{name:9} {text}")));
-        self.record.faults.iter().for_each(|fault| lines.add(format_args!("{:9} {}", "fault", fault.text)));
+        self.record.faults.iter().for_each(|fault| lines.add(format_args!("{:9} {fault}", "fault")));
         if !self.node_output.is_empty() {
             lines.add("the end of the node's log:");
             self.node_output.iter().for_each(|line| lines.add(format_args!("  | {line}")));

@@ -8,10 +8,10 @@
 use std::time::Duration;
 
 use nemesis::{Evidence, Fault, Met, Nodes, Time, effect_of};
+use report::{InjectedFault};
 
 use crate::cluster::Cluster;
 use crate::error::Error;
-use crate::execution::findings::FaultReport;
 
 /// The interval between two checks of the affected nodes.
 pub(super) const POLL: Duration = Duration::from_millis(100);
@@ -27,7 +27,7 @@ pub(super) struct Aftermath {
 
 /// A `bit-flip` fault, with the evidence so far.
 struct Flip {
-    /// When the fault began, which identifies its `FaultReport`.
+    /// When the fault began, which identifies its `InjectedFault`.
     began: Time,
     /// The nodes that may still detect this flip. A node is removed when it exits or gets a newer flip.
     nodes: Nodes,
@@ -60,14 +60,14 @@ impl Aftermath {
         self.restartable.is_empty()
     }
 
-    /// Updates the `reports` of bit flips, and restarts the nodes that have exited because of their disks.
-    /// Nodes in `faulty` have an active fault, and are left alone. Returns the restarted nodes. This call
-    /// blocks.
+    /// Updates the effects of the bit flips in `faults`, and restarts the nodes that have exited because of
+    /// their disks. Nodes in `faulty` have an active fault, and are left alone. Returns the restarted nodes.
+    /// This call blocks.
     pub(super) fn follow(
         &mut self,
         cluster: &mut Cluster,
         faulty: &Nodes,
-        reports: &mut [FaultReport],
+        faults: &mut [InjectedFault],
     ) -> Result<Nodes, Error> {
         if self.is_empty() {
             return Ok(Nodes::new());
@@ -84,8 +84,8 @@ impl Aftermath {
             flip.healed.refusals.extend(detections.cloned());
             flip.healed.rotten.extend(read);
             flip.nodes.retain(|node| !exited.contains(node));
-            if let Some(report) = reports.iter_mut().rfind(|report| report.began == flip.began) {
-                report.set_effect(effect_of(&report.fault, &flip.injected, &flip.healed, Met::default()));
+            if let Some(injected) = faults.iter_mut().rfind(|injected| injected.began == flip.began) {
+                injected.effect = Some(effect_of(&injected.fault, &flip.injected, &flip.healed, Met::default()));
             }
         }
 

@@ -14,9 +14,9 @@
 use std::collections::BTreeMap;
 
 use itertools::Itertools as _;
+use report::{InjectedFault};
 use nemesis::{Capability, Effect, Fault, Kind, NodeId, Nodes, Role, Roles};
 
-use super::findings::FaultReport;
 use super::outcome::Ending;
 use crate::cluster::disks::DiskUse;
 
@@ -28,11 +28,11 @@ enum Bypass {
 }
 
 impl Bypass {
-    fn of(role: &Role, uses: &BTreeMap<NodeId, DiskUse>, faults: &[FaultReport]) -> Option<Bypass> {
+    fn of(role: &Role, uses: &BTreeMap<NodeId, DiskUse>, faults: &[InjectedFault]) -> Option<Bypass> {
         let uses = role.nodes().iter().filter_map(|node| uses.get(node)).collect_vec();
         let has_had_blackout = faults
             .iter()
-            .any(|report| matches!(&report.fault, Fault::Power { nodes } if role.nodes().is_subset(nodes)));
+            .any(|injected| matches!(&injected.fault, Fault::Power { nodes } if role.nodes().is_subset(nodes)));
         if has_had_blackout && !uses.iter().any(|disk| disk.has_synced) {
             return Some(Bypass::NeverSynced);
         }
@@ -64,7 +64,7 @@ pub(crate) fn discount_bypassed_disks(ending: &mut Ending, roles: &Roles) {
     // than power failures count unless no role has data.
     let has_any_data = *nodes_without_data != roles.nodes();
     let needs_data = |kind: Kind| kind == Kind::Power || (kind.needs(Capability::Disks) && !has_any_data);
-    let has_lost_power = played.faults.iter().any(|report| report.fault.kind() == Kind::Power);
+    let has_lost_power = played.faults.iter().any(|injected| injected.fault.kind() == Kind::Power);
     for (role, reason) in &reasons {
         for kind in Kind::GENERIC.into_iter().filter(|kind| needs_data(*kind)) {
             coverage.clear_role_faults(role.name(), kind.name());
@@ -75,19 +75,19 @@ pub(crate) fn discount_bypassed_disks(ending: &mut Ending, roles: &Roles) {
         }
     }
 
-    for report in &mut played.faults {
-        let kind = report.fault.kind();
-        let nodes = report.fault.nodes();
+    for injected in &mut played.faults {
+        let kind = injected.fault.kind();
+        let nodes = injected.fault.nodes();
         if !needs_data(kind) || !nodes.is_subset(nodes_without_data) {
             continue;
         }
         played.bypassed_kinds.insert(kind.name());
-        if report.took_effect {
+        if injected.took_effect() {
             let relevant = reasons.iter().filter(|(role, _)| !role.nodes().is_disjoint(&nodes));
             let why = relevant.map(|(_, reason)| reason).join(", and ");
-            report.set_effect(Effect::NotObserved(format!(
+            injected.effect = Some(Effect::NotObserved(format!(
                 "{why}, so the data may be elsewhere; {}",
-                report.because
+                injected.reason()
             )));
             coverage.remove_fault(kind.name());
         }
@@ -96,9 +96,10 @@ pub(crate) fn discount_bypassed_disks(ending: &mut Ending, roles: &Roles) {
 
 #[cfg(test)]
 mod tests {
-    use nemesis::{Time, cluster};
+    use nemesis::cluster;
 
     use super::*;
+    use crate::testing::injected;
 
     const DATABASE: DiskUse = DiskUse { has_synced: true, has_read_back: Some(true) };
     const LOG: DiskUse = DiskUse { has_synced: false, has_read_back: Some(false) };
@@ -112,18 +113,10 @@ mod tests {
         let mut ending = Ending { disk_uses, ..Ending::default() };
         for fault in faults {
             ending.coverage.add_faults(fault.kind().name(), 1);
-            ending.played.faults.push(FaultReport {
-                fault: fault.clone(),
-                began: Time::seconds(1),
-                heal_requested: Time::seconds(2),
-                heal_effective: Time::seconds(2),
-                ops: 1,
-                took_effect: true,
-                because: String::new(),
-            });
+            ending.played.faults.push(injected(fault.clone(), true, ""));
         }
         discount_bypassed_disks(&mut ending, &roles);
-        let effects = ending.played.faults.iter().map(|report| report.took_effect).collect_vec();
+        let effects = ending.played.faults.iter().map(InjectedFault::took_effect).collect_vec();
         let covered: u64 = ending.coverage.faults().map(|(_, times)| times).sum();
         assert_eq!(covered, effects.iter().copied().map(u64::from).sum::<u64>());
         effects

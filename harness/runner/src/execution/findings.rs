@@ -1,10 +1,9 @@
-//! The types that describe a run's results in its report, such as checker verdicts and injected faults.
+//! The types that describe a run's results in its report, such as checker verdicts.
 
 use std::fmt;
 use std::path::PathBuf;
 
 use checker::{Verdict, Witness, WitnessOp};
-use nemesis::{Effect, Fault, Time};
 use serde::{Deserialize, Serialize};
 
 /// An alias that hides the reference from serde's derive, which would otherwise try to borrow the string from
@@ -118,50 +117,5 @@ impl Untested {
 impl fmt::Display for Untested {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.fault, self.why)
-    }
-}
-
-/// A fault that was injected and healed.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct FaultReport {
-    /// The fault, with the names of the nodes or links.
-    #[serde(flatten)]
-    pub(crate) fault: Fault,
-    /// When the injection was requested.
-    pub(crate) began: Time,
-    /// When the heal was requested.
-    pub(crate) heal_requested: Time,
-    /// When the heal was complete, including any node restarts.
-    pub(crate) heal_effective: Time,
-    /// The number of client ops that overlapped with the fault.
-    pub(crate) ops: u64,
-    /// True if there is evidence that the fault affected the system.
-    pub(crate) took_effect: bool,
-    /// The evidence of the effect, or a description of the missing evidence.
-    pub(crate) because: String,
-}
-
-impl FaultReport {
-    /// Replaces the effect of the fault, when later evidence has changed it.
-    pub(crate) fn set_effect(&mut self, effect: Effect) {
-        (self.took_effect, self.because) = split_effect(effect);
-    }
-}
-
-impl fmt::Display for FaultReport {
-    /// Formats the report like `2.003 s to 7.008 s: kill n1; took effect: n1 (process 81) ended by signal 9`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [from, to] =
-            [self.began, self.heal_effective].map(|time| time.since(Time::default()).as_secs_f64());
-        let effect = if self.took_effect { "took effect" } else { "no effect" };
-        write!(f, "{from:.3} s to {to:.3} s: {}; {effect}: {}", self.fault, self.because)
-    }
-}
-
-/// Converts an effect to a report's `took_effect` and `because`.
-pub(crate) fn split_effect(effect: Effect) -> (bool, String) {
-    match effect {
-        Effect::Observed(because) => (true, because),
-        Effect::NotObserved(because) => (false, because),
     }
 }

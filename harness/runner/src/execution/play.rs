@@ -11,11 +11,12 @@ mod maintenance;
 mod requests;
 mod retries;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
 use itertools::Itertools as _;
+use report::{InjectedFault};
 use nemesis::{Aim, Fault, Kind, Nemesis, NodeId, Nodes, Roles, Seen, Time, Turn};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -30,7 +31,7 @@ use crate::cluster::probe::Leadership;
 use crate::error::Error;
 use crate::execution::aftermath::{self, Aftermath};
 use crate::execution::failover::Failovers;
-use crate::execution::findings::{FaultReport, Untested};
+use crate::execution::findings::Untested;
 use crate::execution::moments::{self, Moments};
 use crate::execution::progress::Progress;
 use crate::execution::recorder::Recorder;
@@ -90,8 +91,9 @@ impl Recovery {
 /// The state and results of a run's fault injection.
 #[derive(Default)]
 pub(crate) struct Played {
-    /// The faults that were injected and healed, ordered by start time.
-    pub(crate) faults: Vec<FaultReport>,
+    /// The faults that were injected and healed. Once the player has finished, they are ordered by start time,
+    /// and a fault's ID is its index.
+    pub(crate) faults: Vec<InjectedFault>,
     /// The name of each fault that could not be injected, with a line that gives the reason.
     pub(crate) skipped: Vec<(String, String)>,
     active: Vec<ActiveFault>,
@@ -101,8 +103,6 @@ pub(crate) struct Played {
     pub(super) crashes_during_recovery: u64,
     /// Each network fault that had an effect, with the nodes whose traffic it affected.
     pub(super) disturbed: Vec<(Kind, Nodes)>,
-    /// The time at which each injection was complete, by the fault's start time and description.
-    pub(crate) confirmed: BTreeMap<(Time, String), Time>,
     /// The membership faults whose heal is postponed until other faults have ended. See `heals_last`.
     postponed: Vec<Fault>,
     /// The reason why the system is allowed to lose data, and the history line from which that applies.
@@ -244,6 +244,7 @@ impl Player {
         }
         // Kill the maintenance commands that are still running. The request faults have ended above.
         played.active.retain(|active| active.fault.kind().is_generic());
+        played.faults.sort_by_key(|injected| injected.began);
         (self.cluster, outcome.map(|()| played))
     }
 
@@ -339,7 +340,6 @@ impl Player {
         played.missed_moments.extend(moments.missed());
         self.skip_waiting_steps(played);
         self.heal_all(played, cancel)?;
-        played.faults.sort_by_key(|fault| fault.began);
         Ok(())
     }
 
@@ -455,13 +455,13 @@ async fn pause(until: Instant, stop: &CancellationToken) {
 
 /// Returns an explanation if no fault had an effect. Assumes that faults were requested.
 pub(crate) fn without_effect(played: &Played) -> Option<String> {
-    if played.faults.iter().any(|fault| fault.took_effect) {
+    if played.faults.iter().any(InjectedFault::took_effect) {
         return None;
     }
     let reasons: Vec<String> = played
         .faults
         .iter()
-        .map(|fault| format!("{}: {}", fault.fault, fault.because))
+        .map(|fault| format!("{}: {}", fault.fault, fault.reason()))
         .chain(played.skipped_lines())
         .unique()
         .collect();
@@ -475,8 +475,8 @@ pub(crate) fn without_effect(played: &Played) -> Option<String> {
 /// valid verdict says nothing about them.
 pub(crate) fn untested(requested: &[&str], played: &Played) -> Vec<Untested> {
     let untested = |name: &str| {
-        let injected = played.faults.iter().filter(|report| report.fault.name() == name);
-        let effects = injected.map(|report| report.took_effect);
+        let injections = played.faults.iter().filter(|injected| injected.fault.name() == name);
+        let effects = injections.map(InjectedFault::took_effect);
         let was_skipped = played.skipped.iter().any(|(skipped, _)| skipped == name);
         let why = Untested::why(played.without_moment.contains(name), effects, was_skipped)?;
         Some(Untested { fault: name.to_owned(), why: why.to_owned() })
@@ -487,6 +487,7 @@ pub(crate) fn untested(requested: &[&str], played: &Played) -> Vec<Untested> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::injected;
 
     #[test]
     fn planned_and_damaging_faults_wait_for_a_starting_node() {
@@ -500,17 +501,9 @@ mod tests {
 
     #[test]
     fn faults_without_effect_are_named() {
-        let report = |took_effect| FaultReport {
-            fault: Fault::Kill { nodes: nemesis::cluster(1) },
-            began: Time::seconds(1),
-            heal_requested: Time::seconds(2),
-            heal_effective: Time::seconds(2),
-            ops: 1,
-            took_effect,
-            because: "so it was".to_owned(),
-        };
+        let kill = Fault::Kill { nodes: nemesis::cluster(1) };
         let played = |took_effect| Played {
-            faults: vec![report(took_effect)],
+            faults: vec![injected(kill.clone(), took_effect, "so it was")],
             skipped: vec![("pause".to_owned(), "pause leader: not injected, nobody leads".to_owned())],
             ..Played::default()
         };

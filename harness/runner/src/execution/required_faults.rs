@@ -12,10 +12,9 @@ use std::ops::RangeInclusive;
 
 use itertools::Itertools as _;
 use nemesis::{Fault, FaultEntry, Faults, Kind, Link, Moment, Nodes, Roles, Step, Time};
-use report::Targets;
+use report::{Targets, InjectedFault};
 
 use super::doubt::{Doubt, Reason};
-use super::findings::FaultReport;
 use super::play::Played;
 use crate::cluster::plan::Plan;
 
@@ -117,7 +116,7 @@ impl RequiredFault {
         }
     }
 
-    fn includes(&self, attempt: &FaultReport, played: &Played) -> bool {
+    fn includes(&self, attempt: &InjectedFault, played: &Played) -> bool {
         match self {
             RequiredFault::Kind(name) => attempt.fault.name() == name,
             RequiredFault::Entry { entry, target } => {
@@ -134,10 +133,10 @@ impl RequiredFault {
     pub(crate) fn is_tested(&self, played: &Played) -> bool {
         // The harness samples how much a power failure loses, and sometimes that is nothing. Such a power
         // failure still tests its step if another one has shown that the nodes have data to lose.
-        let is_power = |attempt: &FaultReport| attempt.fault.kind() == Kind::Power;
+        let is_power = |attempt: &InjectedFault| attempt.fault.kind() == Kind::Power;
         let can_lose_data = matches!(self, RequiredFault::Step { .. })
-            && played.faults.iter().any(|attempt| is_power(attempt) && attempt.took_effect);
-        let counts = |attempt: &FaultReport| attempt.took_effect || (is_power(attempt) && can_lose_data);
+            && played.faults.iter().any(|attempt| is_power(attempt) && attempt.took_effect());
+        let counts = |attempt: &InjectedFault| attempt.took_effect() || (is_power(attempt) && can_lose_data);
         played.faults.iter().any(|attempt| counts(attempt) && self.includes(attempt, played))
     }
 
@@ -147,7 +146,7 @@ impl RequiredFault {
             return None;
         }
         let own_attempts = played.faults.iter().filter(|attempt| self.includes(attempt, played));
-        let reasons = own_attempts.map(|attempt| &attempt.because).unique().join("; ");
+        let reasons = own_attempts.map(InjectedFault::reason).unique().join("; ");
         let sentence = if reasons.is_empty() {
             format!("{self} was never injected")
         } else {

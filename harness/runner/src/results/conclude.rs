@@ -21,7 +21,7 @@ use crate::folder::{Folder, KeptData};
 use crate::logs::{self, Growth};
 use crate::results::details::write_logs;
 use crate::results::judgment::{Facts, Judgment};
-use crate::results::{Figures, Observed, RealRun, faults, html, note_on_service, suspects};
+use crate::results::{Figures, Observed, RealRun, html, note_on_service, suspects};
 use crate::settings::layout::{Layout, LeaderSource};
 
 const CERTIFICATES: &str = "certificate.json";
@@ -129,7 +129,7 @@ pub(crate) fn conclude(
     record.doubts = doubts;
     // Store null if the caller passed no case file, or a case file that isn't JSON.
     record.case = case_file.unwrap_or_default().parse().unwrap_or_default();
-    record.faults = faults::recorded(&played).into_iter().map(|(_, fault)| fault).collect();
+    record.faults = played.faults;
     record.coverage = ending.coverage;
     record.folder = Some(folder.path().to_owned());
     record.commands = commands;

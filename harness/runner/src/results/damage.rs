@@ -19,8 +19,8 @@ impl Timeline<'_> {
         let (from, to) = (Time::default().after(from), Time::default().after(to));
         let mut active =
             self.played.faults.iter().filter(|fault| fault.began <= to && fault.heal_effective >= from);
-        let flip = active.rfind(|report| report.took_effect && matches!(report.fault, Fault::BitFlip { .. }));
-        messages.extend(flip.map(|report| report.because.clone()));
+        let flip = active.rfind(|injected| injected.took_effect() && matches!(injected.fault, Fault::BitFlip { .. }));
+        messages.extend(flip.map(|injected| injected.reason().to_owned()));
         messages
     }
 
@@ -38,7 +38,7 @@ impl Timeline<'_> {
         let mut losses = losses.filter(|loss| time(loss) >= from);
         let Some(first) = losses.next() else { return Vec::new() };
         let is_from_later_fault = |loss: &&PowerLoss| {
-            let generic = self.played.faults.iter().filter(|report| report.fault.kind().is_generic());
+            let generic = self.played.faults.iter().filter(|injected| injected.fault.kind().is_generic());
             let mut starts = generic.map(|fault| fault.began.since(Time::default()));
             starts.any(|start| time(first) < start && start <= time(loss))
         };

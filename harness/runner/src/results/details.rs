@@ -62,10 +62,10 @@ pub(super) fn write_logs<Op, Ret>(
 
 fn marks_of_faults(played: &Played) -> Vec<Mark> {
     let mark = |time: Time, text| Mark { seconds: seconds(time.0), node: None, text };
-    let marks = super::faults::recorded(played).into_iter().flat_map(|(description, fault)| {
+    let marks = played.faults.iter().flat_map(|injected| {
         [
-            mark(fault.began, format!("fault: {description}")),
-            mark(fault.heal_requested, format!("heal: {description}")),
+            mark(injected.began, format!("fault: {}", injected.fault)),
+            mark(injected.heal_requested, format!("heal: {}", injected.fault)),
         ]
     });
     marks.collect()

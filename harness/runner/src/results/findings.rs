@@ -43,12 +43,12 @@ impl Timeline<'_> {
     /// between `from` and `to`.
     pub(super) fn list_faults(&self, finding: &mut Finding, from: Duration, to: Duration) {
         let period = Time::default().after(from)..=Time::default().after(to);
-        let faults = super::faults::recorded(self.played).into_iter().enumerate();
-        let active = faults.filter(|(_, (_, fault))| {
+        let faults = self.played.faults.iter().enumerate();
+        let active = faults.filter(|(_, fault)| {
             fault.began <= *period.end() && fault.heal_effective >= *period.start()
         });
         (finding.fault_ids, finding.faults) =
-            active.map(|(id, (description, _))| (id, description)).tail(MAX_FAULTS).unzip();
+            active.map(|(id, injected)| (id, injected.fault.to_string())).tail(MAX_FAULTS).unzip();
         finding.at_millis = u64::try_from(to.as_millis()).ok();
     }
 

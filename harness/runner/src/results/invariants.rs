@@ -168,7 +168,7 @@ impl Timeline<'_> {
             roles: &layout.roles,
             names: &self.names,
             circumstances: &self.circumstances,
-            faults: super::faults::recorded(self.played).into_iter().map(|(_, fault)| fault).collect(),
+            faults: &self.played.faults,
             excerpts: self
                 .played
                 .requests

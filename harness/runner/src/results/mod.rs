@@ -4,7 +4,6 @@ pub(crate) mod commands;
 mod conclude;
 mod damage;
 mod details;
-mod faults;
 pub mod figures;
 mod findings;
 mod html;

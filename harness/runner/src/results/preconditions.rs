@@ -52,13 +52,13 @@ impl Timeline<'_> {
     /// The harness restores the bit when the node exits. A restored bit can't explain wrong data, but it can
     /// still explain a crash: the node may have made the damage permanent, for example by truncating its log.
     fn follows_flipped_bit(&self, finding: &Finding) -> bool {
-        self.played.faults.iter().any(|report| {
-            let Fault::BitFlip { nodes } = &report.fault else { return false };
-            let period = report.began.since(Time::default())..detected_by(finding);
+        self.played.faults.iter().any(|injected| {
+            let Fault::BitFlip { nodes } = &injected.fault else { return false };
+            let period = injected.began.since(Time::default())..detected_by(finding);
             // Ignore a late restoration for a cycle, because the node may have served the bit until then.
             let mut period_to_restore = period.clone();
             if is_cycle(finding) {
-                period_to_restore.end = dated_at(finding).max(report.heal_effective.since(Time::default()));
+                period_to_restore.end = dated_at(finding).max(injected.heal_effective.since(Time::default()));
             }
             let was_restored = |node: NodeId| {
                 let mut exits = self.played.repairs.iter().filter(|repair| repair.exit.is_some());
@@ -67,7 +67,7 @@ impl Timeline<'_> {
             };
             let is_suspect =
                 |node: &NodeId| can_cause(*node, finding) && (is_exit(finding) || !was_restored(*node));
-            report.took_effect && !period.is_empty() && nodes.iter().any(is_suspect)
+            injected.took_effect() && !period.is_empty() && nodes.iter().any(is_suspect)
         })
     }
 

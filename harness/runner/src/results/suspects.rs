@@ -43,16 +43,16 @@ pub(super) fn count_as_tried(
     for fault in played.unhealed_faults() {
         count(fault.name(), &fault.nodes());
     }
-    for report in played.faults.iter_mut().filter(|report| !report.took_effect) {
-        if !is_suspect(&report.fault.to_string(), report.began) {
+    for injected in played.faults.iter_mut().filter(|injected| !injected.took_effect()) {
+        if !is_suspect(&injected.fault.to_string(), injected.began) {
             continue;
         }
-        count(report.fault.name(), &report.fault.nodes());
+        count(injected.fault.name(), &injected.fault.nodes());
         // Mark the fault as effective only if it restarted a node, which is a definite effect. Other faults
         // may be unrelated to the finding.
-        if report.fault.restarts_nodes() {
-            let because = format!("a finding followed the restart, although {}", report.because);
-            report.set_effect(Effect::Observed(because));
+        if injected.fault.restarts_nodes() {
+            let because = format!("a finding followed the restart, although {}", injected.reason());
+            injected.effect = Some(Effect::Observed(because));
         }
     }
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nemesis::{Kind, Rhythm, Roles, Schedule, Time};
-use report::{RecordedFault, Verdict};
+use report::{InjectedFault, Verdict};
 use runner::systems::{Lookup, find};
 use runner::{Error, Phase, Plan, Progress, RealRun, Silent, execute};
 use serde_json::Value;
@@ -129,23 +129,19 @@ fn has_many_ops(report: &RealRun) -> bool {
     report.details.figures.ops.ok >= 100
 }
 
-fn took_effect(fault: &RecordedFault) -> bool {
-    fault.took_effect == Some(true)
-}
-
 fn folder_of(report: &RealRun) -> &Path {
     report.folder.as_deref().unwrap()
 }
 
 fn has_ops_and_effective_fault(report: &RealRun) -> bool {
-    has_many_ops(report) && report.faults.iter().any(took_effect)
+    has_many_ops(report) && report.faults.iter().any(InjectedFault::took_effect)
 }
 
 /// True if at least one fault had an effect, and so did every fault that overlapped an op.
 fn faults_took_effect(report: &RealRun) -> bool {
     let faults = &report.faults;
-    faults.iter().any(took_effect)
-        && faults.iter().all(|fault| took_effect(fault) || fault.details["ops"] == 0)
+    faults.iter().any(InjectedFault::took_effect)
+        && faults.iter().all(|fault| fault.took_effect() || fault.ops == 0)
 }
 
 /// All reasons and notes of a report.
@@ -264,9 +260,9 @@ async fn restart_of_a_node_that_must_be_killed_counts_only_with_a_finding() {
     let fault = &report.faults[0];
     // A forced restart only counts as effective if a finding follows. That usually happens here, because the
     // server loses its data.
-    assert_eq!(took_effect(fault), report.verdict == Verdict::Invalid, "{}", fault.text);
-    let was_forced = fault.text.ends_with("no process stopped when it was asked to");
-    assert!(was_forced || fault.details["ops"] == 0, "{}", fault.text);
+    assert_eq!(fault.took_effect(), report.verdict == Verdict::Invalid, "{fault}");
+    let was_forced = fault.reason().ends_with("no process stopped when it was asked to");
+    assert!(was_forced || fault.ops == 0, "{fault}");
     let death = &lines(folder_of(&report), "restart")[1]["value"]["evidence"]["deaths"][0];
     assert_eq!((&death["status"], &death["killed"]), (&Value::from("signal 9"), &Value::from(false)));
 }
@@ -284,7 +280,7 @@ async fn repeated_and_conditional_faults_are_recorded_with_their_times() {
     let before = before.lines().take_while(|line| !line.contains("\"nemesis\""));
     let invoked = before.filter(|line| line.contains("\"invoke\"")).count();
     assert!(invoked >= 60, "after {invoked} ops");
-    assert!(report.faults.iter().all(|fault| fault.kind == "pause"), "one node has one leader");
+    assert!(report.faults.iter().all(|fault| fault.name() == "pause"), "one node has one leader");
     assert_eq!(
         report.details.skipped.last().unwrap(),
         "kill one when leader-changed: not injected, the run had ended"

@@ -107,7 +107,7 @@ impl Readme<'_> {
 
         // List all injected faults in the title, because even a fault without a visible effect may be the
         // cause.
-        let kinds = results.faults.iter().map(|fault| fault.kind.clone()).sorted().dedup().collect_vec();
+        let kinds = results.faults.iter().map(|fault| fault.name().to_owned()).sorted().dedup().collect_vec();
         let faults = match kinds.len() {
             0 => "without any fault".to_owned(),
             1 => format!("with the fault {}", kinds[0]),

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use itertools::Itertools as _;
 use nemesis::{End, FaultEntry, RequestFault, Roles, Span, Start, Step, Time, Wait};
 use report::exit::Refusal;
-use report::{Finding, Outcome, RecordedFault};
+use report::{Finding, Outcome, InjectedFault};
 use runner::RealRun;
 
 use crate::case::Case;
@@ -187,7 +187,7 @@ impl Narrowing<'_> {
 }
 
 /// Returns the faults that a finding lists as likely causes, the likeliest first.
-fn cited_faults<'r>(run: &'r RealRun, finding: Option<&Finding>) -> Vec<&'r RecordedFault> {
+fn cited_faults<'r>(run: &'r RealRun, finding: Option<&Finding>) -> Vec<&'r InjectedFault> {
     let Some(story) = finding.and_then(|finding| finding.story.as_ref()) else { return Vec::new() };
     story.fault_ids.iter().filter_map(|id| run.faults.get(*id)).collect()
 }
@@ -208,7 +208,7 @@ fn similar_faults(run: &RealRun, finding: Option<&Finding>) -> Vec<(RequestFault
         for fault in [RequestFault::LoseResponse, RequestFault::LoseRequest, RequestFault::Kill] {
             let is_similar = suspects.iter().any(|timed| {
                 let targets = target_names(&timed.targets, run);
-                targets.iter().any(|target| can_imitate(&timed.kind, target, fault.name(), &from, &to))
+                targets.iter().any(|target| can_imitate(timed.name(), target, fault.name(), &from, &to))
             });
             if is_similar {
                 similar.push((fault, from.clone(), to.clone()));
@@ -267,9 +267,9 @@ fn subsets<T: Clone>(items: &[T]) -> Vec<Vec<T>> {
 /// them.
 pub(super) fn describe_faults(finding: &mut Finding, run: &RealRun) {
     let distinct =
-        run.faults.iter().unique_by(|fault| (fault.kind.clone(), request_of(fault).as_ref().map(key)));
+        run.faults.iter().unique_by(|fault| (fault.name(), request_of(fault).as_ref().map(key)));
     let clauses: Option<Vec<&str>> =
-        distinct.map(|fault| fault.details.get("request")?["sentence"].as_str()).collect();
+        distinct.map(|fault| Some(fault.request.as_ref()?.sentence.as_str())).collect();
     let Some(clauses) = clauses else { return };
     let mut synopsis = finding.synopsis();
     let text = synopsis.sentences.concat().to_lowercase();

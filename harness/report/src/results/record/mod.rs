@@ -5,7 +5,8 @@
 //! `details`, whose type that engine defines.
 //!
 //! The serialized record is also the output of `--json`, so its keys can't be renamed or removed. `file`
-//! stores records, and `stored` converts the files of earlier releases.
+//! stores records. `stored` defines the keys that differ from the field names, and converts the files of
+//! earlier releases.
 
 mod fault;
 mod file;
@@ -20,7 +21,7 @@ use nemesis::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-pub use self::fault::{RecordedFault, Targets};
+pub use self::fault::{InjectedFault, InterceptedRequest, Targets};
 pub use self::file::RecordError;
 use crate::{Coverage, Finding, Folder, Naming, Verdict};
 
@@ -53,7 +54,7 @@ pub struct RunRecord<Details = Map<String, Value>> {
     /// The nodes under test.
     pub nodes: Vec<RecordedNode>,
     /// The faults, in the order of injection. A fault's ID is its index in this list.
-    pub faults: Vec<RecordedFault>,
+    pub faults: Vec<InjectedFault>,
     /// The faults and situations that the run exercised.
     pub coverage: Coverage,
     /// The run directory, unless the run ended before it had one.

@@ -2,7 +2,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
 
-use nemesis::{Link, Time};
+use nemesis::{Effect, Fault, Link, RequestFault, Time};
 use serde_json::json;
 
 use super::*;
@@ -19,9 +19,9 @@ fn failed_run() -> RunRecord {
     record.case = json!({ "nodes": 3 });
     record.add_role("api", [NodeId(1)]);
     record.add_role("db", [NodeId(2), NodeId(3)]);
-    let mut fault = RecordedFault::new("kill", Time::seconds(1), Time::seconds(2), "kill n3".to_owned());
-    fault.targets.nodes.insert(NodeId(3));
-    record.faults.push(fault);
+    let kill = Fault::Kill { nodes: [NodeId(3)].into() };
+    let kill = InjectedFault::new(kill, Time::seconds(1), Time::seconds(2));
+    record.faults.push(InjectedFault { description: Some("kill n3".to_owned()), ..kill });
 
     let mut finding = Finding::new(Kind::Liveness, "no recovery", "n3 is still down");
     finding.at_millis = Some(4_035);
@@ -81,8 +81,54 @@ fn earlier_release_gets_nodes_and_targets() {
     );
     let [partition, custom] = &record.faults[..] else { panic!("{record:?}") };
     assert!(partition.targets.links.contains(&Link::new(NodeId(2), NodeId(1))));
-    assert_eq!((partition.effective, partition.took_effect), (Time::seconds(2), Some(true)));
-    assert_eq!((&custom.targets.nodes, custom.took_effect), (&[NodeId(2)].into(), Some(false)));
+    assert_eq!((partition.effective, partition.took_effect()), (Time::seconds(2), true));
+    assert_eq!(&custom.targets.nodes, &[NodeId(2)].into());
+    assert_eq!(custom.effect, Some(Effect::NotObserved(String::new())));
+}
+
+#[test]
+fn fault_of_a_real_run_keeps_its_keys() {
+    let pause = Fault::Pause { nodes: [NodeId(1)].into() };
+    let mut injected = InjectedFault::new(pause, Time::seconds(1), Time::seconds(2));
+    injected.ops = 3;
+    injected.effect = Some(Effect::Observed("n1 stopped".to_owned()));
+    let expected = json!({
+        "fault": "pause", "targets": { "nodes": ["n1"], "links": [] }, "began": "1s", "effective": "1s",
+        "heal_requested": "2s", "heal_effective": "2s", "took_effect": true,
+        "text": "1.000 s to 2.000 s: pause n1; took effect: n1 stopped", "nodes": ["n1"], "ops": 3,
+        "because": "n1 stopped", "bite": { "bit": true, "because": "n1 stopped" },
+    });
+    assert_eq!(json!(injected).to_string(), expected.to_string());
+}
+
+#[test]
+fn every_sort_of_fault_is_read_back_with_its_type() {
+    let nodes = || nemesis::cluster(2);
+    let faults = [
+        Fault::Power { nodes: nodes() },
+        Fault::Membership { node: NodeId(1) },
+        Fault::Maintenance { nodes: nodes(), command: None },
+        Fault::Request { kind: RequestFault::LoseResponse, nodes: nodes(), hit: None },
+        Fault::Custom { name: "unplug".to_owned(), nodes: nodes() },
+    ];
+    for fault in faults {
+        let mut written = InjectedFault::new(fault, Time::seconds(1), Time::seconds(2));
+        written.effect = Some(Effect::NotObserved("nobody noticed".to_owned()));
+        written.request = Some(InterceptedRequest { name: "COMMIT".to_owned(), ..Default::default() });
+        written.description = Some(written.to_string());
+        assert_eq!(InjectedFault::deserialize(json!(written)).unwrap(), written);
+    }
+}
+
+#[test]
+fn fault_with_unreadable_parameters_keeps_its_name() {
+    let results = json!({
+        "verdict": "valid",
+        "faults": [{ "fault": "clock", "nodes": ["n1"], "skew": "sideways", "ops": "many", "request": 7 }],
+    });
+    let record = read(&results.to_string()).unwrap();
+    assert_eq!(record.faults[0].name(), "clock");
+    assert_eq!(record.faults[0].targets.nodes, [NodeId(1)].into());
 }
 
 #[test]

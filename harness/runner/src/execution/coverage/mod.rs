@@ -16,10 +16,9 @@ mod unserved;
 use std::time::Duration;
 
 use nemesis::{Fault, Kind, NodeId, Nodes, Role, Time};
-use report::{Coverage, Fact};
+use report::{Coverage, Fact, InjectedFault};
 
 use self::op_log::{Answer, LoggedOp, OpLog, Phase};
-use super::findings::FaultReport;
 use super::play::Played;
 use crate::cluster::leaders::LeaderChange;
 use crate::settings::layout::Layout;
@@ -39,13 +38,13 @@ struct EffectiveFault<'a> {
     ended: Time,
 }
 
-impl<'a> From<&'a FaultReport> for EffectiveFault<'a> {
-    fn from(report: &'a FaultReport) -> EffectiveFault<'a> {
+impl<'a> From<&'a InjectedFault> for EffectiveFault<'a> {
+    fn from(injected: &'a InjectedFault) -> EffectiveFault<'a> {
         EffectiveFault {
-            fault: &report.fault,
-            nodes: report.fault.nodes(),
-            began: report.began,
-            ended: if report.fault.restarts_nodes() { report.heal_effective } else { report.heal_requested },
+            fault: &injected.fault,
+            nodes: injected.fault.nodes(),
+            began: injected.began,
+            ended: if injected.fault.restarts_nodes() { injected.heal_effective } else { injected.heal_requested },
         }
     }
 }
@@ -116,8 +115,8 @@ pub(super) fn tried(
     }
     // Count the restarts of a majority. Include power failures and bit flips that had no effect on the data,
     // because they still restarted their nodes.
-    let is_restart = |report: &&FaultReport| {
-        report.took_effect || matches!(report.fault, Fault::Power { .. } | Fault::BitFlip { .. })
+    let is_restart = |injected: &&InjectedFault| {
+        injected.took_effect() || matches!(injected.fault, Fault::Power { .. } | Fault::BitFlip { .. })
     };
     let restarts: Vec<_> = played.faults.iter().filter(is_restart).map(EffectiveFault::from).collect();
     for role in roles.iter().filter(|role| role.nodes().len() > 1 && role.allows(Kind::Kill)) {
@@ -125,7 +124,7 @@ pub(super) fn tried(
     }
     // Mention crashes during recovery only if some node restarted. Otherwise the report already says that
     // kills weren't tested.
-    if played.faults.iter().any(|report| report.fault.restarts_nodes()) {
+    if played.faults.iter().any(|injected| injected.fault.restarts_nodes()) {
         coverage.add(Fact::CRASH_DURING_RECOVERY, played.crashes_during_recovery);
     }
 
@@ -215,7 +214,7 @@ fn count<T>(all: impl Iterator<Item = T>, counts: impl FnMut(&T) -> bool) -> u64
 
 /// Returns the faults that took effect, sorted by start time.
 fn effective_faults(played: &Played) -> Vec<EffectiveFault<'_>> {
-    let effective = played.faults.iter().filter(|report| report.took_effect);
+    let effective = played.faults.iter().filter(|injected| injected.took_effect());
     let mut all: Vec<EffectiveFault<'_>> = effective.map(EffectiveFault::from).collect();
     all.sort_by_key(|fault| fault.began);
     all

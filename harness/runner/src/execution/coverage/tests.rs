@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use history::{Kind as LineKind, Observation, Operation as _};
 use nemesis::{Grudge, Sever, cluster};
+use report::{InjectedFault};
 use workload::application::OpSpec;
 use workload::registry::{self, Choice, Definition, Visitor};
 use workload::{ClientSlots, Turn, Workload};
@@ -14,7 +15,6 @@ use super::op_log::{LoggedOp, Reason};
 use super::service::{Cause, Gap, Requirement};
 use super::symptoms::symptom;
 use super::*;
-use crate::execution::findings::FaultReport;
 use crate::settings::layout::Ports;
 
 /// The name of an op, and whether it is a write.
@@ -600,17 +600,9 @@ fn ops_that_hang_are_a_symptom() {
     assert_eq!(symptom, "4 of 4 ops took more than 300 ms, compared with 0 of 100 without faults");
 }
 
-fn effective(fault: Fault, began: Time, healed: Time) -> FaultReport {
-    let because = String::new();
-    FaultReport {
-        fault,
-        began,
-        heal_requested: healed,
-        heal_effective: healed,
-        ops: 1,
-        took_effect: true,
-        because,
-    }
+fn effective(fault: Fault, began: Time, healed: Time) -> InjectedFault {
+    let effect = Some(nemesis::Effect::Observed(String::new()));
+    InjectedFault { ops: 1, effect, ..InjectedFault::new(fault, began, healed) }
 }
 
 #[test]

@@ -42,7 +42,7 @@ impl Player {
         self.cluster.heal_own_fault(fault.name(), &nodes).map_err(heal_error(fault))?;
         let effective = self.record_heal(active, Some(json!(effect.reason())))?;
         self.report(&format!("healed: {}", self.roles().describe(fault)));
-        played.faults.push(active.report(requested?, effective, ops, effect));
+        played.faults.push(active.healed(requested?, effective, ops, effect));
         Ok(())
     }
 

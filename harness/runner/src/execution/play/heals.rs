@@ -18,7 +18,7 @@ use crate::execution::effects::{self, Symptoms};
 /// The polling interval for unfinished heals.
 pub(super) const POLL: Duration = Duration::from_millis(10);
 
-/// A heal in progress, with the evidence collected so far for the fault's report.
+/// A heal in progress, with the evidence collected so far for the fault's record.
 pub(super) struct Heal {
     pub(super) active: ActiveFault,
     requested: Time,
@@ -168,7 +168,7 @@ impl Player {
             played.disturbed.push((fault.kind(), effects::disturbed_nodes(&evidence)));
         }
         self.report(&format!("healed: {}", self.roles().describe(fault)));
-        played.faults.push(active.report(requested, effective, met.ops, effect));
+        played.faults.push(active.healed(requested, effective, met.ops, effect));
         played.aftermath.add(fault, active.onset.time, active.evidence, evidence);
         self.publish(played)
     }

@@ -7,6 +7,7 @@ use std::io;
 
 use checker::proof::BY_COMMAND;
 use itertools::Itertools as _;
+use report::{InjectedFault, InterceptedRequest};
 use nemesis::{Effect, Evidence, Fault, Met, RequestHit, Time};
 use serde_json::{Value, json};
 
@@ -14,7 +15,6 @@ use super::maintenance::RunningCommand;
 use super::{Played, Player, Recovery, ends_nodes};
 use crate::error::Error;
 use crate::execution::effects::Onset;
-use crate::execution::findings::{FaultReport, split_effect};
 use crate::execution::recorder::ClientState;
 
 /// A fault that was injected and is not healed yet.
@@ -31,8 +31,10 @@ pub(super) struct ActiveFault {
     pub(super) details: Vec<String>,
     /// The intercepted request that triggered this fault, if any.
     pub(super) hit: Option<RequestHit>,
-    /// The description of `hit` in history lines.
-    request: Option<Value>,
+    /// The description of `hit` for history lines and the fault's record.
+    request: Option<InterceptedRequest>,
+    /// True if the fault has reached the request of `hit`. A kill doesn't if its node has already exited.
+    pub(super) has_hit_request: bool,
     /// The command of a `maintenance` fault.
     pub(super) command: Option<RunningCommand>,
     /// True if a custom fault's `effect` command already succeeded before the fault began.
@@ -59,23 +61,23 @@ impl ActiveFault {
         line_value(&self.fault, self.request.as_ref(), evidence)
     }
 
-    /// Returns the report of this fault once it is healed.
-    pub(super) fn report(
+    /// Returns the record of this fault once it is healed.
+    pub(super) fn healed(
         &self,
         heal_requested: Time,
         heal_effective: Time,
         ops: u64,
         effect: Effect,
-    ) -> FaultReport {
-        let (took_effect, because) = split_effect(effect);
-        FaultReport {
-            fault: self.fault.clone(),
-            began: self.onset.time,
-            heal_requested,
+    ) -> InjectedFault {
+        // A maintenance command or a held request is in effect from the first history line on.
+        let is_immediate = matches!(self.fault, Fault::Maintenance { .. } | Fault::Request { .. });
+        InjectedFault {
+            effective: if is_immediate { self.onset.time } else { self.confirmed },
             heal_effective,
             ops,
-            took_effect,
-            because,
+            effect: Some(effect),
+            request: if self.has_hit_request { self.request.clone() } else { None },
+            ..InjectedFault::new(self.fault.clone(), self.onset.time, heal_requested)
         }
     }
 }
@@ -115,6 +117,7 @@ impl Player {
             details: Vec::new(),
             hit: hit.cloned(),
             request,
+            has_hit_request: false,
             command: None,
             seemed_active,
         };
@@ -125,10 +128,6 @@ impl Player {
         let active = played.active.push_mut(active);
         let evidence = evidence.map_err(|source| Error::Fault { fault: fault.to_string(), source })?;
         active.confirmed = self.recorder.nemesis(fault.name(), active.line_value(Some(evidence)))?;
-        // A maintenance command or a held request is in effect from the first line on.
-        if !matches!(fault, Fault::Maintenance { .. } | Fault::Request { .. }) {
-            played.confirmed.insert((began, fault.to_string()), active.confirmed);
-        }
 
         // Clients can notice a generic fault once it is in place. The exception is a restart, whose shutdown
         // may take up the whole fault.
@@ -178,14 +177,14 @@ impl Player {
 
 /// Builds the `value` of a fault's history line. Each injection or heal writes two lines, and only the second
 /// has `evidence`.
-fn line_value(fault: &Fault, request: Option<&Value>, evidence: Option<Value>) -> Value {
+fn line_value(fault: &Fault, request: Option<&InterceptedRequest>, evidence: Option<Value>) -> Value {
     let mut value = json!(fault);
     if let Value::Object(fields) = &mut value {
         fields.shift_remove("fault"); // already recorded in the line's `f` field
         if matches!(fault, Fault::Maintenance { .. } | Fault::Custom { .. }) {
             fields.insert("by".to_owned(), json!(BY_COMMAND));
         }
-        fields.extend(request.map(|request| ("request".to_owned(), request.clone())));
+        fields.extend(request.map(|request| ("request".to_owned(), json!(request))));
         fields.extend(evidence.map(|evidence| ("evidence".to_owned(), evidence)));
         fields.extend(fault.command().map(|command| ("command".to_owned(), json!(command))));
     }
@@ -198,7 +197,7 @@ mod tests {
 
     #[test]
     fn history_lines_keep_their_format() {
-        let line = |fault, request: Option<Value>| {
+        let line = |fault, request: Option<InterceptedRequest>| {
             line_value(&fault, request.as_ref(), Some(json!("e"))).to_string()
         };
         let nodes = || nemesis::cluster(1);
@@ -212,7 +211,11 @@ mod tests {
             r#"{"nodes":["n1"],"by":"command","evidence":"e","command":"compact"}"#
         );
         let lost = Fault::Request { kind: nemesis::RequestFault::LoseRequest, nodes: nodes(), hit: Some(7) };
-        assert_eq!(line(lost, Some(json!("r"))), r#"{"nodes":["n1"],"request":"r","evidence":"e"}"#);
+        let request = r#"{"id":0,"from":"","to":"","name":"","sever":null,"sentence":""}"#;
+        assert_eq!(
+            line(lost, Some(InterceptedRequest::default())),
+            format!(r#"{{"nodes":["n1"],"request":{request},"evidence":"e"}}"#)
+        );
     }
 
     #[test]
@@ -225,6 +228,7 @@ mod tests {
             evidence: Evidence::default(),
             details: Vec::new(),
             request: None,
+            has_hit_request: false,
             hit: None,
             command: None,
             seemed_active: false,

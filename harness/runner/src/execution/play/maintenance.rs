@@ -167,7 +167,7 @@ impl Player {
             let effective = self.record_heal(&active, Some(json!(effect.reason())))?;
             self.report(&format!("ended: {}", self.roles().describe(&active.fault)));
             let ops = active.ops_until(self.recorder.client_state(&active.fault.nodes()));
-            played.faults.push(active.report(due.unwrap_or(effective), effective, ops, effect));
+            played.faults.push(active.healed(due.unwrap_or(effective), effective, ops, effect));
             self.publish(played)?;
         }
         Ok(())

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use nemesis::{Effect, Fault, Nodes, RequestFault, RequestHit, RequestTraps, Sever, Time};
 use private_net::{Excerpt, Release};
-use report::{Coverage, RequestTable};
-use serde_json::{Value, json};
+use report::{Coverage, RequestTable, InterceptedRequest};
+use serde_json::json;
 use tokio::runtime::Handle;
 
 use super::{ActiveFault, Played, Player, ends_nodes};
@@ -26,8 +26,8 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct RequestFaults {
     /// True if the run uses request-triggered faults.
     pub(super) is_enabled: bool,
-    /// The description of each fault's request, by the fault's start time.
-    pub(crate) injected: BTreeMap<Time, Value>,
+    /// True if a fault has reached a request.
+    pub(crate) has_injected: bool,
     /// An excerpt of the intercepted traffic for each fault, by the ID of its `RequestHit`.
     pub(crate) excerpts: BTreeMap<u64, Excerpt>,
     pub(crate) table: RequestTable,
@@ -45,14 +45,14 @@ impl RequestFaults {
         } else {
             "no matching request came in time; `requests` in results.json lists those that were seen"
         };
-        (self.is_enabled && self.injected.is_empty())
+        (self.is_enabled && !self.has_injected)
             .then(|| format!("no fault was injected at a request: {why}"))
     }
 
     /// Returns a reason for an *unknown* verdict if only some steps matched a request. [`Self::doubt`] covers
     /// the case in which none did.
     pub(crate) fn missed_step_doubt(&self) -> Option<Doubt> {
-        if self.injected.is_empty() {
+        if !self.has_injected {
             return None;
         }
         let sentence = match &self.missed_steps[..] {
@@ -155,7 +155,8 @@ impl Player {
         let kill = played.active.last_mut().expect("the kill was just injected");
         if kill.evidence.deaths.iter().any(|exit| exit.killed) {
             kill.details.push(self.sentence(hit));
-            played.requests.injected.insert(kill.onset.time, self.describe_hit(hit));
+            kill.has_hit_request = true;
+            played.requests.has_injected = true;
             self.cluster.with_traps(|traps| traps.confirm(hit));
             self.report(&self.sentence(hit));
         }
@@ -165,7 +166,8 @@ impl Player {
 
     /// Counts a request fault that was just injected. Its connection stays held unless the fault resets it.
     fn confirm_loss_or_delay(&self, hit: &RequestHit, played: &mut Played) -> Result<(), Error> {
-        let began = played.active.last().expect("the fault was just injected").onset.time;
+        let active = played.active.last_mut().expect("the fault was just injected");
+        let began = active.onset.time;
         self.cluster.note_fault();
         self.cluster.with_traps(|traps| traps.confirm(hit));
         if hit.sever == Some(Sever::Cut) {
@@ -173,7 +175,8 @@ impl Player {
         }
         self.report(&self.sentence(hit));
 
-        played.requests.injected.insert(began, self.describe_hit(hit));
+        active.has_hit_request = true;
+        played.requests.has_injected = true;
         if began >= played.requests.next_save {
             played.requests.next_save = began.after(SAVE_INTERVAL);
             self.save_schedule()?;
@@ -194,14 +197,20 @@ impl Player {
         let healed = self.record_heal(active, None)?;
         self.record_heal(active, Some(json!(evidence)))?;
         let ops = active.ops_until(self.recorder.client_state(&active.fault.nodes()));
-        played.faults.push(active.report(healed, healed, ops, Effect::Observed(self.sentence(hit))));
+        played.faults.push(active.healed(healed, healed, ops, Effect::Observed(self.sentence(hit))));
         Ok(())
     }
 
-    /// Describes an intercepted request as JSON, for the `request` field of history lines and fault records.
-    pub(super) fn describe_hit(&self, hit: &RequestHit) -> Value {
-        let RequestHit { id, from, to, name, sever, .. } = hit;
-        json!({ "id": id, "from": from, "to": to, "name": name, "sever": sever, "sentence": self.sentence(hit) })
+    /// Describes an intercepted request, for history lines and the fault's record.
+    pub(super) fn describe_hit(&self, hit: &RequestHit) -> InterceptedRequest {
+        InterceptedRequest {
+            id: hit.id,
+            from: hit.from.clone(),
+            to: hit.to.clone(),
+            name: hit.name.clone(),
+            sever: hit.sever,
+            sentence: self.sentence(hit),
+        }
     }
 
     fn sentence(&self, hit: &RequestHit) -> String {

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use checker::{Why, Witness};
 use faulty_disk::model::NameModel;
-use nemesis::{Fault, Kind, Time};
-use report::Finding;
+use nemesis::{Effect, Fault, Kind, Time};
+use report::{Finding, InjectedFault};
 use serde_json::json;
 use system_file::{Files, OutputPatterns, ParseContext};
 use workload::application::{self, Ruling};
@@ -16,13 +16,12 @@ use crate::capture::Transcript;
 use crate::cluster::disks::{PowerLoss, Repair};
 use crate::cluster::failures::NodeFailure;
 use crate::execution::doubt::Reason;
-use crate::execution::findings::FaultReport;
 use crate::execution::invariants::{FinalState, QueryRecord};
 use crate::execution::outcome::Ending;
 use crate::execution::recorder::{Counts, Recorder, Tally};
 use crate::execution::required_faults::Injection;
 use crate::results::judgment::never_acknowledged;
-use crate::testing::raft_plan;
+use crate::testing::{injected, raft_plan};
 
 /// The settings and observations from which `conclude` decides a verdict.
 struct Scenario {
@@ -38,15 +37,7 @@ struct Scenario {
 /// A run in which a kill took effect, and nothing went wrong.
 fn good_run() -> Scenario {
     let mut ending = Ending::default();
-    ending.played.faults.push(FaultReport {
-        fault: Fault::Kill { nodes: nemesis::cluster(1) },
-        began: Time::seconds(1),
-        heal_requested: Time::seconds(2),
-        heal_effective: Time::seconds(2),
-        ops: 1,
-        took_effect: true,
-        because: "n1 ended".to_owned(),
-    });
+    ending.played.faults.push(injected(Fault::Kill { nodes: nemesis::cluster(1) }, true, "n1 ended"));
     let valid = Verdict::Valid { linearization: None };
     let checked = Checked {
         checks: vec![Check { name: "register", verdict: valid, remarks: Vec::new() }],
@@ -127,6 +118,10 @@ fn crash(scenario: &mut Scenario) {
     scenario.ending.failings.ended.push("the failure".to_owned());
 }
 
+fn no_effect() -> Effect {
+    Effect::NotObserved("nobody noticed".to_owned())
+}
+
 fn signatures(findings: &[Finding]) -> Vec<&str> {
     findings.iter().map(|finding| finding.signature.as_str()).collect()
 }
@@ -134,7 +129,7 @@ fn signatures(findings: &[Finding]) -> Vec<&str> {
 #[test]
 fn run_is_unknown_if_one_of_its_request_steps_never_fired() {
     let fire = |run: &mut Scenario| {
-        run.ending.played.requests.injected.insert(Time::seconds(1), json!({}));
+        run.ending.played.requests.has_injected = true;
     };
     assert_verdict("valid", "", fire);
     assert_verdict("unknown", "step 2", |run| {
@@ -145,12 +140,14 @@ fn run_is_unknown_if_one_of_its_request_steps_never_fired() {
 
 #[test]
 fn finding_after_a_flipped_bit_has_its_own_name() {
-    let finding = |began, took_effect| {
+    let finding = |began, took_effect: bool| {
         let mut results = results_after(|run| {
             let flip = &mut run.ending.played.faults[0];
             flip.fault = Fault::BitFlip { nodes: nemesis::cluster(1) };
             flip.began = Time::seconds(began);
-            flip.took_effect = took_effect;
+            if !took_effect {
+                flip.effect = Some(no_effect());
+            }
             run.ending.failings.disagreement = Some("n1 has other data".to_owned());
         });
         results.findings.remove(0)
@@ -169,7 +166,6 @@ fn restored_bit_still_explains_the_failed_restart_of_its_node() {
         let flip = &mut run.ending.played.faults[0];
         flip.fault = Fault::BitFlip { nodes: nemesis::cluster(1) };
         flip.began = Time::default();
-        flip.took_effect = true;
         let repair = Repair { at: Instant::now(), node: NodeId(1), exit: Some("exit 2".to_owned()) };
         run.ending.played.repairs.push(repair);
         let mut failure = node_failure(report::Kind::Restart, "failed restart");
@@ -242,7 +238,7 @@ fn each_doubt_makes_a_run_unknown_and_says_whether_it_is_suspicious() {
     let doubt = || "the doubt".to_owned();
     assert_eq!(kind_of(&|run| run.checked.unproven = Some(doubt())), Inconclusive);
     assert_eq!(kind_of(&|run| run.ending.played.elections.cut_short = Some(doubt())), Undecided);
-    assert_eq!(kind_of(&|run| run.ending.played.faults[0].took_effect = false), Inconclusive);
+    assert_eq!(kind_of(&|run| run.ending.played.faults[0].effect = Some(no_effect())), Inconclusive);
     assert_eq!(kind_of(&|run| run.ending.doubts.push(Reason::NoAgreement.because(doubt()))), Undecided);
     assert_eq!(kind_of(&|run| run.ending.played.failovers.missing.push(doubt())), Undecided);
     assert_eq!(kind_of(&|run| run.checked.caveat = Some(doubt())), Undecided);
@@ -341,7 +337,7 @@ fn run_reports_all_findings_and_each_invariant_separately() {
 
 #[test]
 fn run_without_an_effective_fault_is_unknown() {
-    assert_verdict("unknown", "none had an effect", |run| run.ending.played.faults[0].took_effect = false);
+    assert_verdict("unknown", "none had an effect", |run| run.ending.played.faults[0].effect = Some(no_effect()));
     assert_verdict("unknown", "too short", |run| run.ending.played.faults.clear());
 }
 
@@ -353,7 +349,7 @@ fn each_named_kind_of_fault_must_take_effect() {
         run.plan.faults = both().into();
         let mut pause = run.ending.played.faults[0].clone();
         pause.fault = Fault::Pause { nodes: nemesis::cluster(1) };
-        pause.set_effect(nemesis::Effect::NotObserved("nobody noticed".to_owned()));
+        pause.effect = Some(no_effect());
         run.ending.played.faults.push(pause);
     });
 }
@@ -383,7 +379,8 @@ fn on_step_must_take_effect_even_if_a_timed_step_of_its_kind_did() {
     let fire = |run: &mut Scenario, took_effect| {
         with_step(run, "on = { output = 'snapshot' }");
         let played = &mut run.ending.played;
-        played.faults.push(FaultReport { began: Time::seconds(6), took_effect, ..played.faults[0].clone() });
+        let kill = injected(played.faults[0].fault.clone(), took_effect, "n1 ended");
+        played.faults.push(InjectedFault { began: Time::seconds(6), ..kill });
         played.injections.push(Injection { step: 1, period: Time::seconds(6)..=Time::seconds(7) });
     };
     assert_verdict("valid", "", |run| with_step(run, ""));
@@ -552,10 +549,10 @@ fn fault_that_a_finding_names_counts_as_tried() {
     let forced_restart = |scenario: &mut Scenario| {
         scenario.plan.faults = vec![Kind::Restart].into();
         scenario.ending.coverage.add_faults("restart", 0);
-        let report = &mut scenario.ending.played.faults[0];
-        report.fault = Fault::Restart { nodes: nemesis::cluster(1) };
-        report.began = Time::default();
-        report.set_effect(nemesis::Effect::NotObserved("it had to be killed".to_owned()));
+        let restart = &mut scenario.ending.played.faults[0];
+        restart.fault = Fault::Restart { nodes: nemesis::cluster(1) };
+        restart.began = Time::default();
+        restart.effect = Some(Effect::NotObserved("it had to be killed".to_owned()));
     };
     let quiet = results_after(forced_restart);
     assert_eq!((quiet.coverage.effective("restart"), quiet.details.untested.len()), (0, 1));
@@ -565,10 +562,7 @@ fn fault_that_a_finding_names_counts_as_tried() {
         crash(scenario);
     });
     assert_eq!((crashed.coverage.effective("restart"), crashed.details.untested.len()), (1, 0));
-    assert_eq!(
-        crashed.faults[0].details["because"],
-        "a finding followed the restart, although it had to be killed"
-    );
+    assert_eq!(crashed.faults[0].reason(), "a finding followed the restart, although it had to be killed");
 }
 
 /// Gives the run a history with three sales (one fails), an invariant violation at 2.5 s, and one more sale.

@@ -24,8 +24,8 @@ use std::time::Duration;
 use checker::{Circumstances, Names, Story};
 use history::{Attempt, History, Moment, Operation};
 use itertools::Itertools as _;
-use nemesis::{Fault, NodeId, RequestFault, Roles, Time};
-use report::RecordedFault;
+use nemesis::{Effect, Fault, NodeId, RequestFault, Roles, Time};
+use report::InjectedFault;
 use serde_json::Value;
 use workload::application::{self, OpSpec, Ops};
 
@@ -48,7 +48,7 @@ pub(super) struct Sources<'a> {
     pub(super) roles: &'a Roles,
     pub(super) names: &'a Names,
     pub(super) circumstances: &'a Circumstances,
-    pub(super) faults: Vec<RecordedFault>,
+    pub(super) faults: &'a [InjectedFault],
     /// The bytes of the exchange that each request fault hit, keyed by the fault's `request.id`. They may
     /// contain secrets.
     pub(super) excerpts: BTreeMap<u64, &'a [u8]>,
@@ -181,7 +181,7 @@ impl Sources<'_> {
             wanted.extend(ids.origins.iter().positions(|origin| origin.kind() == kind));
         }
         let excerpts = self.faults.iter().take(faults.len()).map(|fault| {
-            let hit = fault.details.get("request").and_then(|request| request["id"].as_u64());
+            let hit = fault.request.as_ref().map(|request| request.id);
             let bytes = hit.and_then(|hit| self.excerpts.get(&hit).copied());
             (fault.began.since(Time::default()), bytes.unwrap_or_default())
         });
@@ -238,35 +238,35 @@ impl Sources<'_> {
         (traces.collect(), is_complete)
     }
 
-    fn span(&self, fault: &RecordedFault) -> FaultSpan {
-        let built_in = fault.built_in();
-        let nodes = built_in.as_ref().map_or_else(|| fault.targets.nodes.clone(), Fault::nodes);
-        let label = match &built_in {
-            Some(built_in) => self.roles.describe(built_in),
-            None => format!("{} {}", fault.kind, self.roles.label(&nodes)),
+    fn span(&self, injected: &InjectedFault) -> FaultSpan {
+        let InjectedFault { fault, request, .. } = injected;
+        let nodes = fault.nodes();
+        let label = if fault.kind().is_generic() {
+            self.roles.describe(fault)
+        } else {
+            format!("{} {}", fault.name(), self.roles.label(&nodes))
         };
-        let restarts = built_in.as_ref().is_some_and(Fault::restarts_nodes);
+        let restarts = fault.restarts_nodes();
         let heal_label =
             if restarts { format!("restart {}", self.roles.label(&nodes)) } else { format!("heal: {label}") };
-        let sentence = fault.details.get("request").and_then(|request| request["sentence"].as_str());
-        let label = sentence.map_or(label, str::to_owned);
-        let impact = match built_in {
+        let label = request.as_ref().map_or(label, |request| request.sentence.clone());
+        let impact = match fault {
             _ if restarts => Impact::Destroys,
-            _ if fault.took_effect == Some(false) => Impact::Unclear,
-            // Assume that custom faults and request faults, except delays, destroy work. For example, a
-            // custom fault may kill a node.
-            None if fault.kind != RequestFault::DelayRequest.name() => Impact::Destroys,
-            Some(Fault::Clock { .. }) => Impact::Unclear,
+            _ if matches!(injected.effect, Some(Effect::NotObserved(_))) => Impact::Unclear,
+            Fault::Request { kind: RequestFault::DelayRequest, .. } => Impact::Delays,
+            // Assume that commands and lost messages destroy work. For example, a custom fault may kill a
+            // node.
+            Fault::Maintenance { .. } | Fault::Request { .. } | Fault::Custom { .. } => Impact::Destroys,
+            Fault::Clock { .. } => Impact::Unclear,
             _ => Impact::Delays,
         };
         let [began, effective, heal_requested, healed] =
-            [fault.began, fault.effective, fault.heal_requested, fault.heal_effective]
+            [injected.began, injected.effective, injected.heal_requested, injected.heal_effective]
                 .map(|time| time.since(Time::default()));
         FaultSpan {
-            kind: fault.kind.clone(),
-            request: fault.details.get("request").map(|request| {
-                ["from", "to", "name"]
-                    .map(|key| history::printable(request[key].as_str().unwrap_or_default()).into_owned())
+            kind: fault.name().to_owned(),
+            request: request.as_ref().map(|request| {
+                [&request.from, &request.to, &request.name].map(|text| history::printable(text).into_owned())
             }),
             label,
             heal_label,

@@ -19,7 +19,7 @@ const MILLISECOND: u64 = 1_000_000;
 struct Run {
     lines: Vec<Value>,
     output: Vec<(u64, u16, String)>,
-    faults: Vec<RecordedFault>,
+    faults: Vec<InjectedFault>,
     excerpts: BTreeMap<u64, Vec<u8>>,
     is_capped: bool,
     max_bytes: Option<u64>,
@@ -59,19 +59,25 @@ impl Run {
 
     /// Adds a fault that lasts 500 ms.
     fn fault(&mut self, at: u64, kind: &str, node: u16) {
-        let mut fault =
-            RecordedFault::new(kind, Time(at * MILLISECOND), Time((at + 500) * MILLISECOND), String::new());
-        fault.details.insert("nodes".to_owned(), json!([NodeId(node)]));
-        self.faults.push(fault);
+        let nodes = [NodeId(node)].into();
+        let fault = match kind {
+            "kill" => Fault::Kill { nodes },
+            "pause" => Fault::Pause { nodes },
+            "lose-request" => Fault::Request { kind: RequestFault::LoseRequest, nodes, hit: None },
+            _ => Fault::Custom { name: kind.to_owned(), nodes },
+        };
+        self.faults.push(InjectedFault::new(fault, Time(at * MILLISECOND), Time((at + 500) * MILLISECOND)));
     }
 
     /// Adds a `lose-request` fault that drops a request with this name and content.
     fn lose(&mut self, at: u64, name: &str, bytes: &[u8]) {
         self.fault(at, "lose-request", WORKER);
-        let request = json!({ "id": at, "name": name, "sentence": format!("`{name}` was lost") });
-        let fault = self.faults.last_mut().unwrap();
-        fault.targets.nodes.insert(NodeId(WORKER));
-        fault.details.insert("request".to_owned(), request);
+        self.faults.last_mut().unwrap().request = Some(report::InterceptedRequest {
+            id: at,
+            name: name.to_owned(),
+            sentence: format!("`{name}` was lost"),
+            ..Default::default()
+        });
         self.excerpts.insert(at, bytes.to_vec());
     }
 
@@ -99,7 +105,7 @@ impl Run {
             roles: &Roles::single(nemesis::cluster(3)),
             names: &Names::default(),
             circumstances: &Circumstances::new(&history, None, &Names::default()),
-            faults: self.faults.clone(),
+            faults: &self.faults,
             excerpts: self.excerpts.iter().map(|(hit, bytes)| (*hit, bytes.as_slice())).collect(),
             output: Output {
                 files: &files,
@@ -180,7 +186,7 @@ fn repeated_fault_outranks_one_that_overlaps_more_ids() {
         run.fault(id * 1000 + 150, "kill", WORKER);
     }
     let story = run.story(&rows("order_id", &[11, 13, 25, 35, 45])).unwrap();
-    assert_eq!(story.fault_ids.iter().map(|id| &run.faults[*id].kind).collect_vec(), ["kill"; 3]);
+    assert_eq!(story.fault_ids.iter().map(|id| run.faults[*id].name()).collect_vec(), ["kill"; 3]);
 }
 
 #[test]
@@ -299,9 +305,9 @@ fn ineffective_custom_fault_hits_nothing() {
     let mut run = Run::healthy();
     run.order(15_000, 77);
     run.fault(15_200, "evict", WORKER);
-    run.faults[0].targets.nodes.insert(NodeId(WORKER));
     for took_effect in [true, false] {
-        run.faults[0].took_effect = Some(took_effect);
+        let effect = if took_effect { Effect::Observed } else { Effect::NotObserved };
+        run.faults[0].effect = Some(effect(String::new()));
         let sentences = run.explain(&rows("order_id", &[77])).unwrap().sentences;
         assert_eq!(sentences[0].contains("This fault hit"), took_effect, "{sentences:?}");
     }

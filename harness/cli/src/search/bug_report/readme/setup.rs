@@ -70,7 +70,7 @@ impl Readme<'_> {
             lines.push(format!("latency between nodes: {:?} in each direction", plan.network.link_delay));
         }
         out.block("## Configuration", &lines);
-        if results.faults.iter().any(|fault| fault.kind == nemesis::Kind::Power.name()) {
+        if results.faults.iter().any(|fault| fault.name() == nemesis::Kind::Power.name()) {
             out.paragraph(&crash_model(plan.disks.faulty.rules));
         }
 

@@ -1,8 +1,11 @@
-//! Converts JSON results without a `format` key into a run record. The key is missing from runs saved by
-//! release 0.1.5 and earlier, and from the summary of a series of runs.
+//! The stored form of a run record. [`fault`] and [`findings`] define the keys of those entries.
+//!
+//! This file converts JSON results without a `format` key into a run record. The key is missing from runs
+//! saved by release 0.1.5 and earlier, and from the summary of a series of runs.
 //!
 //! Each release added keys, so a missing key gets its default. A key of the wrong type is still an error.
 
+mod fault;
 pub(super) mod findings;
 
 use std::collections::BTreeMap;
@@ -12,7 +15,7 @@ use nemesis::Nodes;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::{RecordedFault, RunRecord, SavedEngine, Targets};
+use super::{RunRecord, SavedEngine, Targets};
 use crate::Verdict;
 
 /// Converts the contents of a `results.json` without a `format` key into a run record.
@@ -30,9 +33,9 @@ pub(super) fn convert(mut object: Value) -> serde_json::Result<RunRecord> {
     }
 
     add_missing_keys(&mut object, json!(RunRecord::new(SavedEngine::Run, 0, Verdict::Unknown)));
-    for fault in object["faults"].as_array_mut().into_iter().flatten() {
-        add_missing_keys(fault, json!({ "took_effect": fault["bite"]["bit"] }));
-        add_missing_keys(fault, json!(RecordedFault::default()));
+    for entry in object["faults"].as_array_mut().into_iter().flatten() {
+        let defaults = fault::defaults(entry);
+        add_missing_keys(entry, defaults);
     }
     let roles = Option::<BTreeMap<String, Nodes>>::deserialize(&object["roles"])?;
     let mut record: RunRecord = RunRecord::deserialize(object)?;
@@ -42,13 +45,9 @@ pub(super) fn convert(mut object: Value) -> serde_json::Result<RunRecord> {
     for (role, nodes) in roles.into_iter().flatten().sorted_by(|one, other| one.1.cmp(&other.1)) {
         record.add_role(&role, nodes);
     }
-    for fault in &mut record.faults {
-        fault.effective = fault.began;
-        if let Some(built_in) = fault.built_in() {
-            fault.targets = Targets::from(&built_in);
-        } else if let Some(nodes) = fault.details.get("nodes") {
-            fault.targets.nodes = Nodes::deserialize(nodes)?;
-        }
+    for injected in &mut record.faults {
+        injected.effective = injected.began;
+        injected.targets = Targets::from(&injected.fault);
     }
     Ok(record)
 }
