@@ -12,7 +12,7 @@ use std::io::{BufRead as _, BufReader};
 use itertools::Itertools as _;
 use nemesis::{Kind, Link, NodeId};
 use report::recheck::SavedFinding;
-use report::{InjectedFault, RunRecord, SavedEngine, Targets};
+use report::{InjectedFault, RunRecord, SavedEngine, Targets, Source};
 use runner::RealRun;
 use serde_json::Value;
 use workload::application::RETRY_OF;
@@ -178,7 +178,8 @@ pub(crate) fn has_single_trigger(saved: &SavedFinding) -> bool {
 
 /// True if the finding is wrong or lost data, as opposed to a crash or an outage.
 pub(crate) fn is_data_loss(saved: &SavedFinding) -> bool {
-    saved.name.is_empty() || ["history", "invariant"].iter().any(|kind| saved.name.starts_with(kind))
+    let source = Source::from_stored_name(&saved.name);
+    saved.name.is_empty() || matches!(source, Source::Checker | Source::Invariant)
 }
 
 /// True if reproducing the saved finding involves this kind of fault on `target`, which is a role or a link.

@@ -42,7 +42,7 @@ pub use crate::output::summary::TerminalSummary;
 pub use crate::output::{Output, formats, overwrite, page, render};
 pub use crate::results::coverage::{Coverage, Fact};
 pub use crate::results::crash::Crash;
-pub use crate::results::finding::{Finding, Kind, Known, Naming, Outcome};
+pub use crate::results::finding::{Finding, Kind, Known, Naming, Outcome, Severity, Source};
 pub use crate::results::record::{InjectedFault, InterceptedRequest, RecordError, RecordedNode, RunRecord, SavedEngine, Targets};
 pub use crate::results::requests::{RequestTable, RequestTotals};
 pub use crate::results::rule::{Doubt, ENOUGH_RUNS_FOR_NAMED_KINDS, Rule};

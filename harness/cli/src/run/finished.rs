@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use report::exit::{Exit, Refusal};
 use report::formats::TestCase;
-use report::render::{self, Lines};
-use report::{Finding, Folder, Kind, Outcome, Verdict};
+use report::render::Lines;
+use report::{Finding, Folder, Outcome, Verdict};
 use runner::results::VirtualTime;
 use runner::{Error, Observed, Plan, RealRun};
 use serde::{Deserialize, Serialize};
@@ -47,8 +47,7 @@ impl Finished {
         } else {
             (describe::details(&record), false)
         };
-        let mut outcome = series::outcome(plan, &record);
-        outcome.set_findings(findings(&record));
+        let outcome = series::outcome(plan, &record);
         Finished { record, outcome, text, can_be_tested, took: Duration::ZERO }
     }
 
@@ -61,9 +60,7 @@ impl Finished {
         record.commands.repeat = case.run_command(&case.words());
         record.add_finding(finding);
 
-        let mut outcome =
-            Outcome { seed: plan.seed, repeat: record.commands.repeat.clone(), ..Outcome::default() };
-        outcome.set_findings(findings(&record));
+        let outcome = runner::results::outcome(&record);
         let mut text = Lines::default();
         for finding in &record.findings {
             text.add(format_args!("finding: {}", finding.signature));
@@ -101,33 +98,6 @@ impl Finished {
     pub(crate) fn check_cleanup(&self) -> Result<(), Refusal> {
         self.record.details.left.as_ref().map_or(Ok(()), |left| Err(Refusal::broken(left)))
     }
-}
-
-/// Returns a run's findings with their evidence rendered as text, followed by any reasons why the run is
-/// inconclusive.
-fn findings(record: &RealRun) -> Vec<Finding> {
-    let is_invalid = record.verdict == Verdict::Invalid;
-    let mut findings = record.findings.clone();
-    for finding in &mut findings {
-        if let Some(check) = record.details.check_of(finding) {
-            // Use the check's witness as evidence only if the check has a single finding. Otherwise, use each
-            // finding's own figure, because the witness shows only one anomaly.
-            let checks = record.findings.iter().filter_map(|other| record.details.check_of(other));
-            finding.evidence = if checks.filter(|other| other.name == check.name).count() == 1 {
-                render::evidence(&check.verdict)
-            } else {
-                format!("{}\n\n{}", finding.sentence, finding.synopsis().figure)
-            };
-        }
-        // Downgrade findings that didn't make the run invalid, such as a crash without `--fail-on-crash`.
-        if !is_invalid {
-            finding.kind = Kind::Undecided;
-        }
-    }
-    findings.extend(record.doubts.iter().cloned());
-    // A series derives its verdict from this list, so the list must be empty exactly if the run is valid.
-    assert_eq!(findings.is_empty(), record.verdict == Verdict::Valid, "{:?}", record.reason);
-    findings
 }
 
 impl Failure {

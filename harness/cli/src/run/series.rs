@@ -115,21 +115,11 @@ impl Engine for Processes<'_> {
     }
 }
 
-/// Extracts a run's statistics and coverage for the totals of a series of runs. The caller adds the findings.
+/// Returns a run's outcome, with the additional counters and notes that the summary of a series shows.
 pub(super) fn outcome(plan: &Plan, record: &RealRun) -> Outcome {
     let observed = &record.details;
-    let ops = observed.figures.ops;
-
-    let mut outcome = Outcome {
-        seed: record.seed,
-        ops: ops.ok + ops.fail + ops.info,
-        faults: record.faults.len() as u64,
-        requested_faults: requested_faults(plan),
-        coverage: record.coverage.clone(),
-        repeat: record.commands.repeat.clone(),
-        folder: record.folder.clone(),
-        ..Outcome::default()
-    };
+    let mut outcome = runner::results::outcome(record);
+    outcome.requested_faults = requested_faults(plan);
     outcome.situations.insert("leader change".to_owned(), observed.figures.leader_changes);
     if observed.has_hit_leader && plan.layout.can_show_failover() {
         outcome.situations.insert(Totals::LEADER_FAULT.to_owned(), 1);

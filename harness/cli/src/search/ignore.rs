@@ -50,7 +50,7 @@ mod tests {
         let mut outcome = Outcome::default();
         outcome.set_findings([Finding::new(Kind::History, "lost write", "")]);
         ignored.apply(&mut outcome);
-        assert_eq!(outcome.finding.unwrap().kind, Kind::Inconclusive);
+        assert_eq!(outcome.finding.unwrap().severity(), report::Severity::Inconclusive);
         assert_eq!(ignored.warnings(), ["warning: --ignore lsot matched no new finding"]);
     }
 }

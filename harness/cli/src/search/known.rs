@@ -10,7 +10,7 @@ use itertools::Itertools as _;
 use report::exit::Refusal;
 use report::recheck::SavedFinding;
 use report::words::{program, quote};
-use report::{Finding, Folder, Kind, Naming, Outcome, RunRecord, SavedEngine, Verdict};
+use report::{Finding, Folder, Kind, Naming, Outcome, RunRecord, SavedEngine, Verdict, Severity};
 
 use super::further_faults::{without_damage, without_known_faults};
 use super::process::Ended;
@@ -340,10 +340,11 @@ impl KnownFindings {
         // bug is a crash or an outage, also drop its `Undecided` entries, such as failed final reads.
         let known: Vec<&Finding> = outcome.findings().filter(|finding| !new.contains(finding)).collect();
         let has_outage =
-            known.iter().any(|finding| matches!(finding.kind, Kind::Crash | Kind::Restart | Kind::Liveness));
+            known.iter().any(|finding| {
+finding.severity() == Severity::Violation && matches!(finding.kind, Kind::Crash | Kind::Restart | Kind::Liveness)});
         if !known.is_empty() {
             new.retain(|finding| {
-                finding.verdict() == Verdict::Invalid || (finding.kind == Kind::Undecided && !has_outage)
+                finding.verdict() == Verdict::Invalid || (finding.severity() == Severity::Undecided && !has_outage)
             });
         }
         outcome.set_findings(new);

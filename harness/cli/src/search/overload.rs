@@ -4,7 +4,7 @@
 //! automatically, because a system that is stuck in a busy loop can cause that overload. So the search
 //! repeats such a run alone.
 
-use report::{Finding, Kind, Outcome, Verdict};
+use report::{Finding, Outcome, Verdict, Severity};
 
 use super::process::{Ended, Response};
 
@@ -21,7 +21,7 @@ pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
     }
 
     // An inconclusive rerun doesn't show that overload caused the timeouts, so keep them as undecided.
-    let is_cleared = second.finding.as_ref().is_none_or(|finding| finding.kind != Kind::Inconclusive);
+    let is_cleared = second.finding.as_ref().is_none_or(|finding| finding.severity() != Severity::Inconclusive);
     if !is_cleared {
         mark_timeouts_undecided(&mut first, "the run was inconclusive when it was repeated alone");
     }
@@ -29,7 +29,7 @@ pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
     // Merge the findings of both runs. Drop timeouts that a conclusive rerun didn't reproduce, but keep the
     // first run's other findings.
     let mut findings: Vec<Finding> = second.findings().cloned().collect();
-    for finding in first.findings().filter(|finding| finding.kind != Kind::Inconclusive) {
+    for finding in first.findings().filter(|finding| finding.severity() != Severity::Inconclusive) {
         let signature = &finding.signature;
         if findings.iter().any(|other| other.signature == *signature) {
             continue;
@@ -62,7 +62,7 @@ fn mark_timeouts_undecided(outcome: &mut Outcome, why: &str) {
     for finding in
         findings.iter_mut().filter(|finding| finding.is_timeout && finding.verdict() == Verdict::Invalid)
     {
-        finding.kind = Kind::Undecided;
+        finding.downgraded_to = Some(Severity::Undecided);
         finding.sentence = format!("{}; the machine was overloaded, and {why}", finding.sentence);
         finding.synopsis = None;
         let mut synopsis = finding.synopsis();
@@ -76,6 +76,8 @@ fn mark_timeouts_undecided(outcome: &mut Outcome, why: &str) {
 
 #[cfg(test)]
 mod tests {
+    use report::Kind;
+
     use super::*;
 
     fn ended(kinds: &[Kind]) -> Ended {

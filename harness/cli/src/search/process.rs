@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use nemesis_net::open_files::restore_limit;
 use report::exit::{Exit, Refusal};
-use report::{Finding, Kind, Outcome, Verdict, render};
+use report::{Finding, Outcome, Verdict, render, Severity};
 use runner::{Password, Silent};
 use serde::{Deserialize, Serialize};
 
@@ -183,7 +183,7 @@ pub(super) fn discount(outcome: &mut Outcome, why: &str, is_discounted: impl Fn(
         findings.iter_mut().filter(|finding| finding.verdict() == Verdict::Invalid && is_discounted(finding))
     {
         outcome.notes.insert(finding.signature.clone(), format!("{why}: {}", finding.signature));
-        finding.kind = Kind::Inconclusive;
+        finding.downgraded_to = Some(Severity::Inconclusive);
         finding.synopsis = None;
         finding.sentence = format!("it had only findings that don't count ({why}: {})", finding.signature);
     }
@@ -192,6 +192,8 @@ pub(super) fn discount(outcome: &mut Outcome, why: &str, is_discounted: impl Fn(
 
 #[cfg(test)]
 mod tests {
+    use report::Kind;
+
     use super::*;
 
     #[test]

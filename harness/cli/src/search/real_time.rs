@@ -7,7 +7,7 @@ use std::path::Path;
 use history::text::count;
 use report::exit::Refusal;
 use report::signals::is_interrupted;
-use report::{Board, Finding, Kind, Naming, Outcome, Totals, Verdict};
+use report::{Board, Finding, Naming, Outcome, Totals, Verdict, Severity};
 use serde::Serialize;
 
 use super::process::{Ended, Launcher};
@@ -90,7 +90,7 @@ fn run(case: &Case, out: &Path, launcher: &Launcher) -> Result<Option<Box<Outcom
 /// caused the failure, so it only counts if it also occurs without the tracer.
 pub(super) fn case_for_rerun(case: &Case, ended: &Ended) -> Option<Case> {
     let Ended::Outcome(outcome) = ended else { return None };
-    if !case.flags().virtual_time || outcome.finding.as_ref()?.kind != Kind::Undecided {
+    if !case.flags().virtual_time || outcome.finding.as_ref()?.severity() != Severity::Undecided {
         return None;
     }
     let mut case = case.clone();

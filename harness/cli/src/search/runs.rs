@@ -12,7 +12,7 @@ use itertools::Itertools as _;
 use report::exit::Refusal;
 use report::series::{Engine, Series};
 use report::signals::is_interrupted;
-use report::{Board, Example, Finding, Folder, Kind, Outcome, Verdict};
+use report::{Board, Example, Finding, Folder, Kind, Outcome, Verdict, Severity};
 
 use super::admission::{Admission, Ticket};
 use super::ignore::IgnoreList;
@@ -162,7 +162,7 @@ impl<'a> Search<'a> {
             && self.mix.is_sweep(&case)
             && outcome.ops > 0
         {
-            let has_no_bug = outcome.findings().all(|finding| finding.kind == Kind::Inconclusive);
+            let has_no_bug = outcome.findings().all(|finding| finding.severity() == Severity::Inconclusive);
             // Don't record a sweep that a bug ended before its first fault, because later sweeps would then
             // be skipped as futile.
             if has_no_bug || outcome.coverage.requests().totals().tested_faults > 0 {
@@ -271,7 +271,7 @@ impl<'a> Search<'a> {
         match &outcome.finding {
             _ if self.keep == KeepArg::Always => true,
             None => false,
-            Some(finding) if finding.kind != Kind::Inconclusive => true,
+            Some(finding) if finding.severity() != Severity::Inconclusive => true,
             Some(finding) if self.ignored.matches(finding) => false,
             Some(_) => self.inconclusive_runs.fetch_add(1, Ordering::Relaxed) < MAX_KEPT_INCONCLUSIVE_RUNS,
         }

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use report::{Board, Finding, Kind, Outcome, Verdict};
+use report::{Board, Finding, Kind, Outcome, Verdict, Severity};
 
 use super::mix::Mix;
 use super::process::{Ended, Launcher};
@@ -118,7 +118,7 @@ impl Unsupported {
     ) {
         let Some(workload) = &case.generated.common.workload else { return };
         let is_tolerated = match &*ended {
-            Ended::Outcome(outcome) => outcome.findings().all(|finding| finding.kind == Kind::Inconclusive),
+            Ended::Outcome(outcome) => outcome.findings().all(|finding| finding.severity() == Severity::Inconclusive),
             // An error on an external cluster ends the search anyway.
             _ => !mix.has_running_nodes(),
         };
@@ -234,7 +234,8 @@ fn outage(ended: &Ended) -> Option<String> {
     match ended {
         Ended::Failure(failure) => Some(failure.why.replace('\n', " ")),
         Ended::Outcome(outcome) => {
-            let has_bug = outcome.findings().any(|finding| match finding.kind {
+            let mut violations = outcome.findings().filter(|finding| finding.verdict() == Verdict::Invalid);
+            let has_bug = violations.any(|finding| match finding.kind {
                 Kind::History | Kind::Invariant => true,
                 Kind::Crash | Kind::Restart => outcome.ops > 0,
                 _ => false,
@@ -243,8 +244,8 @@ fn outage(ended: &Ended) -> Option<String> {
                 return None;
             }
             let finding = outcome.finding.as_ref()?;
-            match finding.kind {
-                Kind::Inconclusive => symptom(ended),
+            match finding.severity() {
+                Severity::Inconclusive => symptom(ended),
                 _ => Some(finding.sentence.clone()),
             }
         }
@@ -270,7 +271,7 @@ fn symptom(ended: &Ended) -> Option<String> {
 /// True if a run is undecided, and one kind of operation never succeeded in it.
 pub(super) fn lacks_successes(ended: &Ended) -> bool {
     let Ended::Outcome(outcome) = ended else { return false };
-    outcome.finding.as_ref().is_some_and(|finding| finding.kind == Kind::Undecided)
+    outcome.finding.as_ref().is_some_and(|finding| finding.severity() == Severity::Undecided)
         && symptom(ended).is_some()
 }
 

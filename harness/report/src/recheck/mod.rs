@@ -46,7 +46,7 @@ use self::report::{Ending, SkippedLongRun};
 pub use self::saved::{SavedCommand, SavedFinding};
 use crate::exit::Refusal;
 use crate::signals::is_interrupted;
-use crate::{Board, Kind, Outcome, Verdict};
+use crate::{Board, Outcome, Severity, Verdict};
 
 /// A recheck gives up if this many consecutive runs could not have exposed the bug.
 const MAX_UNCOUNTED_STREAK: u64 = 15;
@@ -259,7 +259,7 @@ impl SavedFinding {
             Evidence::SameBug
         } else if first.verdict() == Verdict::Invalid {
             Evidence::OtherBug
-        } else if outcome.findings().all(|doubt| doubt.kind == Kind::Inconclusive && !doubt.is_timeout) {
+        } else if outcome.findings().all(|doubt| doubt.severity() == Severity::Inconclusive && !doubt.is_timeout) {
             // The run tested nothing, so it is not evidence for or against a fix. A run that timed out is
             // classified as `Suspicious` instead, because the bug itself may have caused the timeout.
             Evidence::Uncounted(first.sentence.clone())

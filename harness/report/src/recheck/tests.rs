@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::*;
+use crate::Kind;
 use crate::{Coverage, Fact, Finding, Folder, SavedEngine};
 
 /// Fake variations with one letter per run. The last letter repeats, and a capital letter adds a failover.

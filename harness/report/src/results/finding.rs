@@ -24,6 +24,16 @@ use crate::results::verdict::Verdict;
 pub struct Finding {
     /// The kind of problem.
     pub kind: Kind,
+    /// The part of a real run that produced the evidence.
+    #[serde(default, skip_serializing_if = "Source::is_other")]
+    pub source: Source,
+    /// The index of the run's check whose witness shows this finding. It isn't stored.
+    #[serde(skip)]
+    pub check: Option<usize>,
+    /// A lower severity than the kind implies. For example, a timeout on an overloaded machine is only
+    /// undecided.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub downgraded_to: Option<Severity>,
     /// A short name without run-specific details, such as `history: G1c`. Findings are grouped by signature.
     pub signature: String,
     /// A human-readable description of what happened.
@@ -71,7 +81,7 @@ pub struct Finding {
     pub story: Option<Box<Story>>,
 }
 
-/// The category of a [`Finding`], which determines its verdict.
+/// The category of a [`Finding`], which determines its [`Severity`] unless the finding is downgraded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
@@ -92,11 +102,48 @@ pub enum Kind {
     Inconclusive,
 }
 
+/// The part of a real run that produced a finding's evidence.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Source {
+    /// A checker, whose witness shows an anomaly in the history.
+    Checker,
+    /// An invariant that the system file defines.
+    Invariant,
+    /// A line of a node's output.
+    Log,
+    /// Any other observation, such as a crash or an invalid response.
+    #[default]
+    Other,
+}
+
+impl Source {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference to the field")]
+    fn is_other(&self) -> bool {
+        *self == Source::Other
+    }
+}
+
+/// How much a [`Finding`] counts against its run, the most serious first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Severity {
+    /// The system has a bug, so the run is invalid.
+    Violation,
+    /// The system may have a bug, so the verdict is unknown.
+    Undecided,
+    /// Nothing suggests a bug, but the run proves too little to be valid.
+    Inconclusive,
+}
+
 impl Finding {
     /// Creates a finding that has no evidence yet.
     pub fn new(kind: Kind, signature: impl Into<String>, sentence: impl Into<String>) -> Finding {
         Finding {
             kind,
+            source: Source::Other,
+            check: None,
+            downgraded_to: None,
             signature: signature.into(),
             sentence: sentence.into(),
             evidence: String::new(),
@@ -131,13 +178,22 @@ impl Finding {
         iter::once(&self.signature).chain(&self.former_signatures).any(|name| name.contains(pattern))
     }
 
+    /// Returns how much this finding counts against its run.
+    pub fn severity(&self) -> Severity {
+        self.downgraded_to.unwrap_or(match self.kind {
+            Kind::History | Kind::Invariant | Kind::Crash | Kind::Restart | Kind::Liveness => {
+                Severity::Violation
+            }
+            Kind::Undecided => Severity::Undecided,
+            Kind::Inconclusive => Severity::Inconclusive,
+        })
+    }
+
     /// Returns the verdict that this finding implies for its run.
     pub fn verdict(&self) -> Verdict {
-        match self.kind {
-            Kind::History | Kind::Invariant | Kind::Crash | Kind::Restart | Kind::Liveness => {
-                Verdict::Invalid
-            }
-            Kind::Undecided | Kind::Inconclusive => Verdict::Unknown,
+        match self.severity() {
+            Severity::Violation => Verdict::Invalid,
+            Severity::Undecided | Severity::Inconclusive => Verdict::Unknown,
         }
     }
 }
@@ -205,9 +261,7 @@ impl Outcome {
     pub fn set_findings(&mut self, findings: impl IntoIterator<Item = Finding>) {
         let mut findings = findings.into_iter().unique_by(|finding| finding.signature.clone()).collect_vec();
         // The sort is stable, so findings that are equally serious stay in the engine's order.
-        findings.sort_by_key(|finding| {
-            (finding.verdict() != Verdict::Invalid, finding.kind == Kind::Inconclusive)
-        });
+        findings.sort_by_key(Finding::severity);
         let mut findings = findings.into_iter();
         self.finding = findings.next();
         self.other_findings = findings.collect();

@@ -21,7 +21,7 @@
 
 use std::{fmt, iter};
 
-use crate::results::finding::{Finding, Kind, Outcome};
+use crate::results::finding::{Finding, Outcome, Severity};
 use crate::results::totals::{Example, Group, Inconclusive, Note, Tally, Totals};
 use crate::results::verdict::Verdict;
 
@@ -135,7 +135,7 @@ impl Rule {
 
         // By default, a single inconclusive run isn't reported as a finding. Keep its reason, which is shown
         // if most runs turn out to be inconclusive.
-        if first.kind == Kind::Inconclusive && !self.requires_every_run {
+        if first.severity() == Severity::Inconclusive && !self.requires_every_run {
             let hint = first.synopsis.and_then(|synopsis| synopsis.hint);
             totals.first_inconclusive = Some(Inconclusive { seed, sentence: first.sentence, repeat, hint });
             return totals;
@@ -145,11 +145,11 @@ impl Rule {
         // verdict differs from the run's verdict, so that an invalid run isn't also counted as unknown.
         let verdict = first.verdict();
         let groups = if verdict == Verdict::Invalid { &mut totals.failures } else { &mut totals.unknown };
-        let counts = |other: &Finding| other.verdict() == verdict && other.kind != Kind::Inconclusive;
+        let counts = |other: &Finding| other.verdict() == verdict && other.severity() != Severity::Inconclusive;
         for finding in iter::once(first).chain(other_findings.into_iter().filter(counts)) {
             let smallest = Example {
                 seed,
-                kind: Some(finding.kind),
+                kind: Some(finding.stored_kind()),
                 precondition: finding.precondition,
                 sentence: finding.sentence,
                 ops,
@@ -248,6 +248,7 @@ impl fmt::Display for Doubt {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Kind;
     use crate::results::coverage::Coverage;
 
     /// Returns the totals of a series that requests `kill` and `pause`, but not `power`. `runs` has one

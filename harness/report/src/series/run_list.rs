@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::record::Record;
 use crate::words::truncate;
-use crate::{Kind, Outcome, Rule, Totals, Verdict};
+use crate::{Outcome, Rule, Severity, Totals, Verdict};
 
 /// The maximum number of runs to record and list, apart from runs that kept a directory.
 const MAX_LISTED: usize = 1000;
@@ -71,7 +71,7 @@ impl ListedRun {
                 (Status::Known, itertools::join(seen.map(|known| &known.name), "; "))
             }
             None => (Status::Valid, String::new()),
-            Some(first) if first.kind == Kind::Inconclusive && !rule.requires_every_run => {
+            Some(first) if first.severity() == Severity::Inconclusive && !rule.requires_every_run => {
                 (Status::Inconclusive, first.sentence.clone())
             }
             Some(first) => {

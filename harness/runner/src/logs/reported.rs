@@ -6,7 +6,7 @@ use std::fmt;
 use std::time::Duration;
 
 use nemesis::NodeId;
-use report::{Finding, Kind};
+use report::{Finding, Kind, Source};
 use serde::{Deserialize, Serialize};
 use system_file::OutputPatterns;
 
@@ -125,6 +125,7 @@ impl ReportedLine {
     pub(crate) fn finding(&self) -> Finding {
         let signature = format!("log: {}", self.pattern().unwrap_or_default());
         let mut finding = Finding::new(Kind::Invariant, signature, self.to_string());
+        finding.source = Source::Log;
         finding.nodes.push(self.node.to_string());
         finding
     }

@@ -122,10 +122,7 @@ pub(crate) fn conclude(
     };
     let mut record = observed.into_record(layout, plan.seed, verdict);
     record.reason = reason;
-    for (finding, check) in findings {
-        record.details.checks_of_findings.extend(check.map(|check| (finding.signature.clone(), check)));
-        record.findings.push(finding);
-    }
+    record.findings = findings;
     record.doubts = doubts;
     // Store null if the caller passed no case file, or a case file that isn't JSON.
     record.case = case_file.unwrap_or_default().parse().unwrap_or_default();

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use checker::{AnomalyReport, Circumstances, Diagnosis, Names};
 use itertools::Itertools as _;
 use nemesis::Time;
-use report::{Finding, Kind, Synopsis};
+use report::{Finding, Kind, Synopsis, Source};
 
 use super::stored;
 use crate::cluster::failures::NodeFailure;
@@ -15,9 +15,6 @@ use crate::logs::LogReport;
 
 /// The maximum number of possible causes that a finding lists. The latest faults are kept.
 const MAX_FAULTS: usize = 12;
-
-/// A finding, and the index of the check that holds its evidence, if any.
-pub(crate) type CheckFinding = (Finding, Option<usize>);
 
 /// The faults of a run over time, used to add the time and the possible causes to each finding.
 pub(super) struct Timeline<'a> {
@@ -90,6 +87,7 @@ impl Timeline<'_> {
         let witness = anomaly.witness();
         let sentence = diagnosis.detail(name).unwrap_or(&witness.sentence);
         let mut finding = Finding::new(Kind::History, format!("history: {name}"), sentence);
+        finding.source = Source::Checker;
         finding.former_signatures = stored::former_signatures(diagnosis, name, check.name);
         finding.checker = Some(check.name.to_owned());
         finding.ops = witness.ops.iter().map(|op| op.invoked).collect();

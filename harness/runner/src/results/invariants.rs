@@ -10,13 +10,13 @@ use checker::Witness;
 use history::{Attempt, History, Moment, Operation};
 use itertools::Itertools as _;
 use report::words::truncate;
-use report::{Finding, Kind, Synopsis};
+use report::{Finding, Kind, Synopsis, Source};
 use serde_json::Value;
 use workload::application::{self, Ruling};
 
 use crate::execution::invariants::{FinalState, QueryRecord};
 use crate::logs::{Growth, Output};
-use crate::results::findings::{CheckFinding, Timeline};
+use crate::results::findings::Timeline;
 use crate::results::story::{Explanation, Sources, outcome_and_result};
 use crate::settings::layout::Layout;
 
@@ -48,13 +48,14 @@ impl Timeline<'_> {
         &self,
         invariants: &Invariants<'_>,
         history: &History<O, O::Ret>,
-    ) -> Vec<CheckFinding> {
+    ) -> Vec<Finding> {
         let mut findings = Vec::new();
         for violation in invariants.results.iter().filter(|result| result.verdict == Ruling::Invalid) {
             let application::Finding { name, reason, anomaly, .. } = violation;
             let anomaly = anomaly.map_or_else(String::new, |anomaly| format!(" ({anomaly})"));
             let signature = format!("invariant: {name}{anomaly}");
             let mut finding = Finding::new(Kind::Invariant, signature, format!("\"{name}\": {reason}"));
+            finding.source = Source::Invariant;
             finding.former_signatures.push(format!("history: {}", application::NAME));
 
             // Collect the operations involved. The violation may refer to an operation by its invocation or
@@ -63,6 +64,7 @@ impl Timeline<'_> {
             let is_first = findings.is_empty();
             let mut indexes = violation.ops.clone();
             if is_first {
+                finding.check = Some(invariants.check);
                 indexes.extend(invariants.witness.ops.iter().map(|op| op.invoked));
             }
             let is_named = |attempt: &&Attempt<O, O::Ret>| {
@@ -85,7 +87,7 @@ impl Timeline<'_> {
                 let at = Moment { index: line.index, time: line.time };
                 self.explain_violation(&mut finding, violation, at, invariants, history);
             }
-            findings.push((finding, is_first.then_some(invariants.check)));
+            findings.push(finding);
         }
         findings
     }

@@ -16,7 +16,7 @@ use report::{Finding, Kind, Naming};
 use system_file::OutputPatterns;
 use workload::application::{self, Ruling};
 
-use super::findings::{CheckFinding, Timeline};
+use super::findings::Timeline;
 use super::invariants::Invariants;
 use crate::cluster::plan::Plan;
 use crate::execution::doubt::{ATTEMPTS_WITHOUT_SUCCESS, Doubt, Reason};
@@ -68,7 +68,7 @@ pub(super) struct Judgment {
     pub(super) verdict: report::Verdict,
     pub(super) reason: Option<String>,
     /// One finding per signature, the most serious first.
-    pub(super) findings: Vec<CheckFinding>,
+    pub(super) findings: Vec<Finding>,
     pub(super) doubts: Vec<Finding>,
     pub(super) untested: Vec<Untested>,
     /// For an invalid run, the messages that would otherwise have made it unknown. They are shown as notes,
@@ -110,10 +110,10 @@ impl Facts<'_> {
         }
         let of_responses = self.recorder.findings().into_iter().map(|finding| {
             let time = Duration::from_millis(finding.at_millis.unwrap_or_default());
-            (timeline.placed_at(finding, time), None)
+            timeline.placed_at(finding, time)
         });
         let mut findings = of_responses.chain(contradictions).collect_vec();
-        findings.extend(self.violations_of_nodes(&timeline).into_iter().map(|finding| (finding, None)));
+        findings.extend(self.violations_of_nodes(&timeline));
 
         // Set `checker_gave_up` only if the checker's time or memory limit is the sole reason for an unknown
         // verdict.
@@ -171,8 +171,8 @@ impl Facts<'_> {
                 synopsis.hint = Some(FAILURE_HINT.to_owned());
             }
         }
-        findings.extend(failures.into_iter().map(|finding| (finding, None)));
-        for (finding, _) in &mut findings {
+        findings.extend(failures);
+        for finding in &mut findings {
             timeline.name_precondition(finding, self.plan.disks.faulty.rules.names);
         }
         Judgment {
@@ -189,7 +189,7 @@ impl Facts<'_> {
 
     /// Removes the violations that a suspected hang may explain. Returns the failure of the harness that
     /// makes the run unknown, if there is one.
-    fn discount_own_failures(&self, findings: &mut Vec<CheckFinding>) -> Option<&String> {
+    fn discount_own_failures(&self, findings: &mut Vec<Finding>) -> Option<&String> {
         let Ending { own_failure, suspected_hang, .. } = self.ending;
         if own_failure.is_some() || suspected_hang.is_none() {
             return own_failure.as_ref();
@@ -198,14 +198,14 @@ impl Facts<'_> {
         // justify a safety violation, such as a stale read.
         let checks = &self.checked.checks;
         let is_safety_check = |index: usize| SAFETY_CHECKERS.contains(&checks[index].name);
-        findings.retain(|(_, check)| check.is_some_and(is_safety_check));
+        findings.retain(|finding| finding.check.is_some_and(is_safety_check));
         if findings.is_empty() { suspected_hang.as_ref() } else { None }
     }
 
     /// Returns the sentence that explains an invalid verdict: the description of the checker's counterexample
     /// if there is one, or else the finding's own sentence.
-    fn reason_for(&self, (finding, check): &CheckFinding) -> String {
-        match check.map(|index| &self.checked.checks[index].verdict) {
+    fn reason_for(&self, finding: &Finding) -> String {
+        match finding.check.map(|index| &self.checked.checks[index].verdict) {
             Some(Verdict::Invalid { witness }) => witness.sentence.clone(),
             _ => finding.sentence.clone(),
         }
@@ -216,7 +216,7 @@ impl Facts<'_> {
         &self,
         history: &History<O, O::Ret>,
         timeline: &Timeline<'_>,
-    ) -> (Vec<CheckFinding>, Option<Diagnosis>) {
+    ) -> (Vec<Finding>, Option<Diagnosis>) {
         let Checked { checks, invariants, .. } = self.checked;
         let mut findings = Vec::new();
         let mut first_diagnosis = None;
@@ -239,7 +239,7 @@ impl Facts<'_> {
                 findings.extend(timeline.of_invariants(&invariants, history));
             } else {
                 let of_check = timeline.of_contradiction(check, &diagnosis);
-                findings.extend(of_check.into_iter().map(|finding| (finding, Some(index))));
+                findings.extend(of_check.into_iter().map(|finding| Finding { check: Some(index), ..finding }));
             }
             first_diagnosis.get_or_insert(diagnosis);
         }
@@ -390,19 +390,18 @@ impl Facts<'_> {
 ///
 /// A crash and a failed restart with the same error count as one bug. They differ only in whether the node
 /// responded before it exited.
-fn merge_duplicates(findings: Vec<CheckFinding>, roles: &Roles) -> Vec<CheckFinding> {
-    let all = findings.iter().map(|(finding, _)| finding);
-    let restarts = all.filter(|finding| finding.kind == Kind::Restart).cloned().collect_vec();
-    let mut merged: Vec<CheckFinding> = Vec::new();
-    for (finding, check) in findings {
+fn merge_duplicates(findings: Vec<Finding>, roles: &Roles) -> Vec<Finding> {
+    let restarts = findings.iter().filter(|finding| finding.kind == Kind::Restart).cloned().collect_vec();
+    let mut merged: Vec<Finding> = Vec::new();
+    for finding in findings {
         let main =
             restarts.iter().find(|restart| duplicates_restart(&finding, restart, roles)).unwrap_or(&finding);
-        let position = merged.iter().position(|(kept, _)| kept.signature == main.signature);
+        let position = merged.iter().position(|kept| kept.signature == main.signature);
         let position = position.unwrap_or_else(|| {
-            merged.push((main.clone(), check));
+            merged.push(main.clone());
             merged.len() - 1
         });
-        let kept = &mut merged[position].0;
+        let kept = &mut merged[position];
         for name in finding.former_signatures.into_iter().chain([finding.signature]) {
             if name != kept.signature && !kept.former_signatures.contains(&name) {
                 kept.former_signatures.push(name);

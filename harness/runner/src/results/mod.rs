@@ -15,6 +15,7 @@ mod startup;
 mod stored;
 mod story;
 mod suspects;
+mod totals;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -28,6 +29,7 @@ pub(crate) use self::html::write_for_startup_crash;
 pub use self::html::{html_of_stored_run, html_summary};
 pub(crate) use self::record::{Observed, RealRun};
 pub use self::record::{VirtualTime, note_on_service};
+pub use self::totals::outcome;
 pub(crate) use crate::execution::findings::Failings;
 pub use crate::execution::findings::{Check, Program, Sent, Untested};
 pub use crate::execution::latency::Latencies;

@@ -82,9 +82,6 @@ pub struct Observed {
     pub has_hit_leader: bool,
     #[serde(skip)]
     pub(crate) full_diagnosis: Option<Diagnosis>,
-    /// Maps a finding's signature to the index of the check in `checks` that holds its evidence.
-    #[serde(skip)]
-    pub(super) checks_of_findings: BTreeMap<String, usize>,
 }
 
 /// The checksum of a run in virtual time, and its comparison with other runs of the same case.
@@ -122,9 +119,9 @@ impl Observed {
     }
 
     /// Returns the check whose witness shows this finding. Always `None` for a record read from disk, because
-    /// the mapping is not saved.
-    pub fn check_of(&self, finding: &Finding) -> Option<&Check> {
-        self.checks.get(*self.checks_of_findings.get(&finding.signature)?)
+    /// `Finding::check` is not saved.
+    pub(super) fn check_of(&self, finding: &Finding) -> Option<&Check> {
+        self.checks.get(finding.check?)
     }
 
     /// Returns the counterexample of the first check that found a violation, if any.

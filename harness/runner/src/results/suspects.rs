@@ -6,14 +6,13 @@
 use nemesis::{Effect, Nodes, Roles, Time};
 use report::{Coverage, Finding};
 
-use super::findings::CheckFinding;
 use crate::execution::findings::Untested;
 use crate::execution::play::Played;
 
 /// Counts a fault as tested if a finding lists it as a possible cause, or if the run was interrupted before
 /// the fault was healed.
 pub(super) fn count_as_tried(
-    findings: &[CheckFinding],
+    findings: &[Finding],
     roles: &Roles,
     played: &mut Played,
     coverage: &mut Coverage,
@@ -24,7 +23,6 @@ pub(super) fn count_as_tried(
         let follows = |finding: &&Finding| finding.at_millis.is_some_and(|at| u128::from(at) >= began);
         findings
             .iter()
-            .map(|(finding, _)| finding)
             .filter(follows)
             .any(|finding| finding.faults.contains(description))
     };

@@ -169,7 +169,7 @@ impl Control for Rollback<'_> {
         // A crash or a logged error doesn't show that data was lost. The node may only miss a file that
         // describes data elsewhere.
         let shows_loss = matches!(finding.kind, report::Kind::History | report::Kind::Invariant)
-            && !finding.signature.starts_with("log: ");
+            && finding.source != report::Source::Log;
         shows_loss || !is_data_loss(&self.variations.finding)
     }
 

@@ -1,9 +1,9 @@
-//! Recognizes the names that earlier releases saved for a finding.
+//! Interprets the stored name and kind of a finding, including the names that earlier releases saved.
 
 use serde::{Deserialize, Serialize};
 
 use super::names::HISTORY;
-use super::{Finding, Kind};
+use super::{Finding, Kind, Severity, Source};
 
 const MISSES: [&str; 3] = ["lost write", "stale read", "missed write"];
 
@@ -23,7 +23,29 @@ pub enum Naming {
     Current,
 }
 
+impl Source {
+    /// Returns the source of a stored finding of a real run. Results and saved findings have no key for it,
+    /// but the name begins with it.
+    pub fn from_stored_name(name: &str) -> Source {
+        match name.split_once(": ") {
+            Some(("history", _)) => Source::Checker,
+            Some(("invariant", _)) => Source::Invariant,
+            Some(("log", _)) => Source::Log,
+            _ => Source::Other,
+        }
+    }
+}
+
 impl Finding {
+    /// Returns the kind to store in the totals of many runs, which have no key for the severity.
+    pub(crate) fn stored_kind(&self) -> Kind {
+        match self.severity() {
+            Severity::Violation => self.kind,
+            Severity::Undecided => Kind::Undecided,
+            Severity::Inconclusive => Kind::Inconclusive,
+        }
+    }
+
     /// True if `name` was saved by an earlier release, and identified this finding there.
     pub(super) fn had_name(&self, name: &str, naming: Naming) -> bool {
         naming == Naming::Former

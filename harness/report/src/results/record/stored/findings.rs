@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{Finding, Kind, Synopsis};
+use crate::{Finding, Kind, Severity, Source, Synopsis};
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Finding", expecting = "a finding")]
@@ -13,6 +13,12 @@ struct Keys {
     #[serde(rename = "name")]
     signature: String,
     kind: Kind,
+    #[serde(skip)]
+    source: Source,
+    #[serde(skip)]
+    check: Option<usize>,
+    #[serde(skip)]
+    downgraded_to: Option<Severity>,
     sentence: String,
     #[serde(rename = "at_s", default, serialize_with = "to_seconds", deserialize_with = "from_seconds")]
     at_millis: Option<u64>,
@@ -49,7 +55,9 @@ pub(in crate::results::record) fn serialize<S: Serializer>(findings: &[Finding],
 }
 
 pub(in crate::results::record) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Finding>, D::Error> {
-    Ok(Vec::deserialize(deserializer)?.into_iter().map(|Stored(finding)| finding).collect())
+    let with_source =
+        |Stored(finding)| Finding { source: Source::from_stored_name(&finding.signature), ..finding };
+    Ok(Vec::deserialize(deserializer)?.into_iter().map(with_source).collect())
 }
 
 #[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
