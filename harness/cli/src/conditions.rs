@@ -12,7 +12,7 @@ use std::io::{BufRead as _, BufReader};
 use itertools::Itertools as _;
 use nemesis::{Kind, Link, NodeId};
 use report::recheck::SavedFinding;
-use report::{InjectedFault, RunRecord, SavedEngine, Targets, Source};
+use report::{InjectedFault, RunRecord, SavedEngine, Source, Targets};
 use runner::RealRun;
 use serde_json::Value;
 use workload::application::RETRY_OF;
@@ -63,7 +63,9 @@ fn retried_ops(run: &RealRun) -> Option<BTreeSet<String>> {
 /// - A correct fix could explain why it had no effect.
 /// - Faults of this kind had no effect in the original failed run either.
 fn counts(fault: &InjectedFault, saved: &SavedFinding, run: &RealRun) -> bool {
-    fault.took_effect() || needs_no_effect(fault, run) || !saved.faults.iter().any(|kind| kind == fault.name())
+    fault.took_effect()
+        || needs_no_effect(fault, run)
+        || !saved.faults.iter().any(|kind| kind == fault.name())
 }
 
 /// True if a correct fix could explain why this fault had no effect. For example, a power failure loses

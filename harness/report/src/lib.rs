@@ -43,7 +43,9 @@ pub use crate::output::{Output, formats, overwrite, page, render};
 pub use crate::results::coverage::{Coverage, Fact};
 pub use crate::results::crash::Crash;
 pub use crate::results::finding::{Finding, Kind, Known, Naming, Outcome, Severity, Source};
-pub use crate::results::record::{InjectedFault, InterceptedRequest, RecordError, RecordedNode, RunRecord, SavedEngine, Targets};
+pub use crate::results::record::{
+    InjectedFault, InterceptedRequest, RecordError, RecordedNode, RunRecord, SavedEngine, Targets,
+};
 pub use crate::results::requests::{RequestTable, RequestTotals};
 pub use crate::results::rule::{Doubt, ENOUGH_RUNS_FOR_NAMED_KINDS, Rule};
 pub use crate::results::totals::{Example, Group, Inconclusive, Tally, Totals};

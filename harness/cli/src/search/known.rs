@@ -10,7 +10,7 @@ use itertools::Itertools as _;
 use report::exit::Refusal;
 use report::recheck::SavedFinding;
 use report::words::{program, quote};
-use report::{Finding, Folder, Kind, Naming, Outcome, RunRecord, SavedEngine, Verdict, Severity};
+use report::{Finding, Folder, Kind, Naming, Outcome, RunRecord, SavedEngine, Severity, Verdict};
 
 use super::further_faults::{without_damage, without_known_faults};
 use super::process::Ended;
@@ -339,12 +339,14 @@ impl KnownFindings {
         // If the run hit a known bug, drop its `Inconclusive` entries, such as a fault without effect. If the
         // bug is a crash or an outage, also drop its `Undecided` entries, such as failed final reads.
         let known: Vec<&Finding> = outcome.findings().filter(|finding| !new.contains(finding)).collect();
-        let has_outage =
-            known.iter().any(|finding| {
-finding.severity() == Severity::Violation && matches!(finding.kind, Kind::Crash | Kind::Restart | Kind::Liveness)});
+        let has_outage = known.iter().any(|finding| {
+            finding.severity() == Severity::Violation
+                && matches!(finding.kind, Kind::Crash | Kind::Restart | Kind::Liveness)
+        });
         if !known.is_empty() {
             new.retain(|finding| {
-                finding.verdict() == Verdict::Invalid || (finding.severity() == Severity::Undecided && !has_outage)
+                finding.verdict() == Verdict::Invalid
+                    || (finding.severity() == Severity::Undecided && !has_outage)
             });
         }
         outcome.set_findings(new);

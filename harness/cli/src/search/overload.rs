@@ -4,7 +4,7 @@
 //! automatically, because a system that is stuck in a busy loop can cause that overload. So the search
 //! repeats such a run alone.
 
-use report::{Finding, Outcome, Verdict, Severity};
+use report::{Finding, Outcome, Severity, Verdict};
 
 use super::process::{Ended, Response};
 
@@ -21,7 +21,8 @@ pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
     }
 
     // An inconclusive rerun doesn't show that overload caused the timeouts, so keep them as undecided.
-    let is_cleared = second.finding.as_ref().is_none_or(|finding| finding.severity() != Severity::Inconclusive);
+    let is_cleared =
+        second.finding.as_ref().is_none_or(|finding| finding.severity() != Severity::Inconclusive);
     if !is_cleared {
         mark_timeouts_undecided(&mut first, "the run was inconclusive when it was repeated alone");
     }

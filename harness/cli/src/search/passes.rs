@@ -228,7 +228,8 @@ mod tests {
     fn faults_just_before_the_finding_are_tried_first() {
         let mut record = report::RunRecord::new(report::SavedEngine::Run, 0, report::Verdict::Invalid);
         for second in 1..=16 {
-            record.faults.push_mut(crate::conditions::tests::injected("kill", 1)).began = nemesis::Time::seconds(second);
+            record.faults.push_mut(crate::conditions::tests::injected("kill", 1)).began =
+                nemesis::Time::seconds(second);
         }
         for (name, at) in
             [("early", Some(500)), ("middle", Some(6500)), ("late", Some(21_000)), ("untimed", None)]

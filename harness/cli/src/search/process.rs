@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use nemesis_net::open_files::restore_limit;
 use report::exit::{Exit, Refusal};
-use report::{Finding, Outcome, Verdict, render, Severity};
+use report::{Finding, Outcome, Severity, Verdict, render};
 use runner::{Password, Silent};
 use serde::{Deserialize, Serialize};
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use history::text::count;
 use report::exit::Refusal;
 use report::signals::is_interrupted;
-use report::{Board, Finding, Naming, Outcome, Totals, Verdict, Severity};
+use report::{Board, Finding, Naming, Outcome, Severity, Totals, Verdict};
 use serde::Serialize;
 
 use super::process::{Ended, Launcher};

@@ -12,7 +12,7 @@ use itertools::Itertools as _;
 use report::exit::Refusal;
 use report::series::{Engine, Series};
 use report::signals::is_interrupted;
-use report::{Board, Example, Finding, Folder, Kind, Outcome, Verdict, Severity};
+use report::{Board, Example, Finding, Folder, Kind, Outcome, Severity, Verdict};
 
 use super::admission::{Admission, Ticket};
 use super::ignore::IgnoreList;

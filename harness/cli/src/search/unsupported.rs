@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use report::{Board, Finding, Kind, Outcome, Verdict, Severity};
+use report::{Board, Finding, Kind, Outcome, Severity, Verdict};
 
 use super::mix::Mix;
 use super::process::{Ended, Launcher};
@@ -118,7 +118,9 @@ impl Unsupported {
     ) {
         let Some(workload) = &case.generated.common.workload else { return };
         let is_tolerated = match &*ended {
-            Ended::Outcome(outcome) => outcome.findings().all(|finding| finding.severity() == Severity::Inconclusive),
+            Ended::Outcome(outcome) => {
+                outcome.findings().all(|finding| finding.severity() == Severity::Inconclusive)
+            }
             // An error on an external cluster ends the search anyway.
             _ => !mix.has_running_nodes(),
         };

@@ -1,7 +1,7 @@
 //! Converts a Maelstrom run into the engine-independent [`RunRecord`].
 
 use nemesis::{Grudge, Link, NodeId, Time};
-use report::{Coverage, Finding, Folder, Kind, InjectedFault, RunRecord, SavedEngine, Targets};
+use report::{Coverage, Finding, Folder, InjectedFault, Kind, RunRecord, SavedEngine, Targets};
 
 use super::{seconds, typed};
 use crate::driver::{Fault, PlannedFault, Record, Results, Verdict};

@@ -259,7 +259,10 @@ impl SavedFinding {
             Evidence::SameBug
         } else if first.verdict() == Verdict::Invalid {
             Evidence::OtherBug
-        } else if outcome.findings().all(|doubt| doubt.severity() == Severity::Inconclusive && !doubt.is_timeout) {
+        } else if outcome
+            .findings()
+            .all(|doubt| doubt.severity() == Severity::Inconclusive && !doubt.is_timeout)
+        {
             // The run tested nothing, so it is not evidence for or against a fix. A run that timed out is
             // classified as `Suspicious` instead, because the bug itself may have caused the timeout.
             Evidence::Uncounted(first.sentence.clone())

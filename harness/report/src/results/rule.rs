@@ -145,7 +145,8 @@ impl Rule {
         // verdict differs from the run's verdict, so that an invalid run isn't also counted as unknown.
         let verdict = first.verdict();
         let groups = if verdict == Verdict::Invalid { &mut totals.failures } else { &mut totals.unknown };
-        let counts = |other: &Finding| other.verdict() == verdict && other.severity() != Severity::Inconclusive;
+        let counts =
+            |other: &Finding| other.verdict() == verdict && other.severity() != Severity::Inconclusive;
         for finding in iter::once(first).chain(other_findings.into_iter().filter(counts)) {
             let smallest = Example {
                 seed,

@@ -71,7 +71,7 @@ impl Leaders {
 
 /// Returns each change of leader, paired with the previous leader. A node that is reelected, or reappears
 /// after a partition, doesn't count as a change.
-pub(crate) fn successions(observations: &Observations) -> Vec<(NodeId, LeaderChange)> {
+pub(crate) fn successions(observations: &[(Time, Option<NodeId>)]) -> Vec<(NodeId, LeaderChange)> {
     let known = observations.iter().filter_map(|&(at, leader)| Some(LeaderChange { at, leader: leader? }));
     let pairs = known.tuple_windows().map(|(before, change)| (before.leader, change));
     pairs.filter(|(previous, change)| *previous != change.leader).collect()

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use nemesis::{Evidence, Fault, Met, Nodes, Time, effect_of};
-use report::{InjectedFault};
+use report::InjectedFault;
 
 use crate::cluster::Cluster;
 use crate::error::Error;
@@ -85,7 +85,8 @@ impl Aftermath {
             flip.healed.rotten.extend(read);
             flip.nodes.retain(|node| !exited.contains(node));
             if let Some(injected) = faults.iter_mut().rfind(|injected| injected.began == flip.began) {
-                injected.effect = Some(effect_of(&injected.fault, &flip.injected, &flip.healed, Met::default()));
+                injected.effect =
+                    Some(effect_of(&injected.fault, &flip.injected, &flip.healed, Met::default()));
             }
         }
 

@@ -14,11 +14,12 @@
 use std::collections::BTreeMap;
 
 use itertools::Itertools as _;
-use report::{InjectedFault};
 use nemesis::{Capability, Effect, Fault, Kind, NodeId, Nodes, Role, Roles};
+use report::InjectedFault;
 
 use super::outcome::Ending;
 use crate::cluster::disks::DiskUse;
+use crate::results::{Observed, RealRun};
 
 /// The evidence that a role keeps no data on the faulty disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,9 +31,9 @@ enum Bypass {
 impl Bypass {
     fn of(role: &Role, uses: &BTreeMap<NodeId, DiskUse>, faults: &[InjectedFault]) -> Option<Bypass> {
         let uses = role.nodes().iter().filter_map(|node| uses.get(node)).collect_vec();
-        let has_had_blackout = faults
-            .iter()
-            .any(|injected| matches!(&injected.fault, Fault::Power { nodes } if role.nodes().is_subset(nodes)));
+        let has_had_blackout = faults.iter().any(
+            |injected| matches!(&injected.fault, Fault::Power { nodes } if role.nodes().is_subset(nodes)),
+        );
         if has_had_blackout && !uses.iter().any(|disk| disk.has_synced) {
             return Some(Bypass::NeverSynced);
         }
@@ -50,8 +51,10 @@ impl Bypass {
 }
 
 /// Marks the disk faults that hit no data as ineffective, and removes them from the run's coverage.
-pub(crate) fn discount_bypassed_disks(ending: &mut Ending, roles: &Roles) {
-    let Ending { played, coverage, coverage_notes, disk_uses, nodes_without_data, .. } = ending;
+pub(crate) fn discount_bypassed_disks(ending: &mut Ending, record: &mut RealRun, roles: &Roles) {
+    let Ending { played, disk_uses, .. } = ending;
+    let Observed { coverage_notes, nodes_without_data, .. } = &mut record.details;
+    let coverage = &mut record.coverage;
     let mut reasons = Vec::new();
     for role in roles.as_slice() {
         if let Some(bypass) = Bypass::of(role, disk_uses, &played.faults) {
@@ -99,7 +102,7 @@ mod tests {
     use nemesis::cluster;
 
     use super::*;
-    use crate::testing::injected;
+    use crate::testing::{injected, raft_plan};
 
     const DATABASE: DiskUse = DiskUse { has_synced: true, has_read_back: Some(true) };
     const LOG: DiskUse = DiskUse { has_synced: false, has_read_back: Some(false) };
@@ -111,13 +114,14 @@ mod tests {
         let roles = Roles::new(vec![role("db", cluster(2)), role("api", [NodeId(3)].into())], 0);
         let disk_uses = cluster(3).into_iter().zip([db, db, LOG]).collect();
         let mut ending = Ending { disk_uses, ..Ending::default() };
+        let mut record = Observed::default().into_record(&raft_plan().layout, 0, report::Verdict::Unknown);
         for fault in faults {
-            ending.coverage.add_faults(fault.kind().name(), 1);
+            record.coverage.add_faults(fault.kind().name(), 1);
             ending.played.faults.push(injected(fault.clone(), true, ""));
         }
-        discount_bypassed_disks(&mut ending, &roles);
+        discount_bypassed_disks(&mut ending, &mut record, &roles);
         let effects = ending.played.faults.iter().map(InjectedFault::took_effect).collect_vec();
-        let covered: u64 = ending.coverage.faults().map(|(_, times)| times).sum();
+        let covered: u64 = record.coverage.faults().map(|(_, times)| times).sum();
         assert_eq!(covered, effects.iter().copied().map(u64::from).sum::<u64>());
         effects
     }

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use itertools::Itertools as _;
-use report::{InjectedFault};
 use nemesis::{Aim, Fault, Kind, Nemesis, NodeId, Nodes, Roles, Seen, Time, Turn};
+use report::InjectedFault;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -91,8 +91,8 @@ impl Recovery {
 /// The state and results of a run's fault injection.
 #[derive(Default)]
 pub(crate) struct Played {
-    /// The faults that were injected and healed. Once the player has finished, they are ordered by start time,
-    /// and a fault's ID is its index.
+    /// The faults that were injected and healed. Once the player has finished, they are ordered by start
+    /// time, and a fault's ID is its index.
     pub(crate) faults: Vec<InjectedFault>,
     /// The name of each fault that could not be injected, with a line that gives the reason.
     pub(crate) skipped: Vec<(String, String)>,

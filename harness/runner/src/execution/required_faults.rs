@@ -12,7 +12,7 @@ use std::ops::RangeInclusive;
 
 use itertools::Itertools as _;
 use nemesis::{Fault, FaultEntry, Faults, Kind, Link, Moment, Nodes, Roles, Step, Time};
-use report::{Targets, InjectedFault};
+use report::{InjectedFault, Targets};
 
 use super::doubt::{Doubt, Reason};
 use super::play::Played;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use checker::draw::html::Commands;
-use checker::{Assessment, Leadership, Verdict, Writes};
+use checker::{Assessment, Verdict, Writes};
 use history::{History, Operation};
-use nemesis::{Fault, NodeId, Time};
+use nemesis::{Fault, Time};
 use report::Verdict::{Invalid, Valid};
 use serde_json::json;
 
@@ -15,12 +15,12 @@ use crate::cluster::plan::Plan;
 use crate::error::Error;
 use crate::execution::final_check::Checked;
 use crate::execution::findings::Check;
-use crate::execution::outcome::Outcome;
+use crate::execution::outcome::{Ending, Outcome};
 use crate::execution::play::Played;
 use crate::folder::{Folder, KeptData};
 use crate::logs::{self, Growth};
 use crate::results::details::write_logs;
-use crate::results::judgment::{Facts, Judgment};
+use crate::results::judgment::Facts;
 use crate::results::{Figures, Observed, RealRun, html, note_on_service, suspects};
 use crate::settings::layout::{Layout, LeaderSource};
 
@@ -36,99 +36,56 @@ pub(crate) fn conclude(
     case_file: Option<&str>,
     commands: Commands,
 ) -> Result<RealRun, Error> {
-    let Outcome { recorder, mut ending, checked } = outcome;
+    let Outcome { recorder, mut record, mut ending, checked } = outcome;
     let layout = &plan.layout;
     let mut history = checked.history.untyped();
     redact_errors(&mut history, layout);
-    let logs =
-        write_logs(folder, output, recorder.instant(Time::default()), &history, &ending.played, layout);
-    let leadership = observed(&ending.leadership, layout);
+    let zero = recorder.instant(Time::default());
+    record.details.logs = write_logs(folder, output, zero, &history, &ending.played, layout);
     let tally = recorder.tally();
 
+    // Decide the verdict.
     let facts = Facts {
         plan,
+        observed: &record.details,
         ending: &ending,
         checked: &checked,
         recorder: &recorder,
         tally: &tally,
-        logs: &logs,
         output,
-        leadership: &leadership,
     };
-    let Judgment {
-        verdict,
-        reason,
-        findings,
-        doubts,
-        mut untested,
-        unused_doubts,
-        checker_gave_up,
-        diagnosis,
-    } = facts.judge(&history);
-    let roles = &layout.roles;
-    suspects::count_as_tried(&findings, roles, &mut ending.played, &mut ending.coverage, &mut untested);
+    let judgment = facts.judge(&history);
+    record.verdict = judgment.verdict;
+    record.reason = judgment.reason;
+    record.findings = judgment.findings;
+    record.doubts = judgment.doubts;
+    record.details.untested = judgment.untested;
+    record.details.checker_gave_up = Some(judgment.checker_gave_up);
+    record.details.diagnosis = json!(judgment.diagnosis);
+    record.details.full_diagnosis = judgment.diagnosis;
+
+    // The findings decide which faults count as tested, and which notes matter.
+    suspects::count_as_tried(&mut record, &layout.roles, &mut ending.played);
+    add_notes(&mut record, &ending, judgment.unused_doubts, layout);
+    add_faults(&mut record, ending.played);
+
+    // Add the results of the checks, and the statistics.
     let mut shown = shown_assessment(&checked);
     shown.names = plan.names();
+    let observed = &mut record.details;
+    observed.writes = count_writes(&checked, &history, record.verdict == Invalid);
+    observed.checks = checked.checks;
+    observed.invariants = checked.invariants;
+    observed.violations = recorder.violations();
+    observed.figures = Figures::new(tally, observed.leaders.len() as u64, ending.lasted);
+    observed.figures.check_seconds = checked.took.as_secs_f64();
 
-    let played = ending.played;
-    let mut coverage_notes = ending.coverage_notes;
-    coverage_notes.extend(notes_on_leaders(&ending.leaders, layout, &played, !findings.is_empty()));
-    coverage_notes.extend(ending.shortage);
-    coverage_notes.extend(note_on_service(&ending.nodes_without_service));
-    coverage_notes.extend(note_on_durability(layout, &played));
-
-    let mut notes = ending.notes;
-    if verdict != Valid {
-        notes.extend(ending.explanations);
-        notes.extend(layout.containers.iter().flat_map(|stack| stack.project.unclassified_mounts()));
-    }
-    notes.extend([ending.upgrades, unused_doubts, coverage_notes.clone()].concat());
-
-    let figures = Figures::new(tally, ending.leaders.len() as u64, ending.lasted);
-    let observed = Observed {
-        writes: count_writes(&checked, &history, verdict == Invalid),
-        checks: checked.checks,
-        violations: recorder.violations(),
-        invariants: checked.invariants,
-        sent: ending.sent,
-        failings: ending.failings,
-        logs,
-        checker_gave_up: Some(checker_gave_up),
-        outage: ending.outage,
-        harness_failure: ending.harness_failure,
-        diagnosis: json!(diagnosis),
-        skipped: [played.skipped_lines(), played.missed_moments.clone()].concat(),
-        untested,
-        maintenance_errors: played.maintenance.errors(),
-        requests: played.requests.table.clone(),
-        notes,
-        coverage_notes,
-        nodes_without_service: ending.nodes_without_service,
-        synced_nodes: ending.synced_nodes,
-        nodes_without_data: ending.nodes_without_data,
-        damaged_nodes: played.power_losses.iter().map(|loss| loss.node).collect(),
-        figures: Figures { check_seconds: checked.took.as_secs_f64(), ..figures },
-        startup_s: ending.startup.as_secs_f64(),
-        recovery_s: ending.recovery.map(|time| time.as_secs_f64()),
-        leadership,
-        leaders: ending.leaders,
-        program: ending.program,
-        calls: ending.calls,
-        data: keep_data(folder, plan.output.keep.keeps(verdict == Valid), !findings.is_empty())?,
-        left: ending.left,
-        has_hit_leader: played.failovers.first_hit.is_some(),
-        full_diagnosis: diagnosis,
-        ..Observed::default()
-    };
-    let mut record = observed.into_record(layout, plan.seed, verdict);
-    record.reason = reason;
-    record.findings = findings;
-    record.doubts = doubts;
+    // Say what the run leaves behind, and how to repeat it.
+    let keeps_data = plan.output.keep.keeps(record.verdict == Valid);
+    observed.data = keep_data(folder, keeps_data, !record.findings.is_empty())?;
+    record.folder = Some(folder.path().to_owned());
     // Store null if the caller passed no case file, or a case file that isn't JSON.
     record.case = case_file.unwrap_or_default().parse().unwrap_or_default();
-    record.faults = played.faults;
-    record.coverage = ending.coverage;
-    record.folder = Some(folder.path().to_owned());
     record.commands = commands;
 
     // Save the record last, because its presence marks the run as finished.
@@ -139,6 +96,35 @@ pub(crate) fn conclude(
     }
     save_record(&mut record, folder)?;
     Ok(record)
+}
+
+/// Completes the notes and the coverage notes of a run whose verdict is known.
+fn add_notes(record: &mut RealRun, ending: &Ending, unused_doubts: Vec<String>, layout: &Layout) {
+    let Observed { notes, coverage_notes, leaders, nodes_without_service, .. } = &mut record.details;
+    coverage_notes.extend(notes_on_leaders(leaders, layout, &ending.played, !record.findings.is_empty()));
+    coverage_notes.extend(ending.shortage.clone());
+    coverage_notes.extend(note_on_service(nodes_without_service));
+    coverage_notes.extend(note_on_durability(layout, &ending.played));
+
+    if record.verdict != Valid {
+        notes.extend_from_slice(&ending.explanations);
+        notes.extend(layout.containers.iter().flat_map(|stack| stack.project.unclassified_mounts()));
+    }
+    notes.extend_from_slice(&ending.upgrades);
+    notes.extend(unused_doubts);
+    notes.extend_from_slice(coverage_notes);
+}
+
+/// Records the faults that the player injected or skipped.
+fn add_faults(record: &mut RealRun, played: Played) {
+    let observed = &mut record.details;
+    observed.skipped = played.skipped_lines();
+    observed.skipped.extend(played.missed_moments);
+    observed.maintenance_errors = played.maintenance.errors();
+    observed.requests = played.requests.table;
+    observed.damaged_nodes = played.power_losses.iter().map(|loss| loss.node).collect();
+    observed.has_hit_leader = played.failovers.first_hit.is_some();
+    record.faults = played.faults;
 }
 
 /// Saves a run's record. If the disk is full, deletes optional files until the record fits. If it never does,
@@ -190,18 +176,6 @@ fn count_writes<O: Operation>(checked: &Checked, history: &History<O, O::Ret>, i
         Some(totals) => Writes::with_totals(history, is_invalid, totals),
         None => Writes::with_fates(history, is_invalid, checked.fates.as_ref()),
     }
-}
-
-/// Returns the observed leaders over time. The result is empty if the default role has only one node, or if
-/// the run doesn't observe the leader.
-fn observed(leadership: &[(Time, Option<NodeId>)], layout: &Layout) -> Leadership {
-    if layout.leader != LeaderSource::Observed || layout.roles.default_role().nodes().len() == 1 {
-        return Leadership::default();
-    }
-    let convert = |(time, leader): &(Time, Option<NodeId>)| {
-        (time.since(Time::default()), leader.map(|node| history::NodeId(node.0)))
-    };
-    leadership.iter().map(convert).collect()
 }
 
 /// Deletes the nodes' data unless `is_kept` is set, and returns what remains. If there are findings, the
@@ -270,7 +244,7 @@ fn note_on_durability(layout: &Layout, played: &Played) -> Option<String> {
     let can_lose_data = |fault: &Fault| {
         fault.restarts_nodes() || matches!(fault, Fault::FailedSync { .. } | Fault::Custom { .. })
     };
-    let could_lose_data = played.faults.iter().any(|report| can_lose_data(&report.fault));
+    let could_lose_data = played.faults.iter().any(|injected| can_lose_data(&injected.fault));
     (could_lose_data && !layout.can_check_durability).then(|| NOTE.to_owned())
 }
 

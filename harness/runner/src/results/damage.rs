@@ -19,7 +19,8 @@ impl Timeline<'_> {
         let (from, to) = (Time::default().after(from), Time::default().after(to));
         let mut active =
             self.played.faults.iter().filter(|fault| fault.began <= to && fault.heal_effective >= from);
-        let flip = active.rfind(|injected| injected.took_effect() && matches!(injected.fault, Fault::BitFlip { .. }));
+        let flip = active
+            .rfind(|injected| injected.took_effect() && matches!(injected.fault, Fault::BitFlip { .. }));
         messages.extend(flip.map(|injected| injected.reason().to_owned()));
         messages
     }

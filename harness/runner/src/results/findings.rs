@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use checker::{AnomalyReport, Circumstances, Diagnosis, Names};
 use itertools::Itertools as _;
 use nemesis::Time;
-use report::{Finding, Kind, Synopsis, Source};
+use report::{Finding, Kind, Source, Synopsis};
 
 use super::stored;
 use crate::cluster::failures::NodeFailure;
@@ -41,9 +41,8 @@ impl Timeline<'_> {
     pub(super) fn list_faults(&self, finding: &mut Finding, from: Duration, to: Duration) {
         let period = Time::default().after(from)..=Time::default().after(to);
         let faults = self.played.faults.iter().enumerate();
-        let active = faults.filter(|(_, fault)| {
-            fault.began <= *period.end() && fault.heal_effective >= *period.start()
-        });
+        let active = faults
+            .filter(|(_, fault)| fault.began <= *period.end() && fault.heal_effective >= *period.start());
         (finding.fault_ids, finding.faults) =
             active.map(|(id, injected)| (id, injected.fault.to_string())).tail(MAX_FAULTS).unzip();
         finding.at_millis = u64::try_from(to.as_millis()).ok();

@@ -10,7 +10,7 @@ use checker::Witness;
 use history::{Attempt, History, Moment, Operation};
 use itertools::Itertools as _;
 use report::words::truncate;
-use report::{Finding, Kind, Synopsis, Source};
+use report::{Finding, Kind, Source, Synopsis};
 use serde_json::Value;
 use workload::application::{self, Ruling};
 

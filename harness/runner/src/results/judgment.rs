@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use checker::{Circumstances, Diagnosis, Leadership, Verdict, Why};
+use checker::{Circumstances, Diagnosis, Verdict, Why};
 use history::{History, Operation};
 use itertools::Itertools as _;
 use nemesis::{Roles, Time};
@@ -16,6 +16,7 @@ use report::{Finding, Kind, Naming};
 use system_file::OutputPatterns;
 use workload::application::{self, Ruling};
 
+use super::Observed;
 use super::findings::Timeline;
 use super::invariants::Invariants;
 use crate::cluster::plan::Plan;
@@ -54,13 +55,12 @@ const SAFETY_CHECKERS: &[&str] = &[
 /// The settings and observations from which a run's verdict is decided.
 pub(super) struct Facts<'a> {
     pub(super) plan: &'a Plan,
+    pub(super) observed: &'a Observed,
     pub(super) ending: &'a Ending,
     pub(super) checked: &'a Checked,
     pub(super) recorder: &'a Recorder,
     pub(super) tally: &'a Tally,
-    pub(super) logs: &'a LogReport,
     pub(super) output: &'a [Growth],
-    pub(super) leadership: &'a Leadership,
 }
 
 /// The verdict of a run, and its reasons.
@@ -81,12 +81,12 @@ pub(super) struct Judgment {
 
 impl Facts<'_> {
     pub(super) fn judge<O: Operation>(&self, history: &History<O, O::Ret>) -> Judgment {
-        let Facts { ending, checked, .. } = *self;
+        let Facts { observed, ending, checked, .. } = *self;
         let names = self.plan.names();
         let timeline = Timeline {
             played: &ending.played,
             origin: self.recorder.instant(Time::default()),
-            circumstances: Circumstances::new(history, Some(self.leadership), &names),
+            circumstances: Circumstances::new(history, Some(&self.observed.leadership), &names),
             names,
         };
         let (mut contradictions, diagnosis) = self.contradictions(history, &timeline);
@@ -119,7 +119,7 @@ impl Facts<'_> {
         // verdict.
         let undecided = undecided(&checked.checks);
         let has_only_given_up =
-            doubts.is_empty() && ending.failings.ended.is_empty() && !checked.checks.is_empty();
+            doubts.is_empty() && observed.failings.ended.is_empty() && !checked.checks.is_empty();
         let checker_gave_up = undecided.is_some() && has_only_given_up && findings.is_empty();
         doubts.extend(undecided);
 
@@ -149,7 +149,7 @@ impl Facts<'_> {
             }
             None => None,
         };
-        let mut sentences = ending.failings.ended.clone();
+        let mut sentences = observed.failings.ended.clone();
         sentences.extend(doubts.iter().map(|doubt| doubt.sentence.clone()));
         let (verdict, reason) = match decisive {
             Some(sentence) => (Invalid, Some(sentence)),
@@ -224,7 +224,7 @@ impl Facts<'_> {
             let Verdict::Invalid { witness } = &check.verdict else { continue };
             let mut assessment = self.checked.assessment(index);
             assessment.names = timeline.names.clone();
-            let diagnosis = Diagnosis::from_assessment(history, &assessment, Some(self.leadership));
+            let diagnosis = Diagnosis::from_assessment(history, &assessment, Some(&self.observed.leadership));
             let diagnosis = diagnosis.expect("the check is invalid");
             if check.name == application::NAME {
                 let queries = &self.ending.queries;
@@ -239,7 +239,8 @@ impl Facts<'_> {
                 findings.extend(timeline.of_invariants(&invariants, history));
             } else {
                 let of_check = timeline.of_contradiction(check, &diagnosis);
-                findings.extend(of_check.into_iter().map(|finding| Finding { check: Some(index), ..finding }));
+                findings
+                    .extend(of_check.into_iter().map(|finding| Finding { check: Some(index), ..finding }));
             }
             first_diagnosis.get_or_insert(diagnosis);
         }
@@ -249,18 +250,18 @@ impl Facts<'_> {
     /// Returns the violations that were observed on the nodes rather than in the history: a failed recovery,
     /// diverged replicas, and log lines that match `output.findings`.
     fn violations_of_nodes(&self, timeline: &Timeline<'_>) -> Vec<Finding> {
-        let Ending { failed_recovery, failings, .. } = self.ending;
-        let failed_recovery = failed_recovery.clone().map(|failure| timeline.of_node(failure));
-        let disagreement = failings.disagreement.as_ref().map(|sentence| {
+        let failed_recovery = self.ending.failed_recovery.clone().map(|failure| timeline.of_node(failure));
+        let disagreement = self.observed.failings.disagreement.as_ref().map(|sentence| {
             timeline.placed_at(Finding::new(Kind::Invariant, "nodes differ", sentence), self.end())
         });
-        failed_recovery.into_iter().chain(disagreement).chain(timeline.of_logs(self.logs)).collect()
+        failed_recovery.into_iter().chain(disagreement).chain(timeline.of_logs(&self.observed.logs)).collect()
     }
 
     /// Returns findings for crashes, failed restarts and a stalled election. An outage is included only if no
     /// node failed.
     fn failures_of_nodes(&self, timeline: &Timeline<'_>) -> Vec<Finding> {
-        let Ending { node_failures, failed_recovery, outage, harness_failure, .. } = self.ending;
+        let Ending { node_failures, failed_recovery, .. } = self.ending;
+        let Observed { outage, harness_failure, .. } = self.observed;
         // Report no node failures if one of the harness's own links or disks failed, because the system under
         // test is not to blame.
         if harness_failure.is_some() {
@@ -286,9 +287,9 @@ impl Facts<'_> {
 
     /// Returns the stalled election, unless a crash or a failure of the harness may explain it.
     fn stalled_election(&self) -> Option<&(Time, String)> {
-        let Ending { node_failures, failed_recovery, harness_failure, played, .. } = self.ending;
+        let Ending { node_failures, failed_recovery, played, .. } = self.ending;
         let has_crash = node_failures.iter().any(|failure| !failure.was_exit_allowed);
-        let is_explained = has_crash || failed_recovery.is_some() || harness_failure.is_some();
+        let is_explained = has_crash || failed_recovery.is_some() || self.observed.harness_failure.is_some();
         if is_explained { None } else { played.elections.stalled.as_ref() }
     }
 
@@ -358,7 +359,10 @@ impl Facts<'_> {
         );
         add(Reason::HarnessFailed, &mut ending.suspected_hang.iter().cloned());
         add(Reason::OpNeverSucceeded, &mut never_acknowledged(self.tally).into_iter());
-        add(Reason::OutputUnsearched, &mut unsearched_for_findings(self.logs, &plan.layout).into_iter());
+        add(
+            Reason::OutputUnsearched,
+            &mut unsearched_for_findings(&self.observed.logs, &plan.layout).into_iter(),
+        );
         if has_contradiction {
             return doubts;
         }

@@ -1,5 +1,5 @@
 //! The fields of `results.json` that exist only for runs of real processes, as opposed to simulations. To
-//! report something new, add a field here.
+//! report something new, add a field here, and set it in the phase that observes it.
 
 use std::collections::BTreeMap;
 use std::path::Path;

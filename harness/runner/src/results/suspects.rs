@@ -4,27 +4,19 @@
 //! must lose data. But a power failure that loses nothing still kills its node, which may cause a finding.
 
 use nemesis::{Effect, Nodes, Roles, Time};
-use report::{Coverage, Finding};
+use report::Finding;
 
-use crate::execution::findings::Untested;
+use super::{Observed, RealRun};
 use crate::execution::play::Played;
 
 /// Counts a fault as tested if a finding lists it as a possible cause, or if the run was interrupted before
 /// the fault was healed.
-pub(super) fn count_as_tried(
-    findings: &[Finding],
-    roles: &Roles,
-    played: &mut Played,
-    coverage: &mut Coverage,
-    untested: &mut Vec<Untested>,
-) {
+pub(super) fn count_as_tried(record: &mut RealRun, roles: &Roles, played: &mut Played) {
+    let RealRun { findings, coverage, details: Observed { untested, .. }, .. } = record;
     let is_suspect = |description: &String, began: Time| {
         let began = began.since(Time::default()).as_millis();
         let follows = |finding: &&Finding| finding.at_millis.is_some_and(|at| u128::from(at) >= began);
-        findings
-            .iter()
-            .filter(follows)
-            .any(|finding| finding.faults.contains(description))
+        findings.iter().filter(follows).any(|finding| finding.faults.contains(description))
     };
     let mut count = |kind: &str, nodes: &Nodes| {
         coverage.add_faults(kind, 1);

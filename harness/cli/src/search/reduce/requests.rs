@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use itertools::Itertools as _;
 use nemesis::{End, FaultEntry, RequestFault, Roles, Span, Start, Step, Time, Wait};
 use report::exit::Refusal;
-use report::{Finding, Outcome, InjectedFault};
+use report::{Finding, InjectedFault, Outcome};
 use runner::RealRun;
 
 use crate::case::Case;
@@ -266,8 +266,7 @@ fn subsets<T: Clone>(items: &[T]) -> Vec<Vec<T>> {
 /// Adds a sentence about the request faults of a reduced run to the finding, unless it already describes
 /// them.
 pub(super) fn describe_faults(finding: &mut Finding, run: &RealRun) {
-    let distinct =
-        run.faults.iter().unique_by(|fault| (fault.name(), request_of(fault).as_ref().map(key)));
+    let distinct = run.faults.iter().unique_by(|fault| (fault.name(), request_of(fault).as_ref().map(key)));
     let clauses: Option<Vec<&str>> =
         distinct.map(|fault| Some(fault.request.as_ref()?.sentence.as_str())).collect();
     let Some(clauses) = clauses else { return };

@@ -44,7 +44,11 @@ impl<'a> From<&'a InjectedFault> for EffectiveFault<'a> {
             fault: &injected.fault,
             nodes: injected.fault.nodes(),
             began: injected.began,
-            ended: if injected.fault.restarts_nodes() { injected.heal_effective } else { injected.heal_requested },
+            ended: if injected.fault.restarts_nodes() {
+                injected.heal_effective
+            } else {
+                injected.heal_requested
+            },
         }
     }
 }

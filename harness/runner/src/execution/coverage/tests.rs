@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use history::{Kind as LineKind, Observation, Operation as _};
 use nemesis::{Grudge, Sever, cluster};
-use report::{InjectedFault};
+use report::InjectedFault;
 use workload::application::OpSpec;
 use workload::registry::{self, Choice, Definition, Visitor};
 use workload::{ClientSlots, Turn, Workload};

@@ -76,14 +76,14 @@ impl Run {
 
         // Compare the nodes' data and evaluate the invariants even after an early stop. They can reveal
         // further bugs, which must be reported if `--ignore` matches the first violation.
-        if self.ending.failings.disagreement.is_none() {
+        if self.record.details.failings.disagreement.is_none() {
             let nodes = cluster.addresses();
             let compared =
                 self.cancel.run_until_cancelled(self.plan.system.protocol().disagreement(&nodes)).await;
-            self.ending.failings.disagreement = compared.flatten();
+            self.record.details.failings.disagreement = compared.flatten();
         }
         if let Some(why) = &self.ending.unconfirmed_cluster
-            && let Some(difference) = self.ending.failings.disagreement.take()
+            && let Some(difference) = self.record.details.failings.disagreement.take()
         {
             let sentence = format!("{why}; otherwise invalid: {difference}");
             self.ending.doubts.push(Reason::UnconfirmedCluster.because(sentence));
@@ -150,7 +150,7 @@ impl Run {
             return true;
         }
         // Skip the comparison if the cluster hasn't recovered, which is already reported.
-        if !self.ending.failings.stuck.is_empty() || cluster.breakdown().is_some() {
+        if !self.record.details.failings.stuck.is_empty() || cluster.breakdown().is_some() {
             return false;
         }
 
@@ -191,7 +191,7 @@ impl Run {
                     let finding = format!(
                         "the nodes still differ after {seconds} s with no faults or client traffic: {what}"
                     );
-                    self.ending.failings.disagreement = Some(finding);
+                    self.record.details.failings.disagreement = Some(finding);
                     return false;
                 }
                 NoAgreement::Unreadable(node, why) => {

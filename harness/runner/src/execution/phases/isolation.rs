@@ -30,7 +30,7 @@ impl Run {
         plan.checks.expect = Some(level);
         let note = format!("this run is checked for {level}, because {why}");
         self.progress.announce(&note);
-        self.ending.notes.push(note);
+        self.record.details.notes.push(note);
         Ok(())
     }
 }

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use checker::{Verdict, Witness, proof};
-use nemesis::{Kind, Time};
+use nemesis::{Kind, NodeId, Time};
 use report::Fact;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
@@ -38,7 +38,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use workload::Remark;
 
-use self::observer::{Observer, several_leaders};
+use self::observer::{Observer, leaders_over_time, several_leaders};
 use crate::cluster::Cluster;
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::cleanup::Cleanup;
@@ -55,7 +55,7 @@ use crate::execution::disk_use::discount_bypassed_disks;
 use crate::execution::doubt::{Doubt, Reason};
 use crate::execution::drive::{Drive, End};
 use crate::execution::failover::{Failovers, Waiting};
-use crate::execution::findings::{Check, Program, Sent};
+use crate::execution::findings::{Check, Sent};
 use crate::execution::invariants::Evaluation;
 use crate::execution::online_check::OnlineCheck;
 use crate::execution::ops::{Ops, ops_of};
@@ -69,6 +69,7 @@ use crate::execution::schedule::nemesis_of;
 use crate::execution::stalled_election::{ElectionWatch, election_timeout};
 use crate::folder::Folder;
 use crate::paths::is_file;
+use crate::results::{Observed, RealRun};
 use crate::settings::layout::LeaderSource;
 
 /// The minimum timeout for creating what clients need, such as tables.
@@ -86,6 +87,8 @@ pub(crate) struct Run {
     online: OnlineCheck,
     /// True if the online check has ended the main phase.
     has_stopped_early: bool,
+    /// The record that the phases fill in. Its verdict is *unknown* until the run is concluded.
+    record: RealRun,
     ending: Ending,
     invariants: Evaluation,
     cleanup: Cleanup,
@@ -99,8 +102,8 @@ impl Run {
         progress: Arc<dyn Progress>,
         cancel: CancellationToken,
     ) -> Run {
-        let program = Program { system: plan.system.spec().name.clone(), ..Program::default() };
-        let ending = Ending { program, ..Ending::default() };
+        let mut record = Observed::default().into_record(&plan.layout, plan.seed, report::Verdict::Unknown);
+        record.details.program.system.clone_from(&plan.system.spec().name);
         let online = OnlineCheck::new(cancel.child_token());
         Run {
             plan,
@@ -109,7 +112,8 @@ impl Run {
             cancel,
             online,
             has_stopped_early: false,
-            ending,
+            record,
+            ending: Ending::default(),
             invariants: Evaluation::default(),
             cleanup,
         }
@@ -119,8 +123,8 @@ impl Run {
     /// cleanup.
     pub(crate) async fn run_phases(mut self) -> Result<Outcome, Error> {
         self.warn_of_settings();
-        let mut record = RunInfo::default();
-        record.write(&self.plan, &self.folder)?;
+        let mut info = RunInfo::default();
+        info.write(&self.plan, &self.folder)?;
 
         // Start the nodes, and create what clients need.
         self.progress.phase(Phase::Starting);
@@ -130,9 +134,9 @@ impl Run {
             () = self.cancel.cancelled() => None,
         };
         if let Some(cluster) = &mut cluster {
-            self.set_up(cluster, &mut record).await?;
+            self.set_up(cluster, &mut info).await?;
         }
-        self.ending.startup = began.elapsed();
+        self.record.details.startup_s = began.elapsed().as_secs_f64();
 
         // Run clients and faults. A run that is interrupted before that still gets a history, which is empty.
         let recorder = Recorder::new(self.folder.create_file("history.jsonl")?);
@@ -140,7 +144,7 @@ impl Run {
         let mut ops = ops_of(&self.plan, &recorder)?;
         ops.rely_on_file(self.folder.file("history.jsonl"));
         if let Some(cluster) = cluster {
-            Box::pin(self.run_on_cluster(cluster, &mut *ops, &recorder, &mut record)).await?;
+            Box::pin(self.run_on_cluster(cluster, &mut *ops, &recorder, &mut info)).await?;
         } else {
             self.interrupt(Reason::Interrupted.because("interrupted before the cluster had started"));
         }
@@ -150,15 +154,18 @@ impl Run {
         let excused_from = self.ending.played.excuse.as_ref().map(|(_, from)| *from);
         let mut checked = ops.check(self.online, excused_from, self.ending.agreed_from);
         if let Some(redeliveries) = checked.redeliveries {
-            self.ending.coverage.add(Fact::REDELIVERY, redeliveries);
+            self.record.coverage.add(Fact::REDELIVERY, redeliveries);
         }
         if let Some(transactions) = self.plan.system.protocol().transactions() {
-            self.ending.sent = explain_contradiction(&mut checked.checks, transactions, &self.plan);
+            self.record.details.sent = explain_contradiction(&mut checked.checks, transactions, &self.plan);
         }
 
         let is_invalid = checked.checks.iter().any(|check| matches!(check.verdict, Verdict::Invalid { .. }));
-        if !is_invalid && recorder.violations().is_empty() && self.ending.has_healthy_nodes() {
-            discount_bypassed_disks(&mut self.ending, &self.plan.layout.roles);
+        if !is_invalid
+            && recorder.violations().is_empty()
+            && self.ending.has_healthy_nodes(&self.record.details)
+        {
+            discount_bypassed_disks(&mut self.ending, &mut self.record, &self.plan.layout.roles);
         }
 
         // Record an interruption that arrived during the cleanup or the check. Both still ran to completion,
@@ -167,7 +174,7 @@ impl Run {
             self.ending.interrupted = true;
             self.ending.doubts.push(Reason::Interrupted.because("interrupted after the final reads"));
         }
-        Ok(Outcome { recorder, ending: self.ending, checked })
+        Ok(Outcome { recorder, record: self.record, ending: self.ending, checked })
     }
 
     fn warn_of_settings(&mut self) {
@@ -185,15 +192,15 @@ impl Run {
     }
 
     /// Prepares a started cluster for the first op. Stops the nodes if the preparation fails.
-    async fn set_up(&mut self, cluster: &mut Cluster, record: &mut RunInfo) -> Result<(), Error> {
+    async fn set_up(&mut self, cluster: &mut Cluster, info: &mut RunInfo) -> Result<(), Error> {
         let layout = &self.plan.layout;
         let mut invariants = std::mem::take(&mut cluster.invariants);
         for deadline in invariants.iter_mut().filter_map(|invariant| invariant.eventually.as_mut()) {
             *deadline = deadline.saturating_add(self.plan.checks.catch_up_time);
         }
         self.invariants = Evaluation::new(invariants, layout, self.folder.file("history.jsonl"));
-        record.nodes = table(cluster);
-        record.write(&self.plan, &self.folder)?;
+        info.nodes = table(cluster);
+        info.write(&self.plan, &self.folder)?;
         cluster.record_own_faults_in(&self.cleanup);
 
         let cancel = self.cancel.clone();
@@ -203,14 +210,14 @@ impl Run {
             }
             return Err(error);
         }
-        cancel.run_until_cancelled(self.identify(cluster, record)).await;
+        cancel.run_until_cancelled(self.identify(cluster, info)).await;
         Ok(())
     }
 
     /// Shows a warning immediately, and adds it to the report.
     fn warn(&mut self, warning: String) {
         self.progress.warning(&warning);
-        self.ending.notes.push(warning);
+        self.record.details.notes.push(warning);
     }
 
     /// Tells the user about the run's changes to external systems, and records them for cleanup.
@@ -227,12 +234,12 @@ impl Run {
     }
 
     /// Records the system's version, and warns if several nodes claim to be the leader.
-    async fn identify(&mut self, cluster: &Cluster, record: &mut RunInfo) {
+    async fn identify(&mut self, cluster: &Cluster, info: &mut RunInfo) {
         let statuses = cluster.probes().statuses().await;
-        record.versions = statuses.into_iter().map(|(node, status)| (node, status.version)).collect();
+        info.versions = statuses.into_iter().map(|(node, status)| (node, status.version)).collect();
         let of_protocol =
-            record.versions.values().next().cloned().filter(|_| self.plan.system.spec().reports_own_version);
-        self.ending.program.version = match cluster.version().await {
+            info.versions.values().next().cloned().filter(|_| self.plan.system.spec().reports_own_version);
+        self.record.details.program.version = match cluster.version().await {
             None => of_protocol,
             Some(Ok(version)) => Some(version),
             Some(Err(why)) => {
@@ -282,11 +289,11 @@ impl Run {
         cluster: Cluster,
         ops: &mut dyn Ops,
         recorder: &Arc<Recorder>,
-        record: &mut RunInfo,
+        info: &mut RunInfo,
     ) -> Result<(), Error> {
         // Identify the program under test. Fingerprinting it can be slow, so do that in the background.
         let program = cluster.tested_launch().map(tested_program);
-        self.ending.program.path = if is_file(self.plan.source()) {
+        self.record.details.program.path = if is_file(self.plan.source()) {
             Some(PathBuf::from(self.plan.source()))
         } else {
             program
@@ -310,25 +317,29 @@ impl Run {
         let mut cluster = self.work(cluster, ops, recorder, &observer).await?;
         self.invariants.stop().await?;
         self.ending.queries = self.invariants.query_records();
-        self.ending.leadership = observer.leaders.observations();
+        let leaders = observer.leaders.observations();
         drop(observer);
-        self.record_coverage(&cluster, recorder);
+        self.record.details.leadership = leaders_over_time(&leaders, &self.plan.layout);
+        self.record_coverage(&cluster, recorder, &leaders);
         self.ending.doubts.extend(recorder.doubt().map(|why| Reason::ClientCheckFailed.because(why)));
 
         // Collect the cluster's failures and notes while its nodes can still be queried.
         let exits = cluster.exit_failures();
-        self.ending.failings.ended.extend(exits.iter().map(|exit| exit.finding.sentence.clone()));
+        self.record.details.failings.ended.extend(exits.iter().map(|exit| exit.finding.sentence.clone()));
         self.ending.node_failures.extend(exits);
-        self.ending.failings.stuck.extend(cluster.doubts());
+        self.record.details.failings.stuck.extend(cluster.doubts());
         self.ending.doubts.extend(doubts_of(&cluster));
-        self.ending.notes.extend(cluster.losses());
-        self.ending.notes.extend(self.ending.played.maintenance.errors().into_values());
-        self.ending.notes.extend(cluster.supervised_restarts());
-        self.ending.upgrades = cluster.upgrades(&record.versions).await;
+        self.record.details.notes.extend(cluster.losses());
+        self.record.details.notes.extend(self.ending.played.maintenance.errors().into_values());
+        self.record.details.notes.extend(cluster.supervised_restarts());
+        self.ending.upgrades = cluster.upgrades(&info.versions).await;
         self.ending.disk_uses = cluster.mounted.uses();
-        self.ending.coverage_notes.extend(cluster.limits());
+        self.record.details.coverage_notes.extend(cluster.limits());
         let loses_startup_writes = self.plan.disks.loses_startup_writes;
-        self.ending.coverage_notes.extend(cluster.mounted.note_on_startup_files(loses_startup_writes));
+        self.record
+            .details
+            .coverage_notes
+            .extend(cluster.mounted.note_on_startup_files(loses_startup_writes));
         self.ending.played.repairs = std::mem::take(&mut cluster.mounted.repairs);
         self.ending.explanations.splice(..0, cluster.mounted.losses.iter().map(ToString::to_string));
         self.ending.played.power_losses = std::mem::take(&mut cluster.mounted.losses);
@@ -339,15 +350,15 @@ impl Run {
         }
         let failure = self.ending.own_failure.as_ref().or(self.ending.suspected_hang.as_ref()).cloned();
         let overflow = cluster.mounted.overflows().next();
-        self.ending.harness_failure = failure.or(overflow).or(cluster.breakdown());
+        self.record.details.harness_failure = failure.or(overflow).or(cluster.breakdown());
 
         // Stop the nodes, and clean up any custom faults, containers and external test data.
         let left = self.stop(&mut cluster).await.err();
-        self.ending.notes.extend(left);
-        self.ending.left = self.cleanup.finish().await;
-        self.ending.notes.append(&mut cluster.closing_notes);
-        record.binary = binary.await.expect("reading a file does not panic");
-        record.write(&self.plan, &self.folder)
+        self.record.details.notes.extend(left);
+        self.record.details.left = self.cleanup.finish().await;
+        self.record.details.notes.append(&mut cluster.closing_notes);
+        info.binary = binary.await.expect("reading a file does not panic");
+        info.write(&self.plan, &self.folder)
     }
 
     /// The name of the op with which clients log in.
@@ -355,13 +366,19 @@ impl Run {
         self.plan.layout.ops.iter().find(|(_, op)| op.is_login).map(|(f, _)| f.as_str())
     }
 
-    fn record_coverage(&mut self, cluster: &Cluster, recorder: &Recorder) {
-        self.ending.synced_nodes = cluster.mounted.synced_nodes();
-        self.ending.nodes_without_service =
+    fn record_coverage(
+        &mut self,
+        cluster: &Cluster,
+        recorder: &Recorder,
+        leaders: &[(Time, Option<NodeId>)],
+    ) {
+        self.record.details.synced_nodes = cluster.mounted.synced_nodes();
+        self.record.details.nodes_without_service =
             recorder.with_log(|log| coverage::service::nodes_without_service(log, self.login()));
-        let Ending { played, leaders, leadership, coverage, doubts, .. } = &mut self.ending;
-        let successions = successions(leadership);
-        *leaders = successions.iter().map(|(_, change)| *change).collect();
+        let successions = successions(leaders);
+        self.record.details.leaders = successions.iter().map(|(_, change)| *change).collect();
+        let Ending { played, doubts, .. } = &mut self.ending;
+        let coverage = &mut self.record.coverage;
 
         let layout = &self.plan.layout;
         let mut supported = self.plan.system.spec().allowed_faults();
@@ -384,7 +401,7 @@ impl Run {
         }
     }
 
-    /// Returns the record in which the player collects the faults of a schedule that ends at `limit`.
+    /// Returns the initial state in which the player collects the faults of a schedule that ends at `limit`.
     fn new_record_of_faults(&self, observer: &Observer, limit: Time) -> Played {
         let voters = self.plan.layout.roles.default_role().nodes().clone();
         let elections = ElectionWatch::new(election_timeout(&self.plan), voters, limit);
@@ -491,15 +508,15 @@ impl Run {
         if !calls.is_empty() {
             recorder.nemesis(proof::CALLS, json!(calls))?;
         }
-        self.ending.calls = calls;
+        self.record.details.calls = calls;
         match drive.remark_on_pauses() {
             Some(Remark::Doubt(doubt)) => self.ending.doubts.push(Reason::FaultUntested.because(doubt)),
-            Some(Remark::Note(note)) => self.ending.coverage_notes.push(note),
+            Some(Remark::Note(note)) => self.record.details.coverage_notes.push(note),
             _ => {}
         }
 
         if let Some(Witness { sentence, .. }) = violation {
-            self.ending.notes.push(format!("ended early, after {lasted:.1?}: {sentence}"));
+            self.record.details.notes.push(format!("ended early, after {lasted:.1?}: {sentence}"));
             self.has_stopped_early = true;
         }
         if self.cancel.is_cancelled() {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use nemesis::Role;
+use nemesis::{NodeId, Role, Time};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -13,7 +13,7 @@ use crate::cluster::Cluster;
 use crate::cluster::leaders::Leaders;
 use crate::cluster::probe::{Leadership, ROUND};
 use crate::execution::recorder::Recorder;
-use crate::settings::layout::LeaderSource;
+use crate::settings::layout::{Layout, LeaderSource};
 
 /// The polling interval when a fault may need to hit a new leader immediately.
 const QUICK_ROUND: Duration = Duration::from_millis(25);
@@ -85,4 +85,16 @@ pub(super) async fn several_leaders(cluster: &Cluster) -> Option<String> {
             leaders.iter().join(" ")
         )
     })
+}
+
+/// Returns the observed leaders for the run's record. The result is empty if the default role has only one
+/// node, or if the run doesn't observe the leader.
+pub(super) fn leaders_over_time(leaders: &[(Time, Option<NodeId>)], layout: &Layout) -> checker::Leadership {
+    if !layout.can_show_failover() {
+        return checker::Leadership::default();
+    }
+    let convert = |(time, leader): &(Time, Option<NodeId>)| {
+        (time.since(Time::default()), leader.map(|node| history::NodeId(node.0)))
+    };
+    leaders.iter().map(convert).collect()
 }

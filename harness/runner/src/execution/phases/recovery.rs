@@ -71,8 +71,9 @@ impl Run {
         recorder.nemesis("await-health", json!({ "healthy": missing.is_empty(), "missing": missing }))?;
         let generic = self.ending.played.faults.iter().filter(|report| report.fault.kind().is_generic());
         let last_heal = generic.map(|report| report.heal_requested).max();
-        if missing.is_empty() && self.ending.recovery.is_none() {
-            self.ending.recovery = last_heal.map(|healed| recorder.time().since(healed));
+        if missing.is_empty() && self.record.details.recovery_s.is_none() {
+            self.record.details.recovery_s =
+                last_heal.map(|healed| recorder.time().since(healed).as_secs_f64());
         }
         self.report_missing_nodes(cluster, &missing, limit).await;
         Ok(())
@@ -93,7 +94,7 @@ impl Run {
         if !nodes.is_empty() {
             let names = nodes.iter().join(" ");
             let note = format!("the harness restarted {names}, which had stopped writing after a disk error");
-            self.ending.notes.push(note);
+            self.record.details.notes.push(note);
         }
         nodes
     }
@@ -116,9 +117,9 @@ impl Run {
         };
         let sentence =
             format!("{nodes} did not resume serving clients after the faults were healed{why}{wait}");
-        self.ending.outage = Some(sentence.clone());
+        self.record.details.outage = Some(sentence.clone());
         self.ending.doubts.push(Reason::NoRecovery.because(&sentence));
-        self.ending.failings.stuck.push(sentence);
+        self.record.details.failings.stuck.push(sentence);
         for node in missing {
             self.ending.node_failures.extend(cluster.hanging_restart(*node));
             self.ending.node_failures.extend(cluster.exit_after_repair(*node));
@@ -167,7 +168,7 @@ impl Run {
             drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await?;
         }
         // Don't wait for ops to succeed if some nodes haven't recovered, which is already reported.
-        if !self.ending.failings.stuck.is_empty() {
+        if !self.record.details.failings.stuck.is_empty() {
             return Ok(());
         }
 
@@ -279,7 +280,10 @@ impl Run {
         let Some(gap) = gaps.iter().find(|gap| gap.is_decisive) else {
             if has_had_faults && !gaps.is_empty() {
                 let subjects = gaps.iter().map(|gap| &gap.subject).unique().join(", ");
-                self.ending.coverage_notes.push(format!("not tested after the last fault: {subjects}"));
+                self.record
+                    .details
+                    .coverage_notes
+                    .push(format!("not tested after the last fault: {subjects}"));
             }
             return;
         };
@@ -301,7 +305,7 @@ impl Run {
                 Reason::NodeRejectsWrites
             }
             Cause::Errors => {
-                self.ending.outage = Some(sentence.clone());
+                self.record.details.outage = Some(sentence.clone());
                 Reason::NoRecovery
             }
         };

@@ -7,8 +7,8 @@ use std::io;
 
 use checker::proof::BY_COMMAND;
 use itertools::Itertools as _;
-use report::{InjectedFault, InterceptedRequest};
 use nemesis::{Effect, Evidence, Fault, Met, RequestHit, Time};
+use report::{InjectedFault, InterceptedRequest};
 use serde_json::{Value, json};
 
 use super::maintenance::RunningCommand;

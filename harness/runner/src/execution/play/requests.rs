@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use nemesis::{Effect, Fault, Nodes, RequestFault, RequestHit, RequestTraps, Sever, Time};
 use private_net::{Excerpt, Release};
-use report::{Coverage, RequestTable, InterceptedRequest};
+use report::{Coverage, InterceptedRequest, RequestTable};
 use serde_json::json;
 use tokio::runtime::Handle;
 
@@ -45,8 +45,7 @@ impl RequestFaults {
         } else {
             "no matching request came in time; `requests` in results.json lists those that were seen"
         };
-        (self.is_enabled && !self.has_injected)
-            .then(|| format!("no fault was injected at a request: {why}"))
+        (self.is_enabled && !self.has_injected).then(|| format!("no fault was injected at a request: {why}"))
     }
 
     /// Returns a reason for an *unknown* verdict if only some steps matched a request. [`Self::doubt`] covers

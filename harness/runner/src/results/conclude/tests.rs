@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use checker::{Why, Witness};
 use faulty_disk::model::NameModel;
-use nemesis::{Effect, Fault, Kind, Time};
+use nemesis::{Effect, Fault, Kind, NodeId, Time};
 use report::{Finding, InjectedFault};
 use serde_json::json;
 use system_file::{Files, OutputPatterns, ParseContext};
@@ -17,7 +17,6 @@ use crate::cluster::disks::{PowerLoss, Repair};
 use crate::cluster::failures::NodeFailure;
 use crate::execution::doubt::Reason;
 use crate::execution::invariants::{FinalState, QueryRecord};
-use crate::execution::outcome::Ending;
 use crate::execution::recorder::{Counts, Recorder, Tally};
 use crate::execution::required_faults::Injection;
 use crate::results::judgment::never_acknowledged;
@@ -26,6 +25,7 @@ use crate::testing::{injected, raft_plan};
 /// The settings and observations from which `conclude` decides a verdict.
 struct Scenario {
     plan: Plan,
+    record: RealRun,
     ending: Ending,
     checked: Checked,
     /// The stdout of n1. `patterns` is the `output` setting of its system file, as TOML.
@@ -54,14 +54,15 @@ fn good_run() -> Scenario {
         violated: Vec::new(),
     };
     let plan = Plan { faults: vec![Kind::Kill].into(), ..raft_plan() };
-    Scenario { plan, ending, checked, printed: "", patterns: None, can_check_durability: true }
+    let record = Observed::default().into_record(&plan.layout, plan.seed, report::Verdict::Unknown);
+    Scenario { plan, record, ending, checked, printed: "", patterns: None, can_check_durability: true }
 }
 
 /// Applies `change` to the scenario from `good_run`, and returns the results.
 fn results_after(change: impl FnOnce(&mut Scenario)) -> RealRun {
     let mut scenario = good_run();
     change(&mut scenario);
-    let Scenario { mut plan, ending, checked, printed, patterns, can_check_durability } = scenario;
+    let Scenario { mut plan, record, ending, checked, printed, patterns, can_check_durability } = scenario;
 
     let out = tempfile::tempdir().unwrap();
     let folder = Folder::named(out.path(), "group", "run").unwrap();
@@ -71,7 +72,7 @@ fn results_after(change: impl FnOnce(&mut Scenario)) -> RealRun {
     let recorder = Arc::new(Recorder::new(folder.create_file("history.jsonl").unwrap()));
     plan.layout.can_check_durability = can_check_durability;
     plan.layout.output_patterns.extend(patterns.map(|patterns| (NodeId(1), parse_patterns(patterns))));
-    let outcome = Outcome { recorder, ending, checked };
+    let outcome = Outcome { recorder, record, ending, checked };
     let record = conclude(outcome, &output, &plan, &folder, None, Commands::default()).unwrap();
 
     // In every scenario, the record on disk must agree with the returned record.
@@ -115,7 +116,7 @@ fn node_failure(kind: report::Kind, signature: &str) -> NodeFailure {
 
 fn crash(scenario: &mut Scenario) {
     scenario.ending.node_failures.push(node_failure(report::Kind::Crash, "crash: SIGSEGV in apply"));
-    scenario.ending.failings.ended.push("the failure".to_owned());
+    scenario.record.details.failings.ended.push("the failure".to_owned());
 }
 
 fn no_effect() -> Effect {
@@ -148,7 +149,7 @@ fn finding_after_a_flipped_bit_has_its_own_name() {
             if !took_effect {
                 flip.effect = Some(no_effect());
             }
-            run.ending.failings.disagreement = Some("n1 has other data".to_owned());
+            run.record.details.failings.disagreement = Some("n1 has other data".to_owned());
         });
         results.findings.remove(0)
     };
@@ -254,7 +255,7 @@ fn crash_is_a_finding_but_fails_the_run_only_on_request() {
     for (fails_on_crash, verdict) in [(false, "unknown"), (true, "invalid")] {
         let results = results_after(|run| {
             crash(run);
-            run.ending.outage = Some("n1 did not resume".to_owned());
+            run.record.details.outage = Some("n1 did not resume".to_owned());
             run.plan.checks.fails_on_crash = fails_on_crash;
         });
         assert_eq!(results.verdict.word(), verdict);
@@ -337,7 +338,9 @@ fn run_reports_all_findings_and_each_invariant_separately() {
 
 #[test]
 fn run_without_an_effective_fault_is_unknown() {
-    assert_verdict("unknown", "none had an effect", |run| run.ending.played.faults[0].effect = Some(no_effect()));
+    assert_verdict("unknown", "none had an effect", |run| {
+        run.ending.played.faults[0].effect = Some(no_effect());
+    });
     assert_verdict("unknown", "too short", |run| run.ending.played.faults.clear());
 }
 
@@ -410,7 +413,7 @@ fn findings_about_nodes_make_a_run_invalid() {
     let failure = node_failure(report::Kind::Restart, "failed restart");
     assert_verdict("invalid", "the failure", |run| run.ending.failed_recovery = Some(failure));
     assert_verdict("invalid", "they differ", |run| {
-        run.ending.failings.disagreement = Some("they differ".to_owned());
+        run.record.details.failings.disagreement = Some("they differ".to_owned());
     });
 }
 
@@ -518,7 +521,7 @@ fn nothing_is_a_finding_after_our_disk_has_failed() {
 fn suspected_hang_hides_only_what_it_may_explain() {
     let hang = |run: &mut Scenario| {
         run.ending.suspected_hang = Some("n2 stopped responding".to_owned());
-        run.ending.failings.disagreement = Some("they differ".to_owned());
+        run.record.details.failings.disagreement = Some("they differ".to_owned());
     };
     assert_verdict("unknown", "n2 stopped responding", hang);
     assert_verdict("invalid", "a read was stale", |run| {
@@ -548,7 +551,7 @@ fn frequent_op_must_succeed_once() {
 fn fault_that_a_finding_names_counts_as_tried() {
     let forced_restart = |scenario: &mut Scenario| {
         scenario.plan.faults = vec![Kind::Restart].into();
-        scenario.ending.coverage.add_faults("restart", 0);
+        scenario.record.coverage.add_faults("restart", 0);
         let restart = &mut scenario.ending.played.faults[0];
         restart.fault = Fault::Restart { nodes: nemesis::cluster(1) };
         restart.began = Time::default();

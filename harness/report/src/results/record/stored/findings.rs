@@ -48,13 +48,18 @@ struct Keys {
 #[derive(Serialize, Deserialize)]
 struct Stored(#[serde(with = "Keys")] Finding);
 
-pub(in crate::results::record) fn serialize<S: Serializer>(findings: &[Finding], serializer: S) -> Result<S::Ok, S::Error> {
+pub(in crate::results::record) fn serialize<S: Serializer>(
+    findings: &[Finding],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     // Always write a synopsis, generating the default if necessary, so that scripts can rely on the key.
     let complete = |finding: &Finding| Finding { synopsis: Some(finding.synopsis()), ..finding.clone() };
     serializer.collect_seq(findings.iter().map(complete).map(Stored))
 }
 
-pub(in crate::results::record) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Finding>, D::Error> {
+pub(in crate::results::record) fn deserialize<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<Finding>, D::Error> {
     let with_source =
         |Stored(finding)| Finding { source: Source::from_stored_name(&finding.signature), ..finding };
     Ok(Vec::deserialize(deserializer)?.into_iter().map(with_source).collect())
