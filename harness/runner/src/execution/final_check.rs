@@ -70,7 +70,7 @@ impl FinalCheck {
                 }
             }
             violated.push(matches!(assessment.verdict, Verdict::Invalid { .. }).then(|| assessment.clone()));
-            checks.push(Check { name, verdict: assessment.verdict, remarks });
+            checks.push(Check { name: name.to_owned(), verdict: assessment.verdict, remarks });
         }
 
         // A lost commit is worse than any isolation anomaly, so report it first.
@@ -79,7 +79,7 @@ impl FinalCheck {
         {
             let verdict = Verdict::Invalid { witness: Box::new(witness) };
             let mut assessment = Assessment::new(verdict.clone(), Vec::new());
-            checks.insert(0, Check { name: Check::DURABILITY, verdict, remarks: Vec::new() });
+            checks.insert(0, Check { name: Check::DURABILITY.to_owned(), verdict, remarks: Vec::new() });
             assessment.isolation_anomaly = Some(IsolationAnomaly {
                 label: "lost commit".to_owned(),
                 can_follow_from_missed_write: true,

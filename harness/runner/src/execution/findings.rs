@@ -6,15 +6,6 @@ use std::path::PathBuf;
 use checker::{Verdict, Witness, WitnessOp};
 use serde::{Deserialize, Serialize};
 
-/// An alias that hides the reference from serde's derive, which would otherwise try to borrow the string from
-/// the input.
-type StaticStr = &'static str;
-
-/// Deserializes a `StaticStr` by leaking it, which costs a few bytes per record.
-fn static_str<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<StaticStr, D::Error> {
-    Ok(String::deserialize(deserializer)?.leak())
-}
-
 /// The program under test.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -54,8 +45,7 @@ pub(crate) struct Failings {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Check {
     /// The model that the history was checked against.
-    #[serde(deserialize_with = "static_str")]
-    pub name: StaticStr,
+    pub name: String,
     /// Whether the history satisfies the model.
     #[serde(flatten)]
     pub verdict: Verdict,

@@ -256,7 +256,7 @@ fn take_certificates(checks: &mut [Check], are_complete: bool) -> Option<Vec<u8>
         if let Verdict::Valid { linearization } = &mut check.verdict
             && let Some(certificate) = linearization.take()
         {
-            certificates.insert(check.name, certificate);
+            certificates.insert(check.name.clone(), certificate);
         }
     }
     if certificates.is_empty() || !are_complete {

@@ -82,13 +82,13 @@ impl Timeline<'_> {
     }
 
     fn of_anomaly(&self, check: &Check, diagnosis: &Diagnosis, anomaly: &AnomalyReport) -> Finding {
-        let name = anomaly.name().unwrap_or(check.name);
+        let name = anomaly.name().unwrap_or(&check.name);
         let witness = anomaly.witness();
         let sentence = diagnosis.detail(name).unwrap_or(&witness.sentence);
         let mut finding = Finding::new(Kind::History, format!("history: {name}"), sentence);
         finding.source = Source::Checker;
-        finding.former_signatures = stored::former_signatures(diagnosis, name, check.name);
-        finding.checker = Some(check.name.to_owned());
+        finding.former_signatures = stored::former_signatures(diagnosis, name, &check.name);
+        finding.checker = Some(check.name.clone());
         finding.ops = witness.ops.iter().map(|op| op.invoked).collect();
         finding.nodes =
             witness.ops.iter().filter_map(|op| op.node).unique().map(|node| node.to_string()).collect();

@@ -197,7 +197,7 @@ impl Facts<'_> {
         // A hung node can cause errors on other nodes, or leave work undone that a checker expects. It can't
         // justify a safety violation, such as a stale read.
         let checks = &self.checked.checks;
-        let is_safety_check = |index: usize| SAFETY_CHECKERS.contains(&checks[index].name);
+        let is_safety_check = |index: usize| SAFETY_CHECKERS.contains(&checks[index].name.as_str());
         findings.retain(|finding| finding.check.is_some_and(is_safety_check));
         if findings.is_empty() { suspected_hang.as_ref() } else { None }
     }

@@ -40,7 +40,7 @@ fn good_run() -> Scenario {
     ending.played.faults.push(injected(Fault::Kill { nodes: nemesis::cluster(1) }, true, "n1 ended"));
     let valid = Verdict::Valid { linearization: None };
     let checked = Checked {
-        checks: vec![Check { name: "register", verdict: valid, remarks: Vec::new() }],
+        checks: vec![Check { name: "register".to_owned(), verdict: valid, remarks: Vec::new() }],
         is_excused: false,
         took: Duration::ZERO,
         found_online: None,
@@ -316,7 +316,9 @@ fn run_reports_all_findings_and_each_invariant_separately() {
     let names = ["plain", "a, b: \"c\"\nd"];
     let results = results_after(|run| {
         contradict(run);
-        run.checked.checks.push(Check { name: application::NAME, ..run.checked.checks[0].clone() });
+        run.checked
+            .checks
+            .push(Check { name: application::NAME.to_owned(), ..run.checked.checks[0].clone() });
         let result = |name, ruling| application::Finding::new(name, ruling, "why".to_owned());
         run.checked.invariants = vec![
             result(names[0], Ruling::Invalid),
@@ -468,7 +470,7 @@ fn each_rule_of_a_watch_is_a_finding_that_keeps_the_former_name() {
     let assessment = checker::watch::Watch.assess(&history, &checker::Budget::default());
     let results = results_after(|run| {
         run.checked.checks[0] =
-            Check { name: "watch", verdict: assessment.verdict.clone(), remarks: Vec::new() };
+            Check { name: "watch".to_owned(), verdict: assessment.verdict.clone(), remarks: Vec::new() };
         run.checked.violated = vec![Some(assessment)];
         run.checked.history = Box::new(history);
     });
@@ -532,7 +534,7 @@ fn suspected_hang_hides_only_what_it_may_explain() {
         assert_verdict("unknown", "n2 stopped responding", |run| {
             hang(run);
             contradict(run);
-            run.checked.checks[0].name = name;
+            run.checked.checks[0].name = String::from(name);
         });
     }
 }
@@ -580,7 +582,7 @@ fn violate_invariant(run: &mut Scenario, query: QueryRecord) {
     let text = lines.concat().iter().map(|line| line.to_string() + "\n").collect::<Vec<_>>().concat();
 
     contradict(run);
-    run.checked.checks[0].name = application::NAME;
+    run.checked.checks[0].name = String::from(application::NAME);
     run.checked.history =
         Box::new(history::Reader::<_, application::Call>::new(text.as_bytes()).read_all().unwrap());
     run.checked.invariants = vec![violation];
