@@ -122,7 +122,7 @@ impl Assessment {
     }
 
     /// The witness, if the verdict is *invalid*.
-    pub(crate) fn witness(&self) -> Option<&Witness> {
+    pub fn witness(&self) -> Option<&Witness> {
         match &self.verdict {
             Verdict::Invalid { witness } => Some(witness),
             Verdict::Valid { .. } | Verdict::Unknown { .. } => None,

@@ -14,8 +14,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
-use checker::draw::html::{RunDetails, RunSummary};
-use checker::{Diagnosis, Leadership, Names};
+use checker::{Leadership, Names};
 use compressed::{COMPRESSIONS, Compression};
 use history::{Flaw, Format, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
 use infer::Inference;
@@ -146,8 +145,6 @@ pub(crate) struct RunRecord {
     /// True if the user passed the run directory rather than the history file. The run's recorded verdict
     /// then affects the result too.
     pub(crate) names_folder: bool,
-    /// The summary for the HTML report.
-    pub(crate) summary: RunSummary,
     folder: PathBuf,
     /// The number of clients, or 0 if it is not known.
     clients: u64,
@@ -189,12 +186,6 @@ impl RunRecord {
     /// Returns a coverage note about the nodes at which no read succeeded, if there are any.
     pub(crate) fn note_on_service(&self) -> Option<String> {
         runner::results::note_on_service(&self.record.details.nodes_without_service)
-    }
-
-    /// Returns the details for the HTML report. `diagnosis` selects the log lines to include.
-    pub(crate) fn details(&self, diagnosis: Option<&Diagnosis>) -> RunDetails {
-        let Observed { leadership, logs, .. } = &self.record.details;
-        runner::results::page_details(&self.folder, &self.record.coverage, leadership, logs, diagnosis)
     }
 
     /// Whether the clients ran the workload `bank`, whose initial balances are known.
@@ -438,7 +429,6 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
         model: workload.and_then(registry::find).and_then(|workload| Model::find(workload.model())),
         isolation: isolation.or((workload == Some("list-append")).then_some(Isolation::StrictSerializable)),
         names_folder,
-        summary: runner::results::html_summary(&record),
         folder,
         clients: setup.concurrency,
         record,

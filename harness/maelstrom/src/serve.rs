@@ -9,9 +9,10 @@ use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{Html, IntoResponse as _, Response};
 use clap::Args;
 use itertools::Itertools as _;
+use maud::html;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use report::exit::{Exit, Refusal};
-use report::page::{escape, frame_without_verdict};
+use report::page::{frame, plain_line};
 use report::{Folder, past_runs, render, signals};
 use tokio::net::TcpListener;
 
@@ -76,8 +77,7 @@ fn content(store: &Path, path: &Path) -> io::Result<Response> {
         return Ok(Html(past_runs::index(TITLE, &past_runs::scan(store)?)).into_response());
     }
     if path.is_dir() {
-        let rows = entries(path)?.iter().map(|file| link(store, file, &name(file))).join("<br>");
-        return Ok(Html(page(&name(path), &rows)).into_response());
+        return Ok(Html(listing(store, path)?).into_response());
     }
     if !path.is_file() {
         return Err(io::ErrorKind::NotFound.into());
@@ -92,9 +92,15 @@ fn content(store: &Path, path: &Path) -> io::Result<Response> {
     Ok((headers, fs::read(path)?).into_response())
 }
 
-fn page(headline: &str, content: &str) -> String {
-    let body = format!("<section class=\"card\">{content}</section>\n");
-    frame_without_verdict(TITLE, headline, STYLE, &body)
+/// Renders a page with a link to each entry of a directory.
+fn listing(store: &Path, directory: &Path) -> io::Result<String> {
+    let files = entries(directory)?;
+    let content = html! {
+        section.card {
+            @for file in &files { a href=(url(store, file)) { (plain_line(&name(file))) } br; }
+        }
+    };
+    Ok(frame(TITLE, None, &name(directory), STYLE, &content))
 }
 
 fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
@@ -105,8 +111,8 @@ fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-fn link(store: &Path, path: &Path, text: &str) -> String {
+fn url(store: &Path, path: &Path) -> String {
     let parts = path.strip_prefix(store).unwrap_or(path).iter().map(|part| part.to_string_lossy());
     let url = parts.map(|part| utf8_percent_encode(&part, NON_ALPHANUMERIC).to_string()).join("/");
-    format!("<a href=\"/{url}\">{}</a>", escape(text))
+    format!("/{url}")
 }

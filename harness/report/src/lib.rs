@@ -8,8 +8,8 @@
 //! - [`flags`] defines the flags that all engines share.
 //! - [`series`] runs an engine on many seeds and summarizes the results. The seeds can be split across
 //!   processes or machines.
-//! - [`Output`] holds the output flags. [`formats`] writes report files for CI, and [`page`] provides the
-//!   common layout of HTML reports.
+//! - [`Output`] holds the output flags. [`formats`] writes report files for CI, and [`page`] renders
+//!   HTML reports.
 //! - [`recheck`] decides whether a failure saved by an earlier run has been fixed.
 //! - [`past_runs`] finds the runs in an output directory.
 //! - [`TerminalSummary`] is the summary that a command prints last.
@@ -44,7 +44,7 @@ pub use crate::results::coverage::{Coverage, Fact};
 pub use crate::results::crash::Crash;
 pub use crate::results::finding::{Finding, Kind, Known, Naming, Outcome, Severity, Source};
 pub use crate::results::record::{
-    InjectedFault, InterceptedRequest, RecordError, RecordedNode, RunRecord, SavedEngine, Targets,
+    Commands, InjectedFault, InterceptedRequest, RecordError, RecordedNode, RunRecord, SavedEngine, Targets,
 };
 pub use crate::results::requests::{RequestTable, RequestTotals};
 pub use crate::results::rule::{Doubt, ENOUGH_RUNS_FOR_NAMED_KINDS, Rule};

@@ -7,17 +7,18 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use history::{History, Operation};
+use maud::{Html, html};
 use rustc_hash::FxHashSet;
 use serde::Serialize;
 
 use crate::assessment::Assessment;
-use crate::evidence::diagnosis::{Diagnosis, LOST_WRITE, Leadership, MISSED_WRITE};
+use crate::evidence::diagnosis::{Diagnosis, LOST_WRITE, MISSED_WRITE};
 use crate::evidence::draw::bands::{Fault, faults};
 use crate::evidence::draw::charts::{length, start};
+use crate::evidence::draw::figures::FigureOptions;
 use crate::evidence::draw::impact::{Holds, Loss, Outage};
-use crate::evidence::draw::run::RunSummary;
 use crate::evidence::draw::totals::Totals;
-use crate::evidence::draw::words::{counted, duration, escaped, grouped};
+use crate::evidence::draw::words::{counted, duration, grouped};
 use crate::evidence::names::Names;
 use crate::verdict::Witness;
 
@@ -35,7 +36,7 @@ pub(super) struct Answers<'a> {
     pub(super) names: &'a Names,
     /// The time at which the charts begin; `None` for a history without times.
     pub(super) start: Option<u64>,
-    pub(super) diagnosis: Diagnosis,
+    diagnosis: &'a Diagnosis,
     pub(super) loss: Loss,
     pub(super) outage: Option<Outage>,
     pub(super) totals: Option<&'a Totals>,
@@ -61,20 +62,17 @@ struct Answer {
 }
 
 impl<'a> Answers<'a> {
-    /// Measures a history. `word` is the run's verdict, such as `valid`.
+    /// Measures a history.
     pub(super) fn of<O: Operation>(
         history: &History<O, O::Ret>,
-        word: &str,
         assessment: &'a Assessment,
-        run: &RunSummary,
-        leadership: Option<&Leadership>,
+        options: &FigureOptions<'a>,
     ) -> Answers<'a> {
+        let word = options.verdict;
         let names = &assessment.names;
-        let start = length(history).map(|_| if leadership.is_some() { 0 } else { start(history) });
-        let diagnosis = Diagnosis::from_assessment(history, assessment, leadership);
-        let leaders = run.leaders.iter().filter_map(|change| {
-            let time = Duration::try_from_secs_f64(change.seconds).ok()?.as_nanos().try_into().ok()?;
-            Some(NewLeader { time, node: names.node(&change.leader) })
+        let start = length(history).map(|_| if options.starts_at_zero { 0 } else { start(history) });
+        let leaders = options.leaders.iter().filter_map(|(time, leader)| {
+            Some(NewLeader { time: time.as_nanos().try_into().ok()?, node: names.node(leader) })
         });
         let mut faults = faults(&history.nemesis);
         for fault in &mut faults {
@@ -93,7 +91,7 @@ impl<'a> Answers<'a> {
             witness: assessment.witness(),
             names,
             start,
-            diagnosis: diagnosis.unwrap_or_default(),
+            diagnosis: options.diagnosis,
             loss,
             outage: start.and(outage),
             totals,
@@ -104,16 +102,18 @@ impl<'a> Answers<'a> {
     }
 
     /// Returns the questions that this history can answer, with their answers.
-    pub(super) fn html(&self) -> String {
+    pub(super) fn html(&self) -> Html {
         let safety = if self.holds.0.is_empty() { self.lost_writes() } else { Some(self.shared_locks()) };
         let availability = self.outage.map(|outage| self.stopped_writes(outage));
-        let mut out = String::new();
-        for Answer { question, tone, short, detail } in safety.into_iter().chain(availability) {
-            let (short, detail) = (escaped(&short), escaped(&detail));
-            let _ =
-                write!(out, "<div class=\"{tone}\"><h2>{question}</h2><b>{short}</b><p>{detail}</p></div>");
+        html! {
+            @for answer in safety.iter().chain(&availability) {
+                div class=(answer.tone) {
+                    h2 { (answer.question) }
+                    b { (answer.short) }
+                    p { (answer.detail) }
+                }
+            }
         }
-        out
     }
 
     fn lost_writes(&self) -> Option<Answer> {

@@ -126,7 +126,7 @@ fn quantile(sorted: &[u64], permille: usize) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::evidence::draw::html::RunSummary;
+    use crate::evidence::draw::figures::{FigureOptions, Highlight};
     use crate::evidence::draw::testing::{SECOND, Script};
     use crate::register::Op;
 
@@ -138,7 +138,14 @@ mod tests {
         script.op([29, 30], "ok", "cas", &json!([8, 9])).result(json!(false));
         let history = script.history::<Op>();
         let valid = crate::Assessment::new(crate::Verdict::Valid { linearization: None }, Vec::new());
-        let drawn = charts(&history, &Answers::of(&history, "valid", &valid, &RunSummary::default(), None));
+        let options = FigureOptions {
+            verdict: "valid",
+            diagnosis: &crate::Diagnosis::default(),
+            highlight: &Highlight::default(),
+            starts_at_zero: false,
+            leaders: &[],
+        };
+        let drawn = charts(&history, &Answers::of(&history, &valid, &options));
 
         let columns = drawn["columns"].as_array().unwrap();
         let counts = |place: usize| {

@@ -1,235 +1,140 @@
-//! The HTML report of a history. It starts with the main finding and its evidence, and then shows the whole
-//! run.
+//! Renders histories as HTML: the [`Figures`] of a history, the text that explains a [`Synopsis`], and the
+//! [`Document`] around them.
 //!
-//! The report is one file with its style, scripts and data, and loads nothing else. Its size is bounded,
+//! A report is one file with its style, scripts and data, and loads nothing else. Its size is bounded,
 //! however long the history is. The text is written here; the figures are drawn by scripts, from data in
 //! JSON.
 //!
-//! All text from a history or a log is escaped. In the data it is JSON without `<`, and the scripts only ever
-//! set text. So keys and values cannot inject markup.
+//! `maud` escapes all text from a history. In the data it is JSON without `<`, and the scripts only ever set
+//! text. So keys and values cannot inject markup.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use history::{History, Operation, printable_lines};
-use serde_json::{Value, json};
+use maud::{Html, html};
+use serde_json::Value;
 
 use crate::assessment::Assessment;
-use crate::evidence::draw::answers::Answers;
-use crate::evidence::draw::charts::{charts, start};
-use crate::evidence::draw::opening::{Opening, Outcome};
-use crate::evidence::draw::text::abridged;
-use crate::evidence::draw::words::{details, escaped, facts, footer, sentence};
-use crate::evidence::draw::{contradiction, cycle, locks, timeline};
-use crate::evidence::names::Names;
-use crate::evidence::proof::INVARIANTS;
+use crate::evidence::diagnosis::Diagnosis;
+use crate::evidence::synopsis::Synopsis;
 
-pub use crate::evidence::draw::details::{FindingKind, LogKind, LogLine, ReportedFinding, RunDetails};
-pub use crate::evidence::draw::run::{Commands, Leader, Program, RunFault, RunSummary, Sent, Untested};
+pub use crate::evidence::draw::figures::{FigureOptions, Figures, Highlight};
+pub use crate::evidence::draw::opening::{card, explanation, headline, navigation, remarks};
 pub use crate::evidence::draw::totals::Totals;
+pub use crate::evidence::draw::words::{counted, sentence};
 
-const BEGINNING: &str = include_str!("assets/beginning.html");
-const TEMPLATE: &str = include_str!("assets/page.html");
+/// All releases recognize their own reports by this spelling, so `maud::DOCTYPE` can't replace it.
+const DOCTYPE: Html = Html::from_already_escaped_const("<!doctype html>\n");
 const STYLE: &str = include_str!("assets/page.css");
-/// The maximum number of rows in the table of requests.
-const MAX_REQUESTS: usize = 1_000;
 
-/// The report's scripts: the shared helpers first, then one script per figure.
-const SCRIPTS: [&str; 9] = [
-    include_str!("assets/common.js"),
-    include_str!("assets/contradiction.js"),
-    include_str!("assets/context.js"),
-    include_str!("assets/cycle.js"),
-    include_str!("assets/locks.js"),
-    include_str!("assets/charts.js"),
-    include_str!("assets/logs.js"),
-    include_str!("assets/overview.js"),
-    include_str!("assets/timeline.js"),
-];
+/// A complete HTML report.
+pub struct Document<'a> {
+    /// The title of the window, which is also shown next to the verdict.
+    pub title: &'a str,
+    /// `valid`, `invalid` or `unknown`, or `None` for a document without a verdict.
+    pub verdict: Option<&'a str>,
+    /// The main heading.
+    pub headline: &'a str,
+    /// Style sheets in addition to the common style.
+    pub styles: &'a [&'static str],
+    /// The content below the headline.
+    pub content: &'a Html,
+    /// The elements that follow `<main>`, such as scripts.
+    pub end: &'a Html,
+}
 
-/// Renders the HTML report of a history from its checker's assessment.
-///
-/// The verdict in `run` takes precedence over the assessment's, because a run can fail even if its history is
-/// valid. The remarks also come from `run`.
-pub fn report<O: Operation>(
+impl Document<'_> {
+    /// Renders the document. Control characters, invisible characters and bidirectional marks become escape
+    /// sequences such as `\u202e`, wherever they occur.
+    pub fn render(&self) -> String {
+        let document = html! {
+            (DOCTYPE)
+            html lang="en" {
+                head {
+                    meta charset="utf-8";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    meta name="color-scheme" content="light dark";
+                    title { (self.title) }
+                    style {
+                        (Html::from_already_escaped_const(STYLE))
+                        @for style in self.styles { (Html::from_already_escaped_const(style)) }
+                    }
+                }
+                body {
+                    main {
+                        header {
+                            @if let Some(verdict) = self.verdict { span.badge.(verdict) { (verdict) } }
+                            span { (self.title) }
+                        }
+                        h1 { (self.headline) }
+                        (self.content)
+                    }
+                    (self.end)
+                }
+            }
+            "\n"
+        };
+        printable_lines(&document.into_string()).into_owned()
+    }
+}
+
+/// Renders the report of an invalid history, which starts with the most harmful anomaly.
+pub(crate) fn report<O: Operation>(
     title: &str,
     history: &History<O, O::Ret>,
     assessment: &Assessment,
-    run: &RunSummary,
-    more: Option<&RunDetails>,
 ) -> String {
-    let verdict = &assessment.verdict;
-    let witness = assessment.witness();
-    let word = if run.verdict.is_empty() { verdict.word() } else { &run.verdict };
-    let answers = Answers::of(history, word, assessment, run, more.map(|more| &more.leadership));
-    let ops = answers.totals.map_or(history.attempts.len(), |totals| totals.ops);
-    let outcome = Outcome { verdict: word, reason: run.reason.as_deref(), ops };
-    let findings = more.map_or(&[][..], |more| &more.findings);
-    let opening = Opening::new(findings, &outcome, assessment, &answers.diagnosis);
-
-    // Collect the data of the figures.
-    let start = answers.start.unwrap_or_else(|| start(history));
-    let cycle = cycle::Figure::of(assessment);
-    let drawn = timeline::choose(history, witness, opening.time());
-    let described = answers.diagnosis.reports().first().filter(|main| !main.witness().ops.is_empty());
-    let (top_figure, lower_figures) = figures(&opening, &answers, described.is_some(), cycle.is_some());
-    let mut scene = json!({
-        "start": start,
-        "finding": opening.mark(),
-        "faults": answers.faults,
-        "leaders": answers.leaders,
-        "contradiction": described.map(|main| contradiction::figure(history, main, answers.names)),
-        "cycle": cycle,
-        "locks": locks::figure(&answers.holds, witness, answers.names),
-        "charts": charts(history, &answers),
-        "isApplication": history.nemesis.iter().any(|line| line.f == INVARIANTS),
-        "timeline": timeline::figure(history, verdict, witness, &drawn, &answers),
-        "logs": logs(more, answers.names),
-    });
-    make_printable(&mut scene);
-    // Escape `<`, so that the embedded JSON can't close its `<script>` element or inject markup.
-    let scene = scene.to_string().replace('<', r"\u003c");
-
-    // If there is no violation, show the coverage at the top, because it tells how thorough the test was.
-    let coverage = section("Coverage", &coverage(run, more));
-    let has_violation = word == "invalid" || opening.time().is_some();
-    let (top_coverage, lower_coverage) =
-        if has_violation { (String::new(), coverage) } else { (coverage, String::new()) };
-
-    let has_transactions = history.attempts.first().is_some_and(|op| op.op.ask().f == "txn");
-    let has_lost_commits = has_transactions && answers.loss.lost > 0;
-    let mut notes = notes(run, more, has_lost_commits);
-    if ops > 0 && word != verdict.word() {
-        notes.push(format!("the verdict on the history alone is {}", verdict.word()));
-    }
-    let parts = [
-        ("{{sentences}}", opening.sentences()),
-        ("{{top_figure}}", top_figure),
-        ("{{link_to_others}}", opening.link_to_others()),
-        ("{{other_findings}}", opening.other_findings()),
-        ("{{top_coverage}}", top_coverage),
-        ("{{answers}}", answers.html()),
-        ("{{lower_figures}}", lower_figures),
-        ("{{lower_coverage}}", lower_coverage),
-        ("{{notes}}", section("Notes", &notes)),
-        ("{{facts}}", escaped(&abridged(&facts(history, verdict, answers.totals)))),
-        ("{{foot}}", escaped(&footer(history, &drawn, answers.totals))),
-        ("{{witness}}", witness.map_or_else(String::new, |witness| details(witness, answers.names))),
-        ("{{requests}}", more.map_or_else(String::new, |more| request_table(&more.requests))),
-        ("{{faults}}", run.sent() + &run.described_faults()),
-        ("{{commands}}", run.commands()),
-        ("{{scene}}", scene),
-        ("{{scripts}}", SCRIPTS.join("\n")),
-    ];
-    beginning(title, word, &opening.headline(), "") + &filled(TEMPLATE, &parts)
-}
-
-/// Returns the HTML of the figure that proves the main finding, and of the other figures. Scripts fill them
-/// in.
-fn figures(opening: &Opening, answers: &Answers<'_>, has_ops: bool, has_cycle: bool) -> (String, String) {
-    let placeholder = |id: &str| format!("<figure id=\"{id}\" class=\"card\" hidden></figure>\n");
-    // Put the cycle at the top only if the main anomaly has the checker's own witness. A missed write also
-    // causes a cycle, but that cycle is only a symptom.
-    let is_about_witness =
-        answers.diagnosis.reports().first().is_none_or(|main| Some(main.witness()) == answers.witness);
-    let top = if opening.main.kind != FindingKind::Contradiction || !has_ops {
-        None
-    } else if has_cycle && is_about_witness {
-        Some("cycle")
-    } else if answers.is_held_twice() {
-        Some("locks")
-    } else {
-        Some("contradiction")
+    let verdict = assessment.verdict.word();
+    let diagnosis = Diagnosis::from_assessment(history, assessment, None).unwrap_or_default();
+    let highlight = diagnosis.reports().first().map_or_default(Highlight::from_anomaly);
+    let options = FigureOptions {
+        verdict,
+        diagnosis: &diagnosis,
+        highlight: &highlight,
+        starts_at_zero: false,
+        leaders: &[],
     };
-    let lower = ["cycle", "locks"].into_iter().filter(|id| Some(*id) != top).map(placeholder).collect();
-    match top {
-        Some(id) => (format!("{}<noscript>{}</noscript>\n", placeholder(id), opening.text_figure()), lower),
-        None => (opening.text_figure(), lower),
-    }
+    layout(title, &options, &Figures::draw(history, assessment, &options))
 }
 
-/// Returns the beginning of every HTML report: the style, the verdict, and the headline inside an open
-/// `<main>`.
-pub fn beginning(title: &str, verdict: &str, headline: &str, more_style: &str) -> String {
-    let parts = [
-        ("{{title}}", escaped(title)),
-        ("{{style}}", format!("{STYLE}{more_style}")),
-        ("{{word}}", escaped(verdict)),
-        ("{{headline}}", escaped(headline)),
-    ];
-    filled(BEGINNING, &parts)
-}
-
-/// Renders an HTML table with a row for each request that faults can target, showing how often each fault was
-/// injected there. The first row of `cells` has the column headings. Returns an empty string if there are no
-/// other rows.
-pub fn request_table(cells: &[Vec<String>]) -> String {
-    let Some((headings, rows)) = cells.split_first().filter(|(_, rows)| !rows.is_empty()) else {
-        return String::new();
+/// Arranges the anomalies and figures of a history in a document.
+fn layout(title: &str, options: &FigureOptions<'_>, figures: &Figures) -> String {
+    let mut synopses = options.diagnosis.reports().iter().map(|anomaly| anomaly.synopsis().clone());
+    let main =
+        synopses.next().unwrap_or_else(|| Synopsis::new(format!("the history is {}", options.verdict)));
+    let others: Vec<Html> = synopses.map(|synopsis| card(&synopsis, None)).collect();
+    let content = html! {
+        (explanation(&main, None, figures.proof.as_ref()))
+        (navigation(&others, &Html::default()))
+        (figures.over_time)
+        (figures.operations)
+        (remarks("Notes", &figures.caveats))
     };
-    let joined =
-        |row: &[String], tag: &str| row.iter().map(|cell| escaped(cell)).collect::<Vec<_>>().join(tag);
-    let mut out =
-        "<h2>Faults at requests</h2>\n<p class=\"facts\">The table shows how often each fault was injected. \
-                   An empty cell means that the fault was not requested or not possible.</p>\n"
-            .to_owned();
-    let _ = writeln!(out, "<div class=\"card requests\"><table>\n<tr><th>{}", joined(headings, "<th>"));
-    for row in rows.iter().take(MAX_REQUESTS) {
-        let _ = writeln!(out, "<tr><td class=\"op\">{}", joined(row, "<td>"));
-    }
-    out.push_str("</table></div>\n");
-    if rows.len() > MAX_REQUESTS {
-        let _ = writeln!(
-            out,
-            "<p class=\"facts\">These are the first {MAX_REQUESTS} of {} requests.</p>",
-            rows.len()
-        );
-    }
-    out
+    let document = Document {
+        title,
+        verdict: Some(options.verdict),
+        headline: &headline(&main),
+        styles: &[],
+        content: &content,
+        end: &figures.scripts,
+    };
+    document.render()
 }
 
-/// Returns the lines of the logs, and the name of each node by its ID.
-fn logs(more: Option<&RunDetails>, names: &Names) -> Value {
-    let lines = more.map_or(&[][..], |more| &more.logs);
-    let nodes = lines.iter().filter_map(|line| line.node.as_ref());
-    let names: BTreeMap<_, _> = nodes.map(|node| (node, names.node(node))).collect();
-    let shutdown = lines.iter().find(|line| line.node.is_none() && line.text == LogLine::SHUTDOWN);
-    json!({ "lines": lines, "names": names, "shutdown": shutdown.map(|line| line.seconds) })
+/// Renders a `<script>` element that holds data for other scripts.
+pub fn json_script(id: &str, mut data: Value) -> Html {
+    make_printable(&mut data);
+    // A browser doesn't decode entities in a script. Without `<`, the JSON can't close its element or inject
+    // markup.
+    let json = Html::from_already_escaped(data.to_string().replace('<', r"\u003c"));
+    html! { script id=(id) type="application/json" { (json) } }
 }
 
-/// Returns the sentences that say what was and wasn't tested.
-fn coverage(run: &RunSummary, more: Option<&RunDetails>) -> Vec<String> {
-    let program = run.program.described();
-    let program = (!program.is_empty()).then(|| format!("system under test: {program}"));
-    let counts = more.into_iter().flat_map(|more| more.coverage.iter().cloned());
-    let untested =
-        run.untested.iter().map(|Untested { fault, why }| format!("requested but not tested: {fault} {why}"));
-    program.into_iter().chain(counts).chain(untested).collect()
-}
-
-/// Returns the lines of the report's "Notes" section: notes about the nodes' logs, and the checkers' remarks.
-fn notes(run: &RunSummary, more: Option<&RunDetails>, has_lost_commits: bool) -> Vec<String> {
-    let mut notes = more.map_or_else(Vec::new, |more| more.notes.clone());
-    notes.extend(run.remarks.iter().cloned());
-    if has_lost_commits {
-        let caveat =
-            "isolation levels don't promise durability, so a level that is not refuted is not a pass";
-        notes.push(caveat.to_owned());
+/// Renders a `<script>` element that runs these source files in order.
+pub fn script(sources: &[&'static str]) -> Html {
+    html! {
+        script { @for source in sources { "\n" (Html::from_already_escaped_const(source)) } }
     }
-    notes
-}
-
-/// Returns a card with a paragraph for each line, or an empty string if there are no lines.
-fn section(heading: &str, lines: &[String]) -> String {
-    if lines.is_empty() {
-        return String::new();
-    }
-    let paragraphs = lines.iter().map(|line| format!("<p>{}</p>\n", escaped(&abridged(&sentence(line)))));
-    format!(
-        "<h2>{heading}</h2>\n<section class=\"card remarks\">\n{}</section>\n",
-        paragraphs.collect::<Vec<_>>().concat()
-    )
 }
 
 /// Escapes invisible and bidirectional control characters in all string values of `data`.
@@ -244,23 +149,6 @@ fn make_printable(data: &mut Value) {
         Value::Object(fields) => fields.values_mut().for_each(make_printable),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
-}
-
-/// Replaces each placeholder with its value. The inserted values are not scanned for placeholders.
-fn filled(template: &str, parts: &[(&str, String)]) -> String {
-    let mut out =
-        String::with_capacity(template.len() + parts.iter().map(|(_, text)| text.len()).sum::<usize>());
-    let mut rest = template;
-    while let Some(start) = rest.find("{{") {
-        out.push_str(&rest[..start]);
-        rest = &rest[start..];
-        let part = parts.iter().find(|(name, _)| rest.starts_with(name));
-        let (name, text) = part.expect("every placeholder in the template has a value");
-        out.push_str(text);
-        rest = &rest[name.len()..];
-    }
-    out.push_str(rest);
-    out
 }
 
 #[cfg(test)]

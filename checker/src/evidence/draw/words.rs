@@ -1,9 +1,10 @@
-//! The HTML report's text about the timeline and the witness, and helpers for formatting and escaping.
+//! The HTML report's text about the timeline and the witness, and helpers for formatting.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use history::{History, Key, NodeId, Operation, Process, printable_lines};
+use history::{History, Key, NodeId, Operation, Process};
+use maud::{Html, html};
 
 use crate::evidence::draw::text::{label, shortened};
 use crate::evidence::draw::timeline::Drawn;
@@ -27,7 +28,7 @@ pub(super) fn capitalized(message: &str) -> String {
 }
 
 /// Capitalizes a message and ends it with a period.
-pub(super) fn sentence(message: &str) -> String {
+pub fn sentence(message: &str) -> String {
     let period = if message.ends_with('.') { "" } else { "." };
     capitalized(message) + period
 }
@@ -124,46 +125,52 @@ pub(super) fn pairs(witness: &Witness) -> Vec<(&WitnessOp, &WitnessOp)> {
 }
 
 /// Renders a witness as HTML: a list of the pairs of ops that real time orders, and a table of all its ops.
-pub(super) fn details(witness: &Witness, names: &Names) -> String {
+pub(super) fn details(witness: &Witness, names: &Names) -> Html {
     if witness.ops.is_empty() {
-        return String::new();
+        return Html::default();
     }
-    let mut out = String::new();
     let pairs = pairs(witness);
-    if !pairs.is_empty() {
-        out.push_str("<h2>Why these operations can’t be reordered</h2>\n<ol class=\"pairs\">\n");
-        for (one, two) in pairs {
-            let end = one.completed.unwrap_or_default();
-            let (one, two, from) = (named(one, names), named(two, names), two.invoked);
-            let line = format!("{one} ended at index {end}, before {two} began at {from}");
-            let _ = writeln!(out, "<li>{}</li>", escaped(&line));
+    html! {
+        @if !pairs.is_empty() {
+            h2 { "Why these operations can’t be reordered" }
+            ol.pairs {
+                @for (one, two) in pairs {
+                    li {
+                        (named(one, names)) " ended at index " (one.completed.unwrap_or_default())
+                        ", before " (named(two, names)) " began at " (two.invoked)
+                    }
+                }
+            }
         }
-        out.push_str("</ol>\n");
+        h2 { "The operations involved" }
+        table {
+            tr { th {} th { "client" } th { "operation" } th { "from index" } th { "to index" } }
+            @for op in &witness.ops { (row(witness, op, names)) }
+        }
+        @if !witness.states.is_empty() {
+            @let states = format!("Possible states before the last operation: {}.", witness.states.join(", "));
+            p.facts { (shortened(&states, 600)) }
+        }
     }
-    out.push_str("<h2>The operations involved</h2>\n<table><tr><th></th><th>client</th><th>operation</th><th>from index</th><th>to index</th></tr>\n");
-    for op in &witness.ops {
-        let is_culprit = op.completed == Some(witness.prefix_ends) && !witness.lacks_culprit();
-        let (class, mark) = match (op.needed, is_culprit) {
-            (true, true) => (" culprit", "→"),
-            (true, false) => ("", "•"),
-            (false, _) => ("", ""),
-        };
-        let mark = witness.name_of(op).map_or_else(|| mark.to_owned(), escaped);
-        let ended = op.completed.map_or_else(|| "never".to_owned(), |line| line.to_string());
-        let _ = writeln!(
-            out,
-            "<tr><td class=\"mark{class}\">{mark}</td><td>{}</td><td class=\"op\">{}</td><td>{}</td><td>{ended}</td></tr>",
-            escaped(&client_at(names, op.process, op.node)),
-            escaped(&label(op, 200)),
-            op.invoked
-        );
+}
+
+/// Renders an op as a row in the table of a witness.
+fn row(witness: &Witness, op: &WitnessOp, names: &Names) -> Html {
+    let is_culprit = op.completed == Some(witness.prefix_ends) && !witness.lacks_culprit();
+    let (class, mark) = match (op.needed, is_culprit) {
+        (true, true) => ("mark culprit", "→"),
+        (true, false) => ("mark", "•"),
+        (false, _) => ("mark", ""),
+    };
+    html! {
+        tr {
+            td class=(class) { (witness.name_of(op).unwrap_or(mark)) }
+            td { (client_at(names, op.process, op.node)) }
+            td.op { (label(op, 200)) }
+            td { (op.invoked) }
+            td { @if let Some(index) = op.completed { (index) } @else { "never" } }
+        }
     }
-    out.push_str("</table>\n");
-    if !witness.states.is_empty() {
-        let states = format!("Possible states before the last operation: {}.", witness.states.join(", "));
-        let _ = writeln!(out, "<p class=\"facts\">{}</p>", escaped(&shortened(&states, 600)));
-    }
-    out
 }
 
 /// Describes an op and its client, such as "read 7 (client 3 at n1)".
@@ -172,7 +179,7 @@ fn named(op: &WitnessOp, names: &Names) -> String {
 }
 
 /// Formats a count, such as "1 write" or "1,200 writes".
-pub(super) fn counted(count: usize, noun: &str) -> String {
+pub fn counted(count: usize, noun: &str) -> String {
     history::text::count(grouped(count as u64), noun)
 }
 
@@ -195,22 +202,6 @@ pub(super) fn grouped(number: u64) -> String {
             out.push(',');
         }
         out.push(digit);
-    }
-    out
-}
-
-/// Escapes HTML special characters, invisible characters and bidirectional control characters.
-pub(super) fn escaped(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for letter in printable_lines(text).chars() {
-        match letter {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            '\'' => out.push_str("&#39;"),
-            letter => out.push(letter),
-        }
     }
     out
 }

@@ -4,16 +4,16 @@ use std::io::BufRead;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use checker::draw::html;
-use checker::draw::html::RunSummary;
 use checker::proof::unproven;
 use checker::{Assessment, Budget, By, Caveat, Checker, Diagnosis, Property, TimeUse, Verdict, Witness};
 use history::{
     Asked, Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn, Untyped,
 };
+use maud::Html;
 use report::exit::Refusal;
-use report::{overwrite, threads};
-use runner::results::html_of_stored_run;
+use report::page::RunPage;
+use report::{SavedEngine, overwrite, threads};
+use runner::results::{html_of_history, html_of_stored_run};
 
 use super::initial_hint::initial_value_hint;
 use super::online::{self, Lag};
@@ -234,7 +234,7 @@ pub(super) fn check_whole<O: Operation>(
         verified: assessment.verified.clone(),
     };
     if let Some(page) = &args.html {
-        write_page(page, &path, &history.untyped(), &found, of_checker, &assessment, run)?;
+        write_page(page, &path, &history.untyped(), &found, &of_checker, &assessment, run)?;
     }
     // Leak the history if it is the only one. The program is about to exit, and freeing millions of ops would
     // only delay that.
@@ -347,27 +347,37 @@ pub(super) fn notes_with_unused_flags(args: &CheckArgs, remarks: Remarks) -> Vec
     notes
 }
 
-/// Writes the HTML report, with the checker's notes and a summary of the run that recorded the history.
+/// Writes the HTML report, with the checker's notes and the record of the run that recorded the history.
 fn write_page(
     page: &Path,
     path: &Path,
     history: &History<Untyped<'_>, ()>,
     found: &Findings,
-    remarks: Vec<String>,
+    remarks: &[String],
     assessment: &Assessment,
     run: Option<&RunRecord>,
 ) -> Result<(), Refusal> {
     let (verdict, reason) = output::summary(found, run);
-    let said = run.map_or_default(|run| run.summary.clone());
-    let reason = reason.map(str::to_owned);
-    let summary = RunSummary { verdict: verdict.to_string(), reason, remarks, ..said };
+    let title = path.display().to_string();
     let diagnosis = found.diagnosis.as_ref();
-    let of_real_run = run
-        .and_then(|run| html_of_stored_run(run.directory(), history, assessment, diagnosis, summary.clone()));
-    let text = of_real_run.unwrap_or_else(|| {
-        let details = run.map(|run| run.details(diagnosis));
-        html::report(&path.display().to_string(), history, assessment, &summary, details.as_ref())
-    });
+    let text = if let Some(run) = run {
+        let directory = run.directory();
+        let real = html_of_stored_run(directory, history, assessment, diagnosis, verdict, reason, remarks);
+        real.unwrap_or_else(|| {
+            // The stored findings may describe another history of that run, so show only the new results.
+            let mut record = run.record().clone();
+            record.verdict = verdict;
+            record.reason = reason.map(str::to_owned);
+            record.findings.clear();
+            record.doubts.clear();
+            html_of_history(&record, &title, directory, history, assessment, diagnosis, remarks)
+        })
+    } else {
+        let mut record = report::RunRecord::new(SavedEngine::Run, 0, verdict);
+        record.reason = reason.map(str::to_owned);
+        let page = RunPage::new(&record, history, assessment, None, &[]);
+        page.render_plain(&title, &[], remarks, &Html::default())
+    };
     let text = text + overwrite::PAGE;
     std::fs::write(page, text)
         .map_err(|error| Refusal::wrong(format_args!("--html {}: {error}", page.display())))

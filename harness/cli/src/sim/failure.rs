@@ -89,6 +89,8 @@ pub(super) fn investigate(
             arguments.plan.system.name(),
             arguments.plan.workload.name()
         ),
+        seed,
+        failure: selected,
         synopsis: &synopsis,
         reduction: reduction.as_deref(),
         steps: &steps,

@@ -2,12 +2,11 @@
 //!
 //! The first screen has the headline, the fix, and the few ops that explain the first failure.
 
-use std::fmt::Write as _;
-
 use history::text::count;
 use itertools::Itertools as _;
+use maud::{Html, html};
 use report::Verdict;
-use report::page::{coverage_card, escape, frame};
+use report::page::{coverage_card, frame, plain_line};
 use report::render::abridged;
 use report::words::truncate;
 
@@ -26,109 +25,108 @@ const MAX_HEADLINE: usize = 160;
 
 impl Report {
     pub(super) fn page(&self) -> String {
-        let mut out = String::new();
         let hint = self.synopsis.hint.as_ref().map(|hint| format!("{}.", capitalized(hint)));
         let sentences = self.synopsis.sentences.iter().chain(&hint).join(" ");
-        let _ = writeln!(out, "<p class=\"sentence\">{}</p>", escaped(&sentences));
-        out.push_str(&self.fix_card());
-
-        for (place, failure) in self.distinct_failures().into_iter().enumerate() {
-            // The first failure of an invalid run needs no heading, because the top of the report already
-            // describes it.
-            if place > 0 || self.record.verdict != Verdict::Invalid {
-                let _ = writeln!(out, "<h2>Failure {}: {}</h2>", failure.number, escaped(&failure.title));
-                let _ = writeln!(out, "<p class=\"facts\">{}</p>", escaped(&failure.explanation));
+        let is_invalid = self.record.verdict == Verdict::Invalid;
+        let content = html! {
+            p.sentence { (line(&sentences)) }
+            (self.fix_card())
+            @for (place, failure) in self.distinct_failures().into_iter().enumerate() {
+                // The first failure of an invalid run needs no heading, because the top of the report already
+                // describes it.
+                @if place > 0 || !is_invalid {
+                    h2 { "Failure " (failure.number) ": " (line(&failure.title)) }
+                    p.facts { (line(&failure.explanation)) }
+                }
+                (self.failure_card(failure))
             }
-            out.push_str(&self.failure_card(failure));
-        }
 
-        out.push_str(&self.figures());
-        if self.record.verdict != Verdict::Invalid {
-            out.push_str(&coverage_card(&self.record.coverage));
-        }
-        out.push_str("<section class=\"remarks\">\n");
-        for note in &self.notes {
-            let _ = writeln!(out, "<p>{}.</p>", escaped(&capitalized(&note.to_string())));
-        }
-        out.push_str("</section>\n");
-        if self.failures.is_empty() && !self.trace.is_empty() {
-            let trace = table(&self.trace);
-            let _ = writeln!(out, "<h2>What the program did</h2>\n<div class=\"card\">{trace}</div>");
-        }
-        let _ = writeln!(
-            out,
-            "<h2>Commands</h2>\n<dl class=\"commands\"><dt>Repeat the run</dt><dd><code>{}</code></dd></dl>\n\
-             <p class=\"foot\"><a href=\"ops.txt\">ops.txt</a> lists all operations.</p>",
-            escape(&self.record.commands.repeat)
-        );
+            (self.figures())
+            @if !is_invalid { (coverage_card(&self.record.coverage)) }
+            section.remarks {
+                @for note in &self.notes { p { (line(&capitalized(&note.to_string()))) "." } }
+            }
+            @if self.failures.is_empty() && !self.trace.is_empty() {
+                h2 { "What the program did" }
+                div.card { (table(&self.trace)) }
+            }
+            h2 { "Commands" }
+            dl.commands {
+                dt { "Repeat the run" }
+                dd { code { (plain_line(&self.record.commands.repeat)) } }
+            }
+            p.foot { a href="ops.txt" { "ops.txt" } " lists all operations." }
+        };
 
         let title = format!("Power failures: {}", truncate(&self.program, MAX_HEADLINE));
         let headline = capitalized(&truncate(&self.synopsis.headline, MAX_HEADLINE));
-        frame(&title, self.record.verdict, &headline, include_str!("page.css"), &out)
+        frame(&title, Some(self.record.verdict), &headline, include_str!("page.css"), &content)
     }
 
-    /// Returns the list of fsyncs to add, and the advice for the failures that have no suggested fsyncs.
-    fn fix_card(&self) -> String {
-        let mut out = String::new();
-        if let Some(fix) = &self.fix {
-            let items = fix.calls.iter().map(|call| format!("<li>{}</li>", escaped(call))).join("");
-            let _ = writeln!(out, "<p>{}.</p><ol>{items}</ol>", escaped(&capitalized(&fix.heading)));
-        }
+    /// Renders the list of fsyncs to add, and the advice for the failures that have no suggested fsyncs.
+    fn fix_card(&self) -> Html {
         let failures = self.distinct_failures();
+        let mut paragraphs = Vec::new();
         for advice in failures.iter().filter_map(|failure| failure.advice()).unique() {
             let concerned = failures.iter().filter(|failure| failure.advice() == Some(advice));
-            let text = if concerned.clone().count() == failures.len() {
+            paragraphs.push(if concerned.clone().count() == failures.len() {
                 capitalized(advice)
             } else {
                 format!("Failure {}: {advice}", concerned.map(|failure| failure.number).join(" and "))
-            };
-            let _ = writeln!(out, "<p>{}.</p>", escaped(&text));
+            });
         }
-        if out.is_empty() {
-            return out;
+        if self.fix.is_none() && paragraphs.is_empty() {
+            return Html::default();
         }
-        format!("<section class=\"card fix\"><h2>How to fix it</h2>\n{out}</section>\n")
+        html! {
+            section.card.fix {
+                h2 { "How to fix it" }
+                @if let Some(fix) = &self.fix {
+                    p { (line(&capitalized(&fix.heading))) "." }
+                    ol { @for call in &fix.calls { li { (line(call)) } } }
+                }
+                @for paragraph in &paragraphs { p { (line(paragraph)) "." } }
+            }
+        }
     }
 
-    fn failure_card(&self, failure: &Failure) -> String {
-        let mut out =
-            format!("<div class=\"card failure\">\n<div>{}\n", table(&failure.trace.rows(MAX_ROWS)));
-        if failure.trace.len() > MAX_ROWS {
-            let full = table(&failure.trace.rows(MAX_FULL_ROWS));
-            let _ = writeln!(out, "<details><summary>More operations</summary>{full}</details>");
+    fn failure_card(&self, failure: &Failure) -> Html {
+        html! {
+            div.card.failure {
+                div {
+                    (table(&failure.trace.rows(MAX_ROWS)))
+                    @if failure.trace.len() > MAX_ROWS {
+                        details {
+                            summary { "More operations" }
+                            (table(&failure.trace.rows(MAX_FULL_ROWS)))
+                        }
+                    }
+                }
+                div.details {
+                    h3 { "Lost in the power failure" }
+                    @for lost in failure.lost.iter().take(MAX_LOST) { pre { (line(lost)) } }
+                    @if failure.lost.is_empty() { p { "Nothing." } }
+                    @if failure.lost.len() > MAX_LOST { p { "results.json lists the rest." } }
+                    (check_output(failure))
+                    @for duplicate in self.duplicates_of(failure) { (check_output(duplicate)) }
+                    h3 { "Check these files again" }
+                    dl.commands {
+                        dd {
+                            code {
+                                @for (number, command) in failure.check_again.lines().enumerate() {
+                                    @if number > 0 { br; }
+                                    (plain_line(command))
+                                }
+                            }
+                        }
+                    }
+                }
+            }
         }
-
-        out.push_str("</div>\n<div class=\"details\">\n<h3>Lost in the power failure</h3>");
-        for lost in failure.lost.iter().take(MAX_LOST) {
-            let _ = writeln!(out, "<pre>{}</pre>", escaped(lost));
-        }
-        match failure.lost.len() {
-            0 => out.push_str("<p>Nothing.</p>\n"),
-            lost if lost > MAX_LOST => out.push_str("<p>results.json lists the rest.</p>\n"),
-            _ => {}
-        }
-        for alike in [failure].into_iter().chain(self.duplicates_of(failure)) {
-            let doubt = if alike.certain { "" } else { ", not confirmed" };
-            let output = alike.check_output.lines().map(escaped).join("\n");
-            let _ = writeln!(
-                out,
-                "<h3>Output of the check (failure {}: {}, in {}{doubt})</h3><pre>{}</pre>",
-                alike.number,
-                escaped(&alike.ending),
-                count(alike.states, "state"),
-                if output.is_empty() { "(none)" } else { &output }
-            );
-        }
-        let _ = writeln!(
-            out,
-            "<h3>Check these files again</h3><dl class=\"commands\"><dd><code>{}</code></dd></dl>\n</div>\n</div>",
-            failure.check_again.lines().map(escape).join("<br>")
-        );
-        out
     }
 
     /// Renders the card with the run's statistics: failed states, recorded ops and the crash model.
-    fn figures(&self) -> String {
+    fn figures(&self) -> Html {
         let (mood, failed) = match (self.record.verdict, self.states.failed) {
             (Verdict::Valid, _) => ("good", "None".to_owned()),
             (_, 0) => ("", "None".to_owned()),
@@ -145,44 +143,57 @@ impl Report {
             ),
             ("", "Crash model", self.crash_model.to_owned(), format!("With {}-byte sectors.", self.sector)),
         ];
-        let mut out = "<section class=\"card answers\">\n".to_owned();
-        for (mood, label, value, detail) in figures {
-            let _ =
-                writeln!(out, "<div class=\"{mood}\"><h2>{label}</h2><b>{value}</b><p>{detail}</p></div>");
-        }
-        out + "</section>\n"
-    }
-}
-
-fn table(rows: &[Row]) -> String {
-    let mut out = "<table class=\"trace\">\n".to_owned();
-    for row in rows {
-        let (class, text, remark) = match row {
-            Row::Ops { description, mark, .. } => {
-                let (class, remark) = match mark {
-                    Mark::None => ("kept", ""),
-                    Mark::Sync => ("sync", ""),
-                    Mark::Lost => ("lost", "lost"),
-                    Mark::Torn => ("lost", "partly lost"),
-                    Mark::Unfinished => ("lost", "starts the change"),
-                };
-                (class, description.clone(), remark)
+        html! {
+            section.card.answers {
+                @for (mood, label, value, detail) in figures {
+                    div class=(mood) { h2 { (label) } b { (value) } p { (detail) } }
+                }
             }
-            Row::Gap(ops) => ("gap", format!("… {}", count(*ops, "op")), ""),
-            Row::Printed(line) => ("printed", line.clone(), "printed"),
-            Row::MissingSync(target) => ("missing", format!("fsync {target}"), "missing"),
-            Row::PowerFailure(None) => ("power", "The power fails".to_owned(), ""),
-            Row::PowerFailure(Some(next)) => ("power", format!("The power fails before {next}"), ""),
-        };
-        let label = if let Row::Ops { numbers, .. } = row { format!("op {numbers}") } else { String::new() };
-        let text = escaped(&text);
-        let _ = writeln!(out, "<tr class=\"{class}\"><td>{label}</td><td>{text}</td><td>{remark}</td></tr>");
+        }
     }
-    out + "</table>"
 }
 
-fn escaped(text: &str) -> String {
-    escape(&abridged(text))
+fn check_output(failure: &Failure) -> Html {
+    let output = failure.check_output.lines().map(line).join("\n");
+    html! {
+        h3 {
+            "Output of the check (failure " (failure.number) ": " (line(&failure.ending))
+            ", in " (count(failure.states, "state"))
+            @if !failure.certain { ", not confirmed" }
+            ")"
+        }
+        pre { @if output.is_empty() { "(none)" } @else { (output) } }
+    }
+}
+
+fn table(rows: &[Row]) -> Html {
+    html! { table.trace { @for row in rows { (table_row(row)) } } }
+}
+
+fn table_row(row: &Row) -> Html {
+    let (class, text, remark) = match row {
+        Row::Ops { description, mark, .. } => {
+            let (class, remark) = match mark {
+                Mark::None => ("kept", ""),
+                Mark::Sync => ("sync", ""),
+                Mark::Lost => ("lost", "lost"),
+                Mark::Torn => ("lost", "partly lost"),
+                Mark::Unfinished => ("lost", "starts the change"),
+            };
+            (class, description.clone(), remark)
+        }
+        Row::Gap(ops) => ("gap", format!("… {}", count(*ops, "op")), ""),
+        Row::Printed(line) => ("printed", line.clone(), "printed"),
+        Row::MissingSync(target) => ("missing", format!("fsync {target}"), "missing"),
+        Row::PowerFailure(None) => ("power", "The power fails".to_owned(), ""),
+        Row::PowerFailure(Some(next)) => ("power", format!("The power fails before {next}"), ""),
+    };
+    let label = if let Row::Ops { numbers, .. } = row { format!("op {numbers}") } else { String::new() };
+    html! { tr class=(class) { td { (label) } td { (line(&text)) } td { (remark) } } }
+}
+
+fn line(text: &str) -> String {
+    plain_line(&abridged(text))
 }
 
 fn capitalized(text: &str) -> String {

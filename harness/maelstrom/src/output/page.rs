@@ -3,9 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use checker::draw::html::{self, Program, RunFault, RunSummary};
+use checker::draw::html::json_script;
 use checker::{Assessment, Witness};
 use history::printable;
+use maud::{Html, html};
+use report::page::RunPage;
 use serde_json::{Value, json};
 
 use super::{Report, seconds};
@@ -16,7 +18,8 @@ use crate::test::Test;
 const MAX_DRAWN: usize = 2000;
 /// The maximum number of a violation's ops on which to center the diagram.
 const MAX_OPS: usize = 8;
-const DIAGRAM: &str = include_str!("messages.html");
+/// The style and the script of the diagram.
+const DIAGRAM: Html = Html::from_already_escaped_const(include_str!("messages.html"));
 
 pub(super) fn page(
     test: &Test,
@@ -38,15 +41,6 @@ pub(super) fn page(
             seconds(first.invoked.time)
         ));
     }
-    let summary = RunSummary {
-        verdict: report.record.verdict.to_string(),
-        reason: report.record.reason.clone(),
-        program: Program { system: test.program.path.display().to_string(), ..Program::default() },
-        faults: report.record.faults.iter().map(|fault| RunFault { text: fault.text.clone() }).collect(),
-        remarks,
-        commands: report.record.commands.clone(),
-        ..RunSummary::default()
-    };
     let verdict = match report.witness.clone() {
         Some(witness) => checker::Verdict::Invalid { witness },
         None => checker::Verdict::Valid { linearization: None },
@@ -57,8 +51,18 @@ pub(super) fn page(
     let shown =
         results.isolation_anomalies.iter().find(|(witness, _)| report.witness.as_deref() == Some(witness));
     assessment.isolation_anomaly = shown.map(|(_, anomaly)| anomaly.clone());
-    let page = html::report(&title, &history.untyped(), &assessment, &summary, None);
 
+    // The remarks list the other findings, so the report opens with only the witness or the reason.
+    let mut run = report.record.clone();
+    run.findings.clear();
+    run.doubts.clear();
+    let page = RunPage::new(&run, &history.untyped(), &assessment, None, &[]);
+    let coverage = [format!("system under test: {}", test.program.path.display())];
+    page.render_plain(&title, &coverage, &remarks, &diagram(test, record, results, report))
+}
+
+/// Renders the diagram of the messages around the violation.
+fn diagram(test: &Test, record: &Record, results: &Results, report: &Report) -> Html {
     // If the verdict has no witness, highlight a violation of the `--strict` checks, which even a valid run
     // can have.
     let witness = report
@@ -74,9 +78,8 @@ pub(super) fn page(
         "isCutShort": record.ending != Ending::Complete,
         "entries": drawn.into_iter().map(|position| row(position, &entries[position])).collect::<Value>(),
     });
-    // Escape `<`, so that the data can't close the script element or inject markup.
-    let data = data.to_string().replace('<', r"\u003c");
-    format!("{page}<script id=\"journal\" type=\"application/json\">{data}</script>\n{DIAGRAM}")
+    let data = json_script("journal", data);
+    html! { (data) (DIAGRAM) }
 }
 
 /// Returns the journal indexes on which to center the diagram: the last message of each op in the violation.

@@ -1,15 +1,15 @@
 //! The HTML index of an output directory, for `harness open` and `harness maelstrom serve`.
 
-use std::fmt::Write as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use history::text::count;
 use itertools::Itertools as _;
+use maud::{Html, html};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
 use super::{PastRun, format_size};
-use crate::page::{escape, frame_without_verdict};
+use crate::page::{frame, plain_line};
 
 /// The maximum number of characters to show of a run's summary, which can quote a whole server response.
 const MAX_SUMMARY: usize = 300;
@@ -27,33 +27,33 @@ const STYLE: &str = "
 
 /// Renders a page that lists these runs, newest first. Its links are relative to the output directory.
 pub fn index(title: &str, runs: &[PastRun]) -> String {
-    let mut items = String::new();
-    for run in runs.iter().rev() {
-        let name = escape(&run.name.to_string_lossy());
-        let name = match &run.report {
-            Some(report) => format!("<a href=\"{}\">{name}</a>", url(report)),
-            None => name,
-        };
-        let status = run.status();
-        let _ = write!(
-            items,
-            "<li><span class=\"badge {status}\">{status}</span><span class=\"name\">{name}</span>"
-        );
-        let facts = format!("{} UTC, {}", run.started_minute(), format_size(run.bytes));
-        let _ =
-            write!(items, "<span class=\"facts\">{facts}, <a href=\"{}/\">files</a></span>", url(&run.name));
-        if !run.summary.is_empty() {
-            let mut summary: String = run.summary.chars().take(MAX_SUMMARY).collect();
-            if summary.len() < run.summary.len() {
-                summary.push('…');
-            }
-            let _ = write!(items, "<span class=\"summary\">{}</span>", escape(&summary));
+    let content = html! {
+        @if !runs.is_empty() {
+            ul.card.runs { @for run in runs.iter().rev() { (item(run)) } }
         }
-        items.push_str("</li>\n");
+    };
+    frame(title, None, &headline(runs), STYLE, &content)
+}
+
+fn item(run: &PastRun) -> Html {
+    let name = plain_line(&run.name.to_string_lossy());
+    let mut summary: String = run.summary.chars().take(MAX_SUMMARY).collect();
+    if summary.len() < run.summary.len() {
+        summary.push('…');
     }
-    let body =
-        if runs.is_empty() { String::new() } else { format!("<ul class=\"card runs\">\n{items}</ul>\n") };
-    frame_without_verdict(title, &headline(runs), STYLE, &body)
+    html! {
+        li {
+            span.badge.(run.status()) { (run.status()) }
+            span.name {
+                @if let Some(report) = &run.report { a href=(url(report)) { (name) } } @else { (name) }
+            }
+            span.facts {
+                (run.started_minute()) " UTC, " (format_size(run.bytes)) ", "
+                a href={ (url(&run.name)) "/" } { "files" }
+            }
+            @if !summary.is_empty() { span.summary { (plain_line(&summary)) } }
+        }
+    }
 }
 
 fn headline(runs: &[PastRun]) -> String {

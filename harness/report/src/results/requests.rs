@@ -145,10 +145,12 @@ mod tests {
 
     #[test]
     fn html_table_shows_gaps_and_escapes_names() {
-        let html = |coverage: Coverage| checker::draw::html::request_table(&coverage.requests().cells());
+        let html =
+            |coverage: Coverage| crate::page::request_table(&coverage.requests().cells()).into_string();
         let table = html(run("GET /<script>", 0, 3));
-        assert!(table.contains("<th>seen<th>kill<th>lose-response\n"), "{table}");
-        assert!(table.contains("GET /&lt;script&gt;<td>app<td>db<td>2<td>not tested<td>3\n"), "{table}");
+        assert!(table.contains("<th>seen</th><th>kill</th><th>lose-response</th></tr>"), "{table}");
+        let row = ["GET /&lt;script&gt;", "app", "db", "2", "not tested", "3</td></tr>"].join("</td><td>");
+        assert!(table.contains(&row), "{table}");
         assert_eq!(html(Coverage::default()), "");
     }
 

@@ -210,7 +210,7 @@ fn html_report_escapes_findings() {
 /// The seed and the verdict in each row of a report.
 fn rows(summary: &Summary, out: &Path) -> Vec<String> {
     let page = page::page(summary, &out.join("page"));
-    let rows = page.lines().filter_map(|line| line.strip_prefix("<tr><td>")?.split_once("<td class="));
+    let rows = page.split("<tr>").filter_map(|row| row.strip_prefix("<td>")?.split_once("</td><td class="));
     rows.map(|(seed, rest)| format!("{seed} {}", rest.split(['>', '<']).nth(1).unwrap())).collect()
 }
 

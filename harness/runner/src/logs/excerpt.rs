@@ -12,8 +12,8 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::time::Duration;
 
-use checker::draw::html::{LogKind, LogLine};
 use checker::{Diagnosis, StoryEvent};
+use report::page::{LogKind, LogLine};
 
 use super::FILE;
 use super::format::{parse, shown};

@@ -4,10 +4,10 @@
 use std::borrow::Cow;
 use std::io::{self, BufRead, Read as _};
 
-use checker::draw::html::{LogKind, LogLine};
 use history::printable;
 use itertools::Itertools as _;
 use nemesis::NodeId;
+use report::page::{LogKind, LogLine};
 
 /// How many bytes of a node's line are read. The rest is skipped.
 pub(super) const MAX_LINE: usize = 4096;

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, BufWriter, Write};
 use std::time::{Duration, Instant};
 
-use checker::draw::html::LogKind;
 use nemesis::NodeId;
+use report::page::LogKind;
 use system_file::OutputPatterns;
 
 use super::format::{MAX_LINE, read_line, without_cut_word, without_escapes, written};

@@ -3,8 +3,8 @@ use std::fs::{self, File};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use checker::draw::html::LogKind;
 use nemesis::NodeId;
+use report::page::LogKind;
 use tempfile::TempDir;
 
 use super::*;

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use checker::draw::html::Commands;
 use itertools::Itertools as _;
+use report::Commands;
 use report::words::{program, quote};
 
 use crate::cluster::plan::Plan;

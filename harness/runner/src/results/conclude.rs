@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use checker::draw::html::Commands;
 use checker::{Assessment, Verdict, Writes};
 use history::{History, Operation};
 use nemesis::{Fault, Time};
+use report::Commands;
 use report::Verdict::{Invalid, Valid};
 use serde_json::json;
 

@@ -2,14 +2,11 @@
 //! report.
 
 use std::io;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
-use checker::draw::html::{LogLine, RunDetails};
-use checker::{Diagnosis, Leadership};
 use history::{History, NemesisOp};
 use nemesis::{NodeId, Time};
-use report::Coverage;
+use report::page::LogLine;
 use serde::Deserialize as _;
 use serde_json::Value;
 
@@ -17,20 +14,8 @@ use crate::capture::free_space;
 use crate::cluster::disks::Repair;
 use crate::execution::play::Played;
 use crate::folder::Folder;
-use crate::logs::{self, Focus, Growth, LogReport, Mark, Merge};
+use crate::logs::{self, Growth, LogReport, Mark, Merge};
 use crate::settings::layout::Layout;
-
-/// Returns the coverage, leaders and logs for the HTML report of the run in this directory.
-pub fn page_details(
-    folder: &Path,
-    coverage: &Coverage,
-    leadership: &Leadership,
-    logs: &LogReport,
-    diagnosis: Option<&Diagnosis>,
-) -> RunDetails {
-    let details = RunDetails::new(coverage.lines(), leadership.clone());
-    details.with_logs(logs::excerpt(folder, diagnosis.and_then(Focus::of_contradiction), &[]), logs.lines())
-}
 
 /// Searches the nodes' output and writes `nodes.log`, as far as the disk has room for it. `zero` is the time
 /// 0 of the history.

@@ -6,21 +6,22 @@
 use std::path::Path;
 use std::time::Duration;
 
-use checker::draw::html::{self, FindingKind, Program, ReportedFinding, RunDetails, RunSummary};
-use checker::{Assessment, Diagnosis, Verdict};
+use checker::{Assessment, Diagnosis};
 use history::{History, Pairing, Plain, Untyped};
 use itertools::Itertools as _;
-use report::{Coverage, Finding, Kind};
+use maud::{Html, html};
+use report::page::{LogLine, RunPage, log_section, request_table};
+use report::{Coverage, Kind, RunRecord, SavedEngine, Source, Verdict};
 use workload::application::Ruling;
 
-use super::{Observed, RealRun};
+use super::{Observed, Program, RealRun, Sent, Untested};
 use crate::cluster::plan::Plan;
 use crate::error::Error;
 use crate::folder::{Folder, RunSetup};
 use crate::logs::{self, Focus};
 
-/// Renders the report of the run in this directory, after its history was checked again. `summary` has the
-/// verdict and the remarks of that check.
+/// Renders the report of the run in this directory, after its history was checked again. The last three
+/// arguments are the results of that check.
 ///
 /// Returns `None` unless the directory has the results of a real run.
 pub fn html_of_stored_run(
@@ -28,35 +29,43 @@ pub fn html_of_stored_run(
     history: &History<Untyped<'_>, ()>,
     assessment: &Assessment,
     diagnosis: Option<&Diagnosis>,
-    summary: RunSummary,
+    verdict: Verdict,
+    reason: Option<&str>,
+    remarks: &[String],
 ) -> Option<String> {
     let setup = RunSetup::read(directory).ok()?;
     let mut record = Observed::read(directory).ok()?;
-    drop_outdated_findings(&mut record, &summary.verdict, assessment);
-    let title = title(&summary.program, &setup.workload?, &setup.nemesis?, setup.seed?);
-    Some(render(&record, &title, directory, history, assessment, diagnosis, summary))
+    drop_outdated_findings(&mut record, verdict, assessment);
+    record.verdict = verdict;
+    record.reason = reason.map(str::to_owned);
+    let title = title(&record.details.program, &setup.workload?, &setup.nemesis?, setup.seed?);
+    Some(render(&record, &title, directory, history, assessment, diagnosis, remarks))
 }
 
-/// Returns the parts of a record that the checker's HTML report shows.
-pub fn html_summary(record: &RealRun) -> RunSummary {
-    let Observed { program, leaders, untested, checks, sent, .. } = record.details.clone();
-    let leaders = leaders.into_iter().map(|change| html::Leader {
-        seconds: Duration::from_nanos(change.at.0).as_secs_f64(),
-        leader: change.leader.to_string(),
-    });
-    let untested = untested.into_iter().map(|kind| html::Untested { fault: kind.fault, why: kind.why });
-    let path = program.path.map(|path| path.display().to_string());
-    RunSummary {
-        verdict: record.verdict.to_string(),
-        reason: record.reason.clone(),
-        program: Program { system: program.system, version: program.version, path },
-        leaders: leaders.collect(),
-        faults: record.faults.iter().map(|fault| html::RunFault { text: fault.text.clone() }).collect(),
-        untested: untested.collect(),
-        remarks: checks.into_iter().flat_map(|check| check.remarks).collect(),
-        sent: sent.into_iter().map(|sent| html::Sent { op: sent.op, requests: sent.requests }).collect(),
-        commands: record.commands.clone(),
-    }
+/// Renders the report of a history that was checked again, if its directory doesn't have the results of a
+/// real run. For example, the run was simulated or interrupted.
+pub fn html_of_history(
+    record: &RealRun,
+    title: &str,
+    directory: &Path,
+    history: &History<Untyped<'_>, ()>,
+    assessment: &Assessment,
+    diagnosis: Option<&Diagnosis>,
+    remarks: &[String],
+) -> String {
+    let observed = &record.details;
+    let page = page(record, history, assessment);
+    let coverage = coverage_lines(observed, record.coverage.lines());
+    let excerpt = logs::excerpt(directory, diagnosis.and_then(Focus::of_contradiction), &[]);
+    let notes = [&observed.logs.lines(), remarks].concat();
+    let content = html! {
+        (page.opening(&coverage))
+        (log_section(&excerpt, &assessment.names))
+        (page.operations())
+        (sent_requests(&observed.sent))
+        (page.closing(&coverage, &notes))
+    };
+    page.render(title, &content, &Html::default())
 }
 
 /// Writes the report of a run that has just ended, if the disk has room for it.
@@ -67,10 +76,11 @@ pub(super) fn write(
     plan: &Plan,
     folder: &Folder,
 ) {
-    let summary = html_summary(record);
-    let title = title_of(&summary.program, plan);
-    let diagnosis = record.details.full_diagnosis.as_ref();
-    let html = render(record, &title, folder.path(), history, assessment, diagnosis, summary);
+    let observed = &record.details;
+    let title = title_of(&observed.program, plan);
+    let diagnosis = observed.full_diagnosis.as_ref();
+    let remarks = observed.checks.iter().flat_map(|check| &check.remarks).cloned().collect_vec();
+    let html = render(record, &title, folder.path(), history, assessment, diagnosis, &remarks);
     folder.write_optional(report::Folder::PAGE, html.as_bytes());
 }
 
@@ -80,18 +90,16 @@ pub(crate) fn write_for_startup_crash(error: &Error, plan: &Plan) -> Result<(), 
         return Ok(());
     };
     let program = Program { system: plan.system.spec().name.clone(), ..Program::default() };
-    let summary = RunSummary { verdict: finding.verdict().to_string(), program, ..RunSummary::default() };
-    let details = RunDetails::default()
-        .with_findings(vec![ReportedFinding::new(FindingKind::Other, finding.synopsis())]);
+    let title = title_of(&program, plan);
+    let record = RunRecord::new(SavedEngine::Run, plan.seed, finding.verdict());
+    let mut record = record.with_details(Observed { program, ..Observed::default() });
+    record.add_finding(finding);
+
     let history = Pairing::<Plain, _>::default().finish();
-    let assessment = Assessment::new(Verdict::Valid { linearization: None }, Vec::new());
-    let html = html::report(
-        &title_of(&summary.program, plan),
-        &history.untyped(),
-        &assessment,
-        &summary,
-        Some(&details),
-    );
+    let assessment = Assessment::new(checker::Verdict::Valid { linearization: None }, Vec::new());
+    let coverage = coverage_lines(&record.details, Vec::new());
+    let page = page(&record, &history.untyped(), &assessment);
+    let html = page.render_plain(&title, &coverage, &[], &Html::default());
     Folder::open(directory)?.write_optional(report::Folder::PAGE, html.as_bytes());
     Ok(())
 }
@@ -103,7 +111,7 @@ fn title_of(program: &Program, plan: &Plan) -> String {
 fn title(Program { system, path, .. }: &Program, workload: &str, faults: &str, seed: u64) -> String {
     // Add the system file's name to the title. A system without a `name` key is named after its directory,
     // which may contain several system files.
-    let file = path.as_deref().map(Path::new).filter(|path| path.extension() == Some("toml".as_ref()));
+    let file = path.as_deref().filter(|path| path.extension() == Some("toml".as_ref()));
     let file = file.and_then(Path::file_name).filter(|name| *name != "system.toml");
     let file = file.map_or_default(|name| format!(" ({})", name.display()));
     format!("{system}{file}, {workload}, faults: {faults}, seed {seed}")
@@ -111,13 +119,14 @@ fn title(Program { system, path, .. }: &Program, workload: &str, faults: &str, s
 
 /// Drops the stored findings that a recheck of the history didn't confirm, for example because it used a
 /// different isolation level.
-fn drop_outdated_findings(record: &mut RealRun, verdict: &str, assessment: &Assessment) {
-    if verdict != record.verdict.word() {
+fn drop_outdated_findings(record: &mut RealRun, verdict: Verdict, assessment: &Assessment) {
+    if verdict != record.verdict {
         record.findings.clear();
         record.doubts.clear();
     }
     let stored = record.details.witness().map(|witness| &witness.sentence);
-    if matches!(&assessment.verdict, Verdict::Invalid { witness } if Some(&witness.sentence) != stored) {
+    if matches!(&assessment.verdict, checker::Verdict::Invalid { witness } if Some(&witness.sentence) != stored)
+    {
         record.findings.retain(|finding| finding.kind != Kind::History);
     }
     // Drop history findings without a synopsis, which earlier releases wrote. The report then uses the new
@@ -125,6 +134,7 @@ fn drop_outdated_findings(record: &mut RealRun, verdict: &str, assessment: &Asse
     record.findings.retain(|finding| finding.synopsis.is_some() || finding.kind != Kind::History);
 }
 
+/// Renders the report of a real run. `remarks` come from the checkers.
 fn render(
     record: &RealRun,
     title: &str,
@@ -132,27 +142,61 @@ fn render(
     history: &History<Untyped<'_>, ()>,
     assessment: &Assessment,
     diagnosis: Option<&Diagnosis>,
-    mut summary: RunSummary,
+    remarks: &[String],
 ) -> String {
     let observed = &record.details;
-    let findings = record.problems().map(|finding| reported(finding, diagnosis.is_some())).collect_vec();
-    let focus = match findings.first() {
-        Some(main) if main.kind != FindingKind::Contradiction => main.at.map(Focus::at),
+    let page = page(record, history, assessment);
+    let coverage = coverage_lines(observed, counts_of_coverage(&record.coverage));
+    let content = html! {
+        (page.opening(&coverage))
+        (log_section(&log_excerpt(record, directory, diagnosis), &assessment.names))
+        (page.operations())
+        (request_table(&observed.requests.cells()))
+        (sent_requests(&observed.sent))
+        (page.closing(&coverage, &notes(record, remarks)))
+    };
+    page.render(title, &content, &Html::default())
+}
+
+fn page<'a>(
+    record: &'a RealRun,
+    history: &History<Untyped<'_>, ()>,
+    assessment: &'a Assessment,
+) -> RunPage<'a, Observed> {
+    let Observed { leadership, leaders, .. } = &record.details;
+    let leaders = leaders.iter().map(|change| (Duration::from_nanos(change.at.0), change.leader.to_string()));
+    RunPage::new(record, history, assessment, Some(leadership), &leaders.collect_vec())
+}
+
+/// Reads the log lines around the main finding.
+fn log_excerpt(record: &RealRun, directory: &Path, diagnosis: Option<&Diagnosis>) -> Vec<LogLine> {
+    let main = record.problems().next();
+    let focus = match main {
+        Some(main) if main.source != Source::Checker || diagnosis.is_none() => {
+            main.at_millis.map(Duration::from_millis).map(Focus::at)
+        }
         _ => diagnosis.and_then(Focus::of_contradiction),
     };
+    let story = main.and_then(|main| main.story.as_ref());
+    let events = story.map_or(&[][..], |story| &story.events);
+    logs::excerpt(directory, focus, events)
+}
 
+/// Renders the requests that clients sent for the ops that contradict each other.
+fn sent_requests(sent: &[Sent]) -> Html {
+    html! {
+        @if !sent.is_empty() { h2 { "Requests of these operations" } }
+        @for entry in sent { h3 { (entry.op) } pre { (entry.requests.join("\n")) } }
+    }
+}
+
+fn notes(record: &RealRun, remarks: &[String]) -> Vec<String> {
     // Rechecking a history repeats some of the run's notes as remarks. Drop these remarks, so that the notes
     // keep their original order.
-    let remarks = summary.remarks.iter().filter(|remark| !observed.notes.contains(remark));
+    let observed = &record.details;
+    let remarks = remarks.iter().filter(|remark| !observed.notes.contains(remark));
     let notes = remarks.chain(&observed.notes).cloned().chain(observed.logs.lines());
-    summary.remarks = notes.unique().filter(|note| !repeats_finding(record, note)).collect();
-    let story = record.problems().next().and_then(|main| main.story.as_ref());
-    let events = story.map_or(&[][..], |story| &story.events);
-    let details = RunDetails::new(coverage_lines(&record.coverage), observed.leadership.clone())
-        .with_logs(logs::excerpt(directory, focus, events), Vec::new())
-        .with_requests(observed.requests.cells())
-        .with_findings(findings);
-    html::report(title, history, assessment, &summary, Some(&details))
+    notes.unique().filter(|note| !repeats_finding(record, note)).collect()
 }
 
 fn repeats_finding(record: &RealRun, note: &str) -> bool {
@@ -162,24 +206,28 @@ fn repeats_finding(record: &RealRun, note: &str) -> bool {
         || reasons.any(|reason| !record.findings.is_empty() && note.ends_with(reason))
 }
 
-fn reported(finding: &Finding, has_witness: bool) -> ReportedFinding {
-    // Classify by signature instead of `finding.kind`, because an invalid response also has `Kind::History`
-    // but has no witness to draw.
-    let kind = match finding.signature.split_once(':') {
-        Some(("history", _)) if has_witness => FindingKind::Contradiction,
-        Some(("invariant", _)) => FindingKind::Invariant,
-        _ => FindingKind::Other,
-    };
-    let mut reported = ReportedFinding::new(kind, finding.synopsis());
-    reported.at = finding.at_millis.map(Duration::from_millis);
-    reported.nodes.clone_from(&finding.nodes);
-    reported.story.clone_from(&finding.story);
-    reported
+/// Returns the sentences that say what was and wasn't tested: the program, `counts`, and the faults that had
+/// no effect.
+fn coverage_lines(observed: &Observed, counts: Vec<String>) -> Vec<String> {
+    let Program { system, version, path } = &observed.program;
+    let version = version.as_ref().map_or_default(|version| format!(" {version}"));
+    let path = path.as_ref().map_or_default(|path| format!(" ({})", path.display()));
+    let program = format!("{system}{version}{path}");
+
+    let mut lines = Vec::new();
+    if !program.is_empty() {
+        lines.push(format!("system under test: {program}"));
+    }
+    lines.extend(counts);
+    for Untested { fault, why, .. } in &observed.untested {
+        lines.push(format!("requested but not tested: {fault} {why}"));
+    }
+    lines
 }
 
-/// Returns the coverage lines for the HTML report. Unlike the terminal summary, they list every kind of
+/// Returns the lines that count faults and situations. Unlike the terminal summary, they list every kind of
 /// fault.
-fn coverage_lines(coverage: &Coverage) -> Vec<String> {
+fn counts_of_coverage(coverage: &Coverage) -> Vec<String> {
     let (tested, untested): (Vec<_>, Vec<_>) = coverage.faults().partition(|(_, count)| *count > 0);
     let tested = tested.iter().map(|(kind, count)| format!("{count} × {kind}")).join(", ");
     let untested = untested.iter().map(|(kind, _)| kind).join(", ");

@@ -80,25 +80,12 @@ function roundUp(value) {
   return [1, 2, 5, 10].map(factor => factor * power).find(round => round >= value);
 }
 
-// --- log lines ---
+// --- selection ---
 
-// A node's own timestamp repeats the harness's, and needs much room. The hover text has the whole line.
-const DATE = /\[?\d{4}[-/]\d\d[-/]\d\d[T ]|\d+:[A-Z] \d\d \w{3} \d{4} /; // ISO 8601, or the format of Redis
-const TIME = /\d\d:\d\d:\d\d([.,]\d+)?(Z|[+-]\d\d:?\d\d| UTC)?\]?/;
-const TIMESTAMP = new RegExp(`^\\s*(${DATE.source})${TIME.source}\\s+`);
-const WARNING = /\b(warn|warning|error|err|fatal|critical|panic)\b/i;
-const ELECTION = /\belect|leader|candidate|vote|primary|master|failover|promot/i;
-
-const isOutput = line => line.kind === "output" || line.kind === "reported";
-const isWarning = line => WARNING.test(line.text.slice(0, 80));
-const toneOf = line => line.kind === "output" && isWarning(line) ? "warning" : line.kind;
-
-// Words such as "primary" mean something else in an application without a leader.
-const hasElections = !scene.isApplication || scene.leaders.length > 0;
-
-// Makes a click on an operation filter the logs to its time span. `ended` is null if it never completed.
+// Makes a click on an operation send its time span to the sections that follow the selection, if there are any.
+// `ended` is null if the operation never completed.
 function makeSelectable(element, { label, began, ended }) {
-  if (!scene.logs.lines.some(isOutput)) return;
+  if (!document.querySelector(".follows-selection")) return;
   element.classList.add("selectable");
   element.addEventListener("click", () => dispatchEvent(new CustomEvent("select-op", { detail: { label, began, ended } })));
 }

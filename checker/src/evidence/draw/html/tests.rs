@@ -1,12 +1,11 @@
-use std::time::Duration;
-
 use history::{Key, Line, NemesisOp, NodeId, Outcome, Pairing, Process, Txn, Writer};
+use serde_json::json;
 
 use super::*;
 use crate::evidence::draw::testing::{SECOND, Script};
 use crate::interface::{Budget, Checker};
 use crate::register::{Op, Ret, register};
-use crate::{Synopsis, Verdict, lock, set};
+use crate::{Names, Verdict, lock, set};
 
 /// Builds rounds of one write followed by two reads, on keys prefixed with `name`. The second read of round
 /// `wrong_at` is stale.
@@ -34,18 +33,25 @@ fn history(name: &str, rounds: u64, wrong_at: Option<u64>) -> History<Op, Ret> {
 }
 
 /// Renders the report of a verdict that comes without further details.
-fn render<O: Operation>(
-    title: &str,
-    history: &History<O, O::Ret>,
-    verdict: &Verdict,
-    run: &RunSummary,
-    details: Option<&RunDetails>,
-) -> String {
-    report(title, history, &Assessment::new(verdict.clone(), Vec::new()), run, details)
+fn render<O: Operation>(title: &str, history: &History<O, O::Ret>, verdict: &Verdict) -> String {
+    report(title, history, &Assessment::new(verdict.clone(), Vec::new()))
+}
+
+/// Renders a history without anomalies under the verdict `invalid`.
+fn render_as_invalid<O: Operation>(history: &History<O, O::Ret>) -> String {
+    let options = FigureOptions {
+        verdict: "invalid",
+        diagnosis: &Diagnosis::default(),
+        highlight: &Highlight::default(),
+        starts_at_zero: false,
+        leaders: &[],
+    };
+    let assessment = Assessment::new(Verdict::Valid { linearization: None }, Vec::new());
+    layout("", &options, &Figures::draw(history, &assessment, &options))
 }
 
 fn drawn(history: &History<Op, Ret>) -> String {
-    render("a run", history, &register().check(history, &Budget::default()), &RunSummary::default(), None)
+    render("a run", history, &register().check(history, &Budget::default()))
 }
 
 /// Extracts the JSON data embedded in an HTML report.
@@ -80,77 +86,9 @@ fn invisible_characters_of_a_history_are_shown() {
     let marks = ["\u{202e}", "\u{200f}", "\u{2067}", "\u{9b}"];
     let history = history(&marks.concat(), 20, Some(11));
     let verdict = register().check(&history, &Budget::default());
-    let run = RunSummary { reason: Some(marks.concat()), ..RunSummary::default() };
-    let page = render(&marks.concat(), &history, &verdict, &run, None);
+    let page = render(&marks.concat(), &history, &verdict);
     assert_eq!(marks.map(|mark| page.matches(mark).count()), [0; 4]);
     assert!(scene_of(&page)["timeline"]["ops"][0]["key"].as_str().unwrap().starts_with("\\u202e\\u200f"));
-}
-
-#[test]
-fn run_page_shows_the_verdict_and_reason_of_the_run() {
-    let history = history("k", 20, None);
-    let verdict = register().check(&history, &Budget::default());
-    let run = RunSummary {
-        verdict: "invalid".to_owned(),
-        reason: Some("n1 and n3 hold different <stores>".to_owned()),
-        commands: Commands { repeat: "harness run --seed 7".to_owned(), ..Commands::default() },
-        ..RunSummary::default()
-    };
-    let page = render("a run", &history, &verdict, &run, None);
-    assert!(page.contains("class=\"badge invalid\">invalid<"));
-    assert!(page.contains("<p>n1 and n3 hold different &lt;stores&gt;.</p>"));
-    assert!(page.contains("The verdict on the history alone is valid."));
-    assert!(page.contains("<code>harness run --seed 7</code>"));
-}
-
-#[test]
-fn run_page_has_coverage_logs_and_the_clock_of_the_run() {
-    let mut script = Script::default();
-    script.op([5, 6], "ok", "write", &json!(1)).fault([7, 8], "kill").fault([9, 20], "pause");
-    script.op([10, 11], "ok", "read", &json!(null)).op([12, 13], "ok", "read", &json!(1));
-    let history = script.history::<Op>();
-    let verdict = register().check(&history, &Budget::default());
-    let markup = "</script><script>alert(1)</script>{{scene}}\u{1b}[31m";
-    let line =
-        LogLine { seconds: 7.5, node: Some("n1".to_owned()), kind: LogKind::Output, text: markup.to_owned() };
-    let more = RunDetails::new(vec!["tested: 1 kill".to_owned()], crate::Leadership::default());
-    let more = more.with_logs(vec![line], vec![markup.to_owned()]);
-    let page = render("", &history, &verdict, &RunSummary::default(), Some(&more));
-
-    for text in ["<h1>Stale read<", "7.00 s", "<p>Tested: 1 kill.</p>"] {
-        assert!(page.contains(text), "{text}");
-    }
-    assert_eq!((page.matches("<script").count(), page.matches('\u{1b}').count()), (2, 0));
-    assert!(scene_of(&page)["logs"]["lines"][0]["text"].as_str().unwrap().starts_with("</script>"));
-}
-
-#[test]
-fn report_starts_with_the_first_finding_whatever_the_verdict() {
-    let mut script = Script::default();
-    script.op([0, 1], "ok", "write", &json!(1)).op([2, 3], "ok", "read", &json!(1));
-    script.op([8, 9], "info", "write", &json!(2));
-    let mut crash = ReportedFinding::new(FindingKind::Other, Synopsis::new("db (n2) crashed"));
-    crash.synopsis.add_sentence("it exited at 4 s");
-    crash.synopsis.figure = "at <main>".to_owned();
-    crash.synopsis.hint = Some("add --fail-on-crash".to_owned());
-    crash.at = Some(Duration::from_secs(4));
-    let doubt = ReportedFinding::new(FindingKind::Other, Synopsis::new("no failover happened"));
-    let more = RunDetails::default().with_findings(vec![crash, doubt]);
-    let run = RunSummary { verdict: "unknown".to_owned(), ..RunSummary::default() };
-    let valid = Verdict::Valid { linearization: None };
-    let report = render("", &script.history::<Op>(), &valid, &run, Some(&more));
-
-    let in_order = [
-        "<h1>db (n2) crashed</h1>",
-        "<p>It exited at 4 s.</p>",
-        "add --fail-on-crash",
-        "at &lt;main&gt;</pre>",
-        "<h3>No failover happened</h3>",
-        "<h2>The run over time</h2>",
-    ];
-    assert!(in_order.map(|text| report.find(text).expect(text)).is_sorted());
-    let scene = scene_of(&report);
-    assert_eq!((&scene["finding"]["time"], &scene["timeline"]["focus"]), (&json!(4 * SECOND), &json!(2)));
 }
 
 #[test]
@@ -158,7 +96,7 @@ fn figures_use_the_names_of_clients_and_roles() {
     let history = history("k", 20, Some(11));
     let mut assessment = register().assess(&history, &Budget::default());
     assessment.names = Names::new(2, [("n1".to_owned(), "db".to_owned())]);
-    let report = report("", &history, &assessment, &RunSummary::default(), None);
+    let report = report("", &history, &assessment);
 
     let scene = scene_of(&report);
     let ops = scene["contradiction"]["ops"].as_array().unwrap();
@@ -218,9 +156,7 @@ fn report_says_what_was_lost_and_how_long_writes_stopped() {
     script.op([10, 11], "ok", "read", &json!([1, 2])).op([20, 21], "ok", "add", &json!(4));
     script.op([40, 41], "ok", "read", &json!([1, 4]));
     let history = script.history::<set::Op>();
-    let leader = |seconds, name: &str| Leader { seconds, leader: name.to_owned() };
-    let run = RunSummary { leaders: vec![leader(20.0, "n2"), leader(35.0, "n3")], ..RunSummary::default() };
-    let page = render("a run", &history, &set::set().check(&history, &Budget::default()), &run, None);
+    let page = render("a run", &history, &set::set().check(&history, &Budget::default()));
 
     for text in [
         "<h1>Lost write</h1>",
@@ -240,18 +176,12 @@ fn nothing_lost_is_claimed_only_if_reads_show_every_write() {
     let valid = Verdict::Valid { linearization: None };
     let mut script = Script::default();
     script.op([0, 1], "ok", "add", &json!(1)).op([2, 3], "ok", "read", &json!([1]));
-    assert!(
-        render("", &script.history::<set::Op>(), &valid, &RunSummary::default(), None).contains("<b>No<")
-    );
+    assert!(render("", &script.history::<set::Op>(), &valid).contains("<b>No<"));
     script.op([4, 5], "ok", "add", &json!(2));
-    assert!(
-        render("", &script.history::<set::Op>(), &valid, &RunSummary::default(), None)
-            .contains("<b>No loss seen<")
-    );
+    assert!(render("", &script.history::<set::Op>(), &valid).contains("<b>No loss seen<"));
     assert!(!drawn(&history("k", 20, None)).contains("Was anything lost?"), "registers can't tell");
 
-    let invalid = RunSummary { verdict: "invalid".to_owned(), ..RunSummary::default() };
-    let report = render("", &script.history::<set::Op>(), &valid, &invalid, None);
+    let report = render_as_invalid(&script.history::<set::Op>());
     assert!(!report.contains("Was anything lost?"), "the finding of the run may be a loss");
 }
 
@@ -261,8 +191,7 @@ fn lost_commit_adds_a_caveat_about_isolation_levels() {
         let mut script = Script::default();
         script.op([0, 1], "ok", "txn", &json!([["append", "x", 1]]));
         script.recover(1).op([2, 3], "ok", "txn", &json!([["r", "x", read]]));
-        let run = RunSummary { verdict: "invalid".to_owned(), ..RunSummary::default() };
-        let page = render("", &script.history::<Txn>(), &Verdict::Valid { linearization: None }, &run, None);
+        let page = render_as_invalid(&script.history::<Txn>());
         page.contains("a level that is not refuted is not a pass")
     };
     assert_eq!([is_qualified(json!(null)), is_qualified(json!([1]))], [true, false]);
@@ -294,8 +223,7 @@ fn lock_is_drawn_as_holds_with_their_overlaps() {
         script.op_of(1, [time + 2, time + 3], "ok", "release", none);
     }
     let history = script.history::<lock::Op>();
-    let page =
-        render("", &history, &lock::Lock.check(&history, &Budget::default()), &RunSummary::default(), None);
+    let page = render("", &history, &lock::Lock.check(&history, &Budget::default()));
     assert!(page.contains("<h1>Two clients held the same lock</h1>"));
     assert!(page.contains(">Yes, 10 times<"));
     let scene = scene_of(&page);

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::io::BufRead;
 
-use checker::draw::html::LogLine;
+use report::page::LogLine;
 
 const MAX_LINES: usize = 40;
 /// The number of final log lines to search for the cause of a crash. It is large because Redis prints

@@ -15,7 +15,7 @@ fn page_with_graph(history: &Path, isolation: &str) -> (String, Value) {
     let output = harness(&["check", history, "--isolation", isolation, "--html", path]);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let page = std::fs::read_to_string(page).unwrap();
-    let (_, scene) = page.split_once("type=\"application/json\">").unwrap();
+    let (_, scene) = page.split_once("id=\"scene\" type=\"application/json\">").unwrap();
     let scene: Value = serde_json::from_str(scene.split_once("</script>").unwrap().0).unwrap();
     (page, scene)
 }
@@ -54,7 +54,7 @@ fn page_has_the_verdict_and_the_evidence() {
         let page = std::fs::read_to_string(page).unwrap();
         assert!(page.contains(&format!("<span class=\"badge {word}\">{word}</span>")));
         assert!(page.contains(sentence), "{page}");
-        assert!(page.ends_with("</script>\n<!-- harness check -->\n"));
+        assert!(page.ends_with("</html>\n<!-- harness check -->\n"));
     }
 }
 

@@ -3,9 +3,11 @@
 
 use std::fmt::Write as _;
 
+use history::printable;
+
 use super::{Format, TestCase, Writing};
 use crate::Verdict;
-use crate::page::escape;
+use crate::page::plain_line;
 use crate::render::abridged;
 
 pub(super) const FORMAT: Format = Format {
@@ -56,4 +58,11 @@ fn content(case: &TestCase) -> Option<String> {
     };
     let page = case.page.as_ref().map(|page| escape(&format!("page: {}", page.display())));
     Some(format!("<{element} message=\"{reason}\">{}</{element}>", page.unwrap_or_default()))
+}
+
+/// Escapes a line of text for XML. Characters that XML forbids are removed, and invisible ones become escape
+/// sequences.
+fn escape(text: &str) -> String {
+    let line = plain_line(text);
+    printable(&line).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }

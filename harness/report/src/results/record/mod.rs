@@ -8,6 +8,7 @@
 //! stores records. `stored` defines the keys that differ from the field names, and converts the files of
 //! earlier releases.
 
+mod commands;
 mod fault;
 mod file;
 mod stored;
@@ -16,11 +17,11 @@ mod tests;
 
 use std::path::PathBuf;
 
-use checker::draw::html::Commands;
 use nemesis::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+pub use self::commands::Commands;
 pub use self::fault::{InjectedFault, InterceptedRequest, Targets};
 pub use self::file::RecordError;
 use crate::{Coverage, Finding, Folder, Naming, Verdict};

@@ -1,7 +1,7 @@
 // The nodes' logs side by side: a row for each moment, a column for each node, and marks across all columns.
 
 (() => {
-  const { lines, names } = scene.logs;
+  const { lines, names } = excerpt;
   if (!lines.some(isOutput)) return;
   byId("logs").hidden = byId("to-logs").hidden = false;
 

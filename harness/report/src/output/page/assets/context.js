@@ -1,6 +1,6 @@
 // The faults, leader changes and log lines that led up to the main finding, in the order of time.
 // A story with log lines replaces them, because an invariant may be evaluated long after its cause.
-if (scene.finding && !document.querySelector("main > .story .output") && (isTimed || scene.logs.lines.length > 0)) {
+if (scene.finding && !document.querySelector("main > .story .output") && (isTimed || excerpt.lines.length > 0)) {
   const [MAX_FAULTS, MAX_LEADERS, MAX_PROCESSES, MAX_ROWS] = [2, 2, 2, 10];
   // The harness sees a line a little after the node printed it. Both are in nanoseconds.
   const [LOG_DELAY, LOOKBACK] = [1.5e7, 3e9];
@@ -19,11 +19,11 @@ if (scene.finding && !document.querySelector("main > .story .output") && (isTime
   }
 
   // Output from the shutdown only matters if that node failed during it.
-  const shutdown = (scene.logs.shutdown ?? Infinity) * 1e9;
+  const shutdown = (excerpt.shutdown ?? Infinity) * 1e9;
   const isNoise = line => line.kind === "output" && line.time > shutdown && !(end > shutdown + LOG_DELAY && nodes.includes(line.node));
-  const lines = scene.logs.lines
+  const lines = excerpt.lines
     .filter(line => line.node !== null)
-    .map(line => ({ ...line, time: line.seconds * 1e9, source: scene.logs.names[line.node] }))
+    .map(line => ({ ...line, time: line.seconds * 1e9, source: excerpt.names[line.node] }))
     .filter(line => isInPeriod(line) && !isNoise(line) && (line.seconds >= 0 || end === 0));
   events.push(...lines.filter(line => line.kind === "mark").slice(-MAX_PROCESSES));
 
