@@ -28,6 +28,8 @@ pub struct AnomalyReport {
     /// A one-line description of the missed write and whether it was lost. `None` for other kinds of anomaly.
     #[serde(skip)]
     pub(super) detail: Option<String>,
+    #[serde(skip)]
+    is_cycle: bool,
     synopsis: Synopsis,
     #[serde(rename = "ops", serialize_with = "as_indexes")]
     witness: Witness,
@@ -84,10 +86,15 @@ impl AnomalyReport {
             }
             _ => None,
         };
+        let isolation = match &anomaly.example {
+            Example::Objection(objection) => objection.isolation.as_ref(),
+            Example::Miss(_) | Example::BadResult(_) => None,
+        };
         AnomalyReport {
             anomaly: anomaly.name.map(str::to_owned),
             former_name: anomaly.name.and_then(|name| evidence.former_name(name)),
             detail,
+            is_cycle: isolation.is_some_and(|isolation| !isolation.cycles.is_empty()),
             synopsis,
             witness: account.ops,
             omitted_ops: account.omitted,
@@ -98,6 +105,11 @@ impl AnomalyReport {
     /// The name of the anomaly, such as `stale read`. `None` if the contradiction couldn't be classified.
     pub fn name(&self) -> Option<&str> {
         self.anomaly.as_deref()
+    }
+
+    /// True if the anomaly is a cycle of transactions, such as `G-single`.
+    pub fn is_cycle(&self) -> bool {
+        self.is_cycle
     }
 
     /// The headline, sentences and figure, including the faults and leader changes around the anomaly.

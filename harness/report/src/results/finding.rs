@@ -30,6 +30,9 @@ pub struct Finding {
     /// The index of the run's check whose witness shows this finding. It isn't stored.
     #[serde(skip)]
     pub check: Option<usize>,
+    /// True if the evidence is a cycle of transactions. It isn't stored.
+    #[serde(skip)]
+    pub is_cycle: bool,
     /// A lower severity than the kind implies. For example, a timeout on an overloaded machine is only
     /// undecided.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -143,6 +146,7 @@ impl Finding {
             kind,
             source: Source::Other,
             check: None,
+            is_cycle: false,
             downgraded_to: None,
             signature: signature.into(),
             sentence: sentence.into(),

@@ -87,6 +87,7 @@ impl Timeline<'_> {
         let sentence = diagnosis.detail(name).unwrap_or(&witness.sentence);
         let mut finding = Finding::new(Kind::History, format!("history: {name}"), sentence);
         finding.source = Source::Checker;
+        finding.is_cycle = anomaly.is_cycle();
         finding.former_signatures = stored::former_signatures(diagnosis, name, &check.name);
         finding.checker = Some(check.name.clone());
         finding.ops = witness.ops.iter().map(|op| op.invoked).collect();

@@ -42,6 +42,12 @@ pub(super) struct Invariants<'a> {
     pub(super) output: &'a [Growth],
 }
 
+/// Returns the signature of the finding that reports this violation, without any precondition.
+pub(super) fn signature(violation: &application::Finding) -> String {
+    let anomaly = violation.anomaly.map_or_else(String::new, |anomaly| format!(" ({anomaly})"));
+    format!("invariant: {}{anomaly}", violation.name)
+}
+
 impl Timeline<'_> {
     /// Returns a finding for each violated invariant of the system file.
     pub(super) fn of_invariants<O: Operation>(
@@ -51,9 +57,8 @@ impl Timeline<'_> {
     ) -> Vec<Finding> {
         let mut findings = Vec::new();
         for violation in invariants.results.iter().filter(|result| result.verdict == Ruling::Invalid) {
-            let application::Finding { name, reason, anomaly, .. } = violation;
-            let anomaly = anomaly.map_or_else(String::new, |anomaly| format!(" ({anomaly})"));
-            let signature = format!("invariant: {name}{anomaly}");
+            let application::Finding { name, reason, .. } = violation;
+            let signature = signature(violation);
             let mut finding = Finding::new(Kind::Invariant, signature, format!("\"{name}\": {reason}"));
             finding.source = Source::Invariant;
             finding.former_signatures.push(format!("history: {}", application::NAME));

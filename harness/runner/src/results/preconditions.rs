@@ -57,7 +57,7 @@ impl Timeline<'_> {
             let period = injected.began.since(Time::default())..detected_by(finding);
             // Ignore a late restoration for a cycle, because the node may have served the bit until then.
             let mut period_to_restore = period.clone();
-            if is_cycle(finding) {
+            if finding.is_cycle {
                 period_to_restore.end = dated_at(finding).max(injected.heal_effective.since(Time::default()));
             }
             let was_restored = |node: NodeId| {
@@ -86,14 +86,7 @@ impl Timeline<'_> {
 /// A cycle is dated by its transactions, but any later read may be what reveals their order. If damage has
 /// changed that read, it has caused the cycle.
 fn detected_by(finding: &Finding) -> Duration {
-    if is_cycle(finding) { Duration::MAX } else { dated_at(finding) }
-}
-
-/// True if the finding is a cycle of transactions. Their names are `G0`, `G1c`, `G-single`, `G2-item` and so
-/// on, whereas `G1a` and `G1b` are about a single read.
-fn is_cycle(finding: &Finding) -> bool {
-    let name = finding.signature.strip_prefix("history: ").unwrap_or_default();
-    name.starts_with('G') && !name.starts_with("G1a") && !name.starts_with("G1b")
+    if finding.is_cycle { Duration::MAX } else { dated_at(finding) }
 }
 
 /// Returns the finding's time. Adds 1 ms, because `at_millis` is rounded down.
@@ -117,12 +110,13 @@ mod tests {
 
     #[test]
     fn cycle_may_follow_damage_at_any_time() {
-        let detected = |name| {
-            let mut finding = Finding::new(Kind::History, format!("history: {name}"), "");
+        let detected = |is_cycle| {
+            let mut finding = Finding::new(Kind::History, "", "");
+            finding.is_cycle = is_cycle;
             finding.at_millis = Some(999);
             detected_by(&finding)
         };
-        assert_eq!(["G0", "G1c", "G-single-realtime"].map(detected), [Duration::MAX; 3]);
-        assert_eq!(["G1a (aborted read)", "stale read"].map(detected), [Duration::from_secs(1); 2]);
+        assert_eq!(detected(true), Duration::MAX);
+        assert_eq!(detected(false), Duration::from_secs(1));
     }
 }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use workload::application;
 
-use super::{Check, Failings, Figures, KeptData, Program, Sent, Untested};
+use super::{Check, Failings, Figures, KeptData, Program, Sent, Untested, invariants};
 use crate::cluster::leaders::LeaderChange;
 use crate::execution::recorder::Violation;
 use crate::logs::LogReport;
@@ -37,8 +37,8 @@ pub struct Observed {
     pub checker_gave_up: Option<bool>,
     pub(crate) outage: Option<String>,
     pub(crate) harness_failure: Option<String>,
-    /// The JSON form of `full_diagnosis`, for scripts. It omits too much to be parsed back into a
-    /// `Diagnosis`.
+    /// The JSON form of `full_diagnosis`, which only scripts read. It omits too much to be parsed back into a
+    /// `Diagnosis`, but must survive when a run in virtual time passes its record to the parent process.
     pub(super) diagnosis: Value,
 
     // Test coverage and statistics.
@@ -122,6 +122,11 @@ impl Observed {
     /// `Finding::check` is not saved.
     pub(super) fn check_of(&self, finding: &Finding) -> Option<&Check> {
         self.checks.get(finding.check?)
+    }
+
+    /// Returns the result of the invariant whose violation this finding reports, if any.
+    pub fn invariant_of(&self, finding: &Finding) -> Option<&application::Finding> {
+        self.invariants.iter().find(|result| invariants::signature(result) == finding.plain_name())
     }
 
     /// Returns the counterexample of the first check that found a violation, if any.

@@ -170,10 +170,9 @@ impl Layout {
         self.containers.as_ref().map_or_default(|deployment| deployment.project.variables.clone())
     }
 
-    /// Returns the name and a description of each invariant in the system file. The description includes the
-    /// invariant's query or command.
-    pub fn requirements(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.requirements.iter().map(|(name, requirement)| (name.as_str(), requirement.as_str()))
+    /// Returns a description of the system file's invariant with this name, including its query or command.
+    pub fn requirement(&self, invariant: &str) -> Option<&str> {
+        self.requirements.get(invariant).map(String::as_str)
     }
 
     /// Returns the directory inside `run` into which the node's embedded scripts were unpacked. Returns

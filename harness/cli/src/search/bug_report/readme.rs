@@ -177,20 +177,16 @@ impl Readme<'_> {
     }
 
     fn expectation(&self) -> String {
-        let BugReport { finding, plan, .. } = self.report;
+        let BugReport { finding, plan, results, .. } = self.report;
         match finding.kind {
             Kind::Crash => "No node crashes.".to_owned(),
             Kind::Liveness => "The cluster serves requests again after all faults are healed. If it elects its leaders, a connected \
                  majority replaces a failed leader.".to_owned(),
             Kind::Restart => "A node starts again after a fault.".to_owned(),
             Kind::Invariant => {
-                // Pick the longest matching name, because one invariant's name may be a prefix of another's.
-                let requirements = plan.layout.requirements();
-                let named = requirements.filter(|(name, _)| finding.signature.starts_with(&format!("invariant: {name}")));
-                match named.max_by_key(|(name, _)| name.len()) {
-                    Some((_, requirement)) => requirement.to_owned(),
-                    None => "The nodes agree on their data, and none logs a violation.".to_owned(),
-                }
+                let invariant = results.details.invariant_of(finding);
+                let requirement = invariant.and_then(|invariant| plan.layout.requirement(&invariant.name));
+                requirement.unwrap_or("The nodes agree on their data, and none logs a violation.").to_owned()
             }
             _ => {
                 let level = plan.checks.expect.map_or_default(|level| format!(" ({level})"));

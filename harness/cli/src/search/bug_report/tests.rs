@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use report::{Coverage, Kind, SavedEngine};
 use tempfile::TempDir;
+use workload::application::{self, Ruling};
 
 use super::*;
 use crate::args::RunArgs;
@@ -161,6 +162,10 @@ fn report_has_the_query_the_crash_model_and_the_files_of_each_role() {
     };
     plan.disks.faulty.rules.names = faulty_disk::model::NameModel::Posix;
     let folder = Folder::create(project.path(), "report").unwrap();
+    let mut results = crate::conditions::tests::run(&["api", "cache", "db"], &[("power", 3)]);
+    for name in ["paid", "paid once"] {
+        results.details.invariants.push(application::Finding::new(name, Ruling::Invalid, String::new()));
+    }
     let report = BugReport {
         case: &case,
         plan: &plan,
@@ -169,7 +174,7 @@ fn report_has_the_query_the_crash_model_and_the_files_of_each_role() {
         finding: &Finding::new(Kind::Invariant, "invariant: paid once", "see nodes/n3/after-power/2.txt"),
         saved: &SavedFinding::new(SavedEngine::Run, "invariant: paid once", &Coverage::default()),
         run: &project.path().join("run"),
-        results: &crate::conditions::tests::run(&["api", "cache", "db"], &[("power", 3)]),
+        results: &results,
     };
     report.write(&folder).unwrap();
 

@@ -18,6 +18,8 @@ struct Keys {
     #[serde(skip)]
     check: Option<usize>,
     #[serde(skip)]
+    is_cycle: bool,
+    #[serde(skip)]
     downgraded_to: Option<Severity>,
     sentence: String,
     #[serde(rename = "at_s", default, serialize_with = "to_seconds", deserialize_with = "from_seconds")]
