@@ -4,7 +4,7 @@
 //! automatically, because a system that is stuck in a busy loop can cause that overload. So the search
 //! repeats such a run alone.
 
-use report::{Finding, Outcome, Severity, Verdict};
+use report::{Outcome, Severity, Verdict};
 
 use super::process::{Ended, Response};
 
@@ -29,7 +29,8 @@ pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
 
     // Merge the findings of both runs. Drop timeouts that a conclusive rerun didn't reproduce, but keep the
     // first run's other findings.
-    let mut findings: Vec<Finding> = second.findings().cloned().collect();
+    let mut findings = second.take_findings();
+    let rerun_has_bug = findings.iter().any(|finding| finding.verdict() == Verdict::Invalid);
     for finding in first.findings().filter(|finding| finding.severity() != Severity::Inconclusive) {
         let signature = &finding.signature;
         if findings.iter().any(|other| other.signature == *signature) {
@@ -46,8 +47,7 @@ pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
     }
     // If the rerun found no bug but findings from the first run remain, point to the first run's directory,
     // which has their evidence.
-    let has_bug = |outcome: &Outcome| outcome.findings().any(|finding| finding.verdict() == Verdict::Invalid);
-    if !has_bug(&second)
+    if !rerun_has_bug
         && findings.iter().any(|finding| first.findings().any(|own| own.signature == finding.signature))
     {
         second.folder = first.folder.take();
@@ -59,7 +59,7 @@ pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
 /// Downgrades timeout findings to undecided, so that they make the verdict unknown instead of invalid. `why`
 /// is appended to their message.
 fn mark_timeouts_undecided(outcome: &mut Outcome, why: &str) {
-    let mut findings: Vec<Finding> = outcome.findings().cloned().collect();
+    let mut findings = outcome.take_findings();
     for finding in
         findings.iter_mut().filter(|finding| finding.is_timeout && finding.verdict() == Verdict::Invalid)
     {
@@ -77,7 +77,7 @@ fn mark_timeouts_undecided(outcome: &mut Outcome, why: &str) {
 
 #[cfg(test)]
 mod tests {
-    use report::Kind;
+    use report::{Finding, Kind};
 
     use super::*;
 

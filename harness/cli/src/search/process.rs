@@ -178,7 +178,7 @@ fn execute() -> Result<Response, Refusal> {
 /// Downgrades each finding that `is_discounted` selects from invalid to inconclusive, and adds a note that
 /// starts with `why`.
 pub(super) fn discount(outcome: &mut Outcome, why: &str, is_discounted: impl Fn(&Finding) -> bool) {
-    let mut findings: Vec<Finding> = outcome.findings().cloned().collect();
+    let mut findings = outcome.take_findings();
     for finding in
         findings.iter_mut().filter(|finding| finding.verdict() == Verdict::Invalid && is_discounted(finding))
     {

@@ -288,8 +288,8 @@ impl RunVariations {
 /// Removes the `STEP_NEVER_FIRED` finding from an outcome. A generated schedule can target requests that
 /// occur in only a few runs.
 pub(super) fn allow_missed_steps(outcome: &mut Outcome) {
-    let findings: Vec<Finding> =
-        outcome.findings().filter(|doubt| doubt.signature != STEP_NEVER_FIRED).cloned().collect();
+    let mut findings = outcome.take_findings();
+    findings.retain(|doubt| doubt.signature != STEP_NEVER_FIRED);
     outcome.set_findings(findings);
 }
 
@@ -342,8 +342,8 @@ fn count_harmless_faults(outcome: &mut Outcome, run: &RealRun) {
     }
     // Drop the run's "not tested" finding. The recheck separately verifies that the other required faults had
     // an effect.
-    let findings: Vec<Finding> =
-        outcome.findings().filter(|doubt| doubt.signature != FAULT_NOT_TESTED).cloned().collect();
+    let mut findings = outcome.take_findings();
+    findings.retain(|doubt| doubt.signature != FAULT_NOT_TESTED);
     outcome.set_findings(findings);
 }
 

@@ -260,6 +260,11 @@ impl Outcome {
         self.finding.iter().chain(&self.other_findings)
     }
 
+    /// Removes and returns all findings, the most serious first.
+    pub fn take_findings(&mut self) -> Vec<Finding> {
+        self.finding.take().into_iter().chain(self.other_findings.drain(..)).collect()
+    }
+
     /// Replaces the findings, and sorts them by severity. If several have the same signature, only the first
     /// is kept.
     pub fn set_findings(&mut self, findings: impl IntoIterator<Item = Finding>) {
