@@ -37,7 +37,7 @@ use workload::registry::{self, Choice, Definition, Entry, Flag, Visitor};
 use workload::{Workload, application};
 
 use crate::args::CheckArgs;
-use crate::source::{Model, RunRecord, Source};
+use crate::source::{Model, OriginalRun, Source};
 
 /// Runs `harness check`: checks every history, prints the results, and returns the most severe exit code.
 pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
@@ -285,7 +285,7 @@ impl Context<'_> {
                 self.check(&*initial.of(counter::counter(), &counter::Op::Read, sum)?, source, |_| true)
             }
             "bank" => {
-                let ours = source.run.as_ref().is_some_and(RunRecord::ran_bank);
+                let ours = source.run.as_ref().is_some_and(OriginalRun::ran_bank);
                 let model = if ours { workload::Banks::default().bank } else { Bank::UNKNOWN };
                 let known =
                     |ret| if let bank::Ret::Balances(all) = ret { Some(Balances::Known(all)) } else { None };
@@ -397,7 +397,7 @@ impl Context<'_> {
         &self,
         model: &'static str,
         mut source: Source,
-        check: impl FnOnce(Source, Option<&RunRecord>) -> Result<Findings, Refusal>,
+        check: impl FnOnce(Source, Option<&OriginalRun>) -> Result<Findings, Refusal>,
     ) -> Result<Checked, Refusal> {
         let format = source.format;
         let format_name = source.format_name();

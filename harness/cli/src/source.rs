@@ -4,6 +4,7 @@ mod compressed;
 mod infer;
 mod model;
 mod options;
+mod original_run;
 mod remarks;
 mod stored;
 mod together;
@@ -14,21 +15,16 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
-use checker::{Leadership, Names};
 use compressed::{COMPRESSIONS, Compression};
 use history::{Flaw, Format, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
 use infer::Inference;
 pub(crate) use model::Model;
 pub(crate) use options::{FormatArg, SemanticsArg, UnitArg};
+pub(crate) use original_run::OriginalRun;
+use original_run::{SMALL, read_run};
 pub(crate) use remarks::{Remarks, notes};
 use report::exit::Refusal;
-use report::{RecordError, SavedEngine, Verdict};
-use runner::folder::RunSetup;
-use runner::{Observed, RealRun};
-use serde::Deserialize;
-use stored::SimulatedFailure;
-use workload::Isolation;
-use workload::registry::{self, Choice, Entry};
+use workload::registry::{Choice, Entry};
 
 /// A history that was opened, and read far enough to know its format and data type.
 pub(crate) struct Source {
@@ -45,7 +41,7 @@ pub(crate) struct Source {
     /// True if a reader [keeps](Reader::keeping_nil_reads) the reads of `nil` that `reading` ignores.
     keeps_nil_reads: bool,
     /// The run that recorded the history, if any.
-    pub(crate) run: Option<RunRecord>,
+    pub(crate) run: Option<OriginalRun>,
     /// The unit of the timestamps, if the user specified it.
     unit: Option<TimeUnit>,
     /// Remarks collected while opening the files.
@@ -127,80 +123,6 @@ fn is_for_porcupine(start: &[u8]) -> bool {
     first_op.is_some_and(|op| op.trim_start().starts_with(r#""ClientId""#) && !op.contains(r#""process""#))
 }
 
-/// A view of [`report::RunRecord`] for checking a history again, with the settings of the original check.
-pub(crate) struct RunRecord {
-    /// `valid`, `invalid` or `unknown`.
-    pub(crate) verdict: String,
-    /// The reason for an invalid or unknown verdict.
-    pub(crate) reason: Option<String>,
-    /// True if the run found no violation in the history and its checker didn't give up. An invalid or
-    /// unknown verdict then has a cause that checking the history again can't reveal.
-    beyond_history: bool,
-    /// The names of the workload's flags that were given.
-    workload_flags: Vec<String>,
-    /// The model for the run's workload, or `None` if the model must be inferred from the ops.
-    model: Option<Model>,
-    /// The isolation level that the run has checked, for transactions.
-    pub(crate) isolation: Option<Isolation>,
-    /// True if the user passed the run directory rather than the history file. The run's recorded verdict
-    /// then affects the result too.
-    pub(crate) names_folder: bool,
-    folder: PathBuf,
-    /// The number of clients, or 0 if it is not known.
-    clients: u64,
-    record: RealRun,
-}
-
-/// The fields to read from `results.json` for engines that write no `run.json`, such as the simulator.
-#[derive(Default, Deserialize)]
-struct OtherEngine {
-    workload: Option<String>,
-    bad: Option<SimulatedFailure>,
-}
-
-impl RunRecord {
-    /// Returns the record of the run.
-    pub(crate) fn record(&self) -> &RealRun {
-        &self.record
-    }
-
-    /// Returns the observed leaders over time.
-    pub(crate) fn leadership(&self) -> &Leadership {
-        &self.record.details.leadership
-    }
-
-    /// The directory of the run.
-    pub(crate) fn directory(&self) -> &Path {
-        &self.folder
-    }
-
-    /// The names of the run's clients and nodes.
-    pub(crate) fn names(&self) -> Names {
-        let nodes = &self.record.nodes;
-        if nodes.iter().all(|node| node.role == nodes[0].role) {
-            return Names::new(self.clients, []);
-        }
-        Names::new(self.clients, nodes.iter().map(|node| (node.name.to_string(), node.role.clone())))
-    }
-
-    /// Returns a coverage note about the nodes at which no read succeeded, if there are any.
-    pub(crate) fn note_on_service(&self) -> Option<String> {
-        runner::results::note_on_service(&self.record.details.nodes_without_service)
-    }
-
-    /// Whether the clients ran the workload `bank`, whose initial balances are known.
-    pub(crate) fn ran_bank(&self) -> bool {
-        self.model == Some(Model::workload("bank"))
-    }
-
-    /// Returns the run's verdict if it is invalid or unknown for a reason that checking the history can't
-    /// reveal, such as a node crash.
-    pub(crate) fn own_verdict(&self) -> Option<&str> {
-        (self.beyond_history && Verdict::of_word(&self.verdict) != Verdict::Valid)
-            .then_some(self.verdict.as_str())
-    }
-}
-
 impl Source {
     /// Opens a file, the history in a directory, or standard input for `-`.
     pub(crate) fn open(path: &Path, format: FormatArg, reading: SemanticsArg) -> Result<Source, Refusal> {
@@ -221,7 +143,7 @@ impl Source {
         path: PathBuf,
         format: FormatArg,
         reading: SemanticsArg,
-        run: Option<RunRecord>,
+        run: Option<OriginalRun>,
     ) -> Result<Source, Refusal> {
         let hint = conversion_hint(from.fill_buf().map_err(|error| refuse(&path, error))?);
         if let Some(hint) = hint {
@@ -365,75 +287,6 @@ impl Source {
 
 /// The name of the history file in a run directory.
 const HISTORY: &str = "history.jsonl";
-/// The history of a reduced simulated run, stored next to the original history.
-const SMALL: &str = "small-history.jsonl";
-
-/// Reads the run record next to a history file.
-///
-/// If `run.json` exists but `results.json` doesn't, the run was interrupted. This is only reported if the
-/// user passed the directory, because a history file may have been copied there from elsewhere.
-fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Refusal> {
-    let folder = history.with_file_name("");
-    let setup = match RunSetup::read(&folder) {
-        Ok(setup) => Some(setup),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        Err(error) => return Err(refuse(&folder.join(RunSetup::FILE), error)),
-    };
-    let empty = |verdict| report::RunRecord::new(SavedEngine::Run, 0, verdict);
-    let stored = match report::RunRecord::read(&folder) {
-        Err(RecordError::Missing(_)) if setup.is_none() || !names_folder => return Ok(None),
-        Err(RecordError::Missing(_)) => {
-            let mut record = empty(Verdict::Unknown);
-            record.reason = Some("it was interrupted: there is no results.json".to_owned());
-            record
-        }
-        other => other?,
-    };
-    let OtherEngine { workload, bad: mut failure } = stored.parse_details()?;
-    let observed: Observed = stored.parse_details()?;
-    let mut record = stored.with_details(observed);
-
-    // For a reduced history, keep only the verdict and use the reduced failure. The rest of the record
-    // describes the original run.
-    let mut reason = record.reason.clone();
-    if history.ends_with(SMALL) {
-        record = empty(record.verdict).with_details(Observed::default());
-        failure = failure.and_then(|failure| failure.shrunk).map(|shrunk| *shrunk);
-        reason =
-            failure.as_ref().map(|failure| format!("{}: {}", failure.kind(), failure.sentence)).or(reason);
-    }
-    let is_contradiction = |check: &runner::results::Check| {
-        Verdict::from(&check.verdict) == Verdict::Invalid && check.name != runner::results::Check::DURABILITY
-    };
-    let has_contradiction = record.details.checks.iter().any(is_contradiction)
-        || failure.is_some_and(|failure| failure.kind() == "history");
-    // Determine whether the run's checker ran out of time or memory. If so, a new check with higher limits
-    // may still reach a verdict.
-    let gave_up = record.details.checker_gave_up.unwrap_or_else(|| stored::gave_up(reason.as_deref()));
-
-    let has_group_redelivery = stored::has_group_redelivery(setup.as_ref());
-    let mut setup = setup.unwrap_or_default();
-    let is_queue = workload.as_deref().or(setup.workload.as_deref()) == Some("queue");
-    if has_group_redelivery && is_queue {
-        setup.workload_flags.push(workload::GROUP_REDELIVERY.to_record());
-    }
-    let workload = workload.as_deref().or(setup.workload.as_deref());
-    // Simulated runs don't record an isolation level, so `list-append` defaults to strict serializability
-    // below.
-    let isolation = setup.expect.and_then(|level| level.parse().ok());
-    Ok(Some(RunRecord {
-        verdict: record.verdict.to_string(),
-        reason,
-        beyond_history: !has_contradiction && !gave_up,
-        workload_flags: setup.workload_flags,
-        model: workload.and_then(registry::find).and_then(|workload| Model::find(workload.model())),
-        isolation: isolation.or((workload == Some("list-append")).then_some(Isolation::StrictSerializable)),
-        names_folder,
-        folder,
-        clients: setup.concurrency,
-        record,
-    }))
-}
 
 /// The error for a history that cannot be parsed.
 pub(crate) fn unreadable(path: &Path, format: Format, error: &ReadError) -> Refusal {

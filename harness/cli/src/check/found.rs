@@ -19,7 +19,7 @@ use super::initial_hint::initial_value_hint;
 use super::online::{self, Lag};
 use super::{guesses, nil_reads, output, ties};
 use crate::args::CheckArgs;
-use crate::source::{self, Remarks, RunRecord, Source};
+use crate::source::{self, Remarks, OriginalRun, Source};
 
 /// The default for `--time-limit`.
 pub(super) const DEFAULT_TIME_LIMIT: Duration = Duration::from_mins(1);
@@ -128,7 +128,7 @@ pub(super) fn check_whole<O: Operation>(
     checker: &dyn Checker<O, O::Ret>,
     args: &CheckArgs,
     Loaded { path, mut history, lines, remarks }: Loaded<O>,
-    run: Option<&RunRecord>,
+    run: Option<&OriginalRun>,
     budget: &Budget,
 ) -> Result<Findings, Refusal> {
     let times =
@@ -187,9 +187,9 @@ pub(super) fn check_whole<O: Operation>(
         assessment.initial = initial;
     }
     let mut of_checker = std::mem::take(&mut assessment.remarks);
-    of_checker.extend(run.and_then(RunRecord::note_on_service));
+    of_checker.extend(run.and_then(OriginalRun::note_on_service));
     assessment.verdict = with_impossible_answer(assessment.verdict, &remarks);
-    assessment.names = run.map_or_default(RunRecord::names);
+    assessment.names = run.map_or_default(OriginalRun::names);
     let verdict = &assessment.verdict;
     let unproven = if matches!(verdict, Verdict::Valid { .. }) {
         nil_doubt.or_else(|| doubt_about_valid(&history, unchecked.clone(), &remarks))
@@ -217,7 +217,7 @@ pub(super) fn check_whole<O: Operation>(
     notes.extend(of_checker.iter().cloned());
     notes.extend(note_on_writes(checker.name(), args, &history, verdict, unchecked.is_some()));
     let diagnosis = if matches!(verdict, Verdict::Invalid { .. }) {
-        Diagnosis::from_assessment(&history.untyped(), &assessment, run.map(RunRecord::leadership))
+        Diagnosis::from_assessment(&history.untyped(), &assessment, run.map(OriginalRun::leadership))
     } else {
         None
     };
@@ -355,7 +355,7 @@ fn write_page(
     found: &Findings,
     remarks: &[String],
     assessment: &Assessment,
-    run: Option<&RunRecord>,
+    run: Option<&OriginalRun>,
 ) -> Result<(), Refusal> {
     let (verdict, reason) = output::summary(found, run);
     let title = path.display().to_string();
@@ -365,7 +365,7 @@ fn write_page(
         let real = html_of_stored_run(directory, history, assessment, diagnosis, verdict, reason, remarks);
         real.unwrap_or_else(|| {
             // The stored findings may describe another history of that run, so show only the new results.
-            let mut record = run.record().clone();
+            let mut record = run.record.clone();
             record.verdict = verdict;
             record.reason = reason.map(str::to_owned);
             record.findings.clear();
@@ -388,7 +388,7 @@ pub(super) fn check_online<O: Operation>(
     checker: &dyn Checker<O, O::Ret>,
     args: &CheckArgs,
     source: Source,
-    run: Option<&RunRecord>,
+    run: Option<&OriginalRun>,
     budget: &Budget,
     knows: impl Fn(&O) -> bool,
 ) -> Result<Findings, Refusal> {
@@ -463,7 +463,7 @@ pub(super) fn check_online<O: Operation>(
     };
     let mut notes = notes_with_unused_flags(args, remarks);
     notes.extend(watched.remarks);
-    notes.extend(run.and_then(RunRecord::note_on_service));
+    notes.extend(run.and_then(OriginalRun::note_on_service));
     if budget.time != DEFAULT_TIME_LIMIT {
         notes.push("--time-limit had no effect: --online checks for as long as lines arrive".to_owned());
     }

@@ -13,7 +13,7 @@ use transactions::Level;
 
 use super::found::Findings;
 use crate::run_summary::explain_problems;
-use crate::source::RunRecord;
+use crate::source::OriginalRun;
 
 /// The internal name of the general search engine, which is used when no faster algorithm applies. The text
 /// output describes it instead of printing this name.
@@ -31,7 +31,7 @@ pub(super) struct Checked {
     /// The HTML report, if one was written.
     pub(super) page: Option<PathBuf>,
     /// The run that recorded the history, if there is one.
-    pub(super) run: Option<RunRecord>,
+    pub(super) run: Option<OriginalRun>,
 }
 
 impl Checked {
@@ -66,24 +66,25 @@ impl Checked {
 /// unless the history itself is invalid.
 pub(super) fn summary<'a>(
     found: &'a Findings,
-    run: Option<&'a RunRecord>,
+    run: Option<&'a OriginalRun>,
 ) -> (report::Verdict, Option<&'a str>) {
     let history = found.effective_verdict();
-    let own = run.filter(|run| run.names_folder && history != report::Verdict::Invalid);
-    match own.and_then(|run| Some((report::Verdict::of_word(run.own_verdict()?), run.reason.as_deref()))) {
-        Some(own) => own,
-        None => (history, found.unproven.as_deref()),
+    match run {
+        Some(run) if run.names_folder && run.has_own_verdict() && history != report::Verdict::Invalid => {
+            (run.record.verdict, run.record.reason.as_deref())
+        }
+        _ => (history, found.unproven.as_deref()),
     }
 }
 
 /// Returns a note if the run failed for a reason outside its history, or if its verdict differs from the
 /// history's.
-fn run_note(run: &RunRecord, history: report::Verdict) -> Option<String> {
-    let verdict = report::Verdict::of_word(&run.verdict);
-    if run.own_verdict().is_none() && verdict == history {
+fn run_note(run: &OriginalRun, history: report::Verdict) -> Option<String> {
+    let verdict = run.record.verdict;
+    if !run.has_own_verdict() && verdict == history {
         return None;
     }
-    let why = run.reason.as_ref().map_or_else(String::new, |reason| format!(": {reason}"));
+    let why = run.record.reason.as_ref().map_or_else(String::new, |reason| format!(": {reason}"));
     Some(format!("the run itself was {verdict}{why}; its history alone is {history}"))
 }
 
@@ -135,14 +136,14 @@ pub(super) fn terminal_summary(name: &str, checked: &Checked) -> TerminalSummary
 
 /// True if the user named a run directory, and that run failed for a reason outside its history.
 fn has_own_verdict(checked: &Checked) -> bool {
-    checked.run.as_ref().is_some_and(|run| run.names_folder && run.own_verdict().is_some())
+    checked.run.as_ref().is_some_and(|run| run.names_folder && run.has_own_verdict())
 }
 
 fn explain_run(summary: &mut TerminalSummary, checked: &Checked) {
     let verdict = checked.verdict();
     // Explain the run's problems in detail only if its record has a directory. Interrupted runs and reduced
     // simulations have none, and get a one-line reason.
-    if let Some(record) = checked.run.as_ref().map(RunRecord::record).filter(|record| record.folder.is_some())
+    if let Some(record) = checked.run.as_ref().map(|run| &run.record).filter(|record| record.folder.is_some())
     {
         explain_problems(record, summary);
     } else {
@@ -279,7 +280,7 @@ pub(super) fn object(name: &str, checked: &Checked) -> Value {
         if let Some(run) = &checked.run {
             object.insert("verdict".to_owned(), checked.verdict().word().into());
             object.insert("history".to_owned(), checked.found.effective_verdict().word().into());
-            object.insert("run".to_owned(), json!({ "verdict": run.verdict, "reason": run.reason }));
+            object.insert("run".to_owned(), json!({ "verdict": run.record.verdict, "reason": run.record.reason }));
         }
     }
     object

@@ -25,12 +25,6 @@ impl Verdict {
             Verdict::Invalid => "invalid",
         }
     }
-
-    /// Parses the name of a verdict. An unrecognized name gives `Unknown`.
-    pub fn of_word(word: &str) -> Verdict {
-        let mut decided = [Verdict::Valid, Verdict::Invalid].into_iter();
-        decided.find(|verdict| verdict.word() == word).unwrap_or(Verdict::Unknown)
-    }
 }
 
 impl fmt::Display for Verdict {
