@@ -13,13 +13,13 @@ use maud::Html;
 use report::exit::Refusal;
 use report::page::RunPage;
 use report::{SavedEngine, overwrite, threads};
-use runner::results::{html_of_history, html_of_stored_run};
+use runner::results::{CheckedHistory, html_of_stored_run};
 
 use super::initial_hint::initial_value_hint;
 use super::online::{self, Lag};
 use super::{guesses, nil_reads, output, ties};
 use crate::args::CheckArgs;
-use crate::source::{self, Remarks, OriginalRun, Source};
+use crate::source::{self, OriginalRun, Remarks, Source};
 
 /// The default for `--time-limit`.
 pub(super) const DEFAULT_TIME_LIMIT: Duration = Duration::from_mins(1);
@@ -359,19 +359,9 @@ fn write_page(
 ) -> Result<(), Refusal> {
     let (verdict, reason) = output::summary(found, run);
     let title = path.display().to_string();
-    let diagnosis = found.diagnosis.as_ref();
     let text = if let Some(run) = run {
-        let directory = run.directory();
-        let real = html_of_stored_run(directory, history, assessment, diagnosis, verdict, reason, remarks);
-        real.unwrap_or_else(|| {
-            // The stored findings may describe another history of that run, so show only the new results.
-            let mut record = run.record.clone();
-            record.verdict = verdict;
-            record.reason = reason.map(str::to_owned);
-            record.findings.clear();
-            record.doubts.clear();
-            html_of_history(&record, &title, directory, history, assessment, diagnosis, remarks)
-        })
+        let checked = CheckedHistory { history, assessment, diagnosis: found.diagnosis.as_ref(), remarks };
+        html_of_stored_run(run.record.clone(), run.directory(), &title, checked, verdict, reason)
     } else {
         let mut record = report::RunRecord::new(SavedEngine::Run, 0, verdict);
         record.reason = reason.map(str::to_owned);

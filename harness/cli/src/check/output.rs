@@ -280,7 +280,10 @@ pub(super) fn object(name: &str, checked: &Checked) -> Value {
         if let Some(run) = &checked.run {
             object.insert("verdict".to_owned(), checked.verdict().word().into());
             object.insert("history".to_owned(), checked.found.effective_verdict().word().into());
-            object.insert("run".to_owned(), json!({ "verdict": run.record.verdict, "reason": run.record.reason }));
+            object.insert(
+                "run".to_owned(),
+                json!({ "verdict": run.record.verdict, "reason": run.record.reason }),
+            );
         }
     }
     object

@@ -20,52 +20,61 @@ use crate::error::Error;
 use crate::folder::{Folder, RunSetup};
 use crate::logs::{self, Focus};
 
-/// Renders the report of the run in this directory, after its history was checked again. The last three
-/// arguments are the results of that check.
-///
-/// Returns `None` unless the directory has the results of a real run.
-pub fn html_of_stored_run(
-    directory: &Path,
-    history: &History<Untyped<'_>, ()>,
-    assessment: &Assessment,
-    diagnosis: Option<&Diagnosis>,
-    verdict: Verdict,
-    reason: Option<&str>,
-    remarks: &[String],
-) -> Option<String> {
-    let setup = RunSetup::read(directory).ok()?;
-    let mut record = Observed::read(directory).ok()?;
-    drop_outdated_findings(&mut record, verdict, assessment);
-    record.verdict = verdict;
-    record.reason = reason.map(str::to_owned);
-    let title = title(&record.details.program, &setup.workload?, &setup.nemesis?, setup.seed?);
-    Some(render(&record, &title, directory, history, assessment, diagnosis, remarks))
+/// A history, and the results of checking it.
+#[derive(Clone, Copy)]
+pub struct CheckedHistory<'a> {
+    /// The operations and faults.
+    pub history: &'a History<Untyped<'a>, ()>,
+    /// The result of the checker.
+    pub assessment: &'a Assessment,
+    /// The anomalies, if the history is invalid.
+    pub diagnosis: Option<&'a Diagnosis>,
+    /// The checkers' observations besides the verdict.
+    pub remarks: &'a [String],
 }
 
-/// Renders the report of a history that was checked again, if its directory doesn't have the results of a
-/// real run. For example, the run was simulated or interrupted.
-pub fn html_of_history(
-    record: &RealRun,
-    title: &str,
+/// Renders the report of the run in `directory`, after its history was checked again. `verdict` and `reason`
+/// are the results of that check, and replace those of the `record`.
+///
+/// The report has the title `fallback_title` unless the directory has the results of a real run.
+pub fn html_of_stored_run(
+    mut record: RealRun,
     directory: &Path,
-    history: &History<Untyped<'_>, ()>,
-    assessment: &Assessment,
-    diagnosis: Option<&Diagnosis>,
-    remarks: &[String],
+    fallback_title: &str,
+    checked: CheckedHistory<'_>,
+    verdict: Verdict,
+    reason: Option<&str>,
 ) -> String {
+    drop_outdated_findings(&mut record, verdict, checked.assessment);
+    record.verdict = verdict;
+    record.reason = reason.map(str::to_owned);
+    if let Some(title) = stored_title(&record) {
+        return render(&record, &title, directory, checked);
+    }
+
+    // The run was simulated or interrupted. Its findings may describe another history, such as the one
+    // before a reduction, so show only the new results.
+    record.findings.clear();
+    record.doubts.clear();
     let observed = &record.details;
-    let page = page(record, history, assessment);
+    let page = page(&record, checked.history, checked.assessment);
     let coverage = coverage_lines(observed, record.coverage.lines());
-    let excerpt = logs::excerpt(directory, diagnosis.and_then(Focus::of_contradiction), &[]);
-    let notes = [&observed.logs.lines(), remarks].concat();
+    let excerpt = logs::excerpt(directory, checked.diagnosis.and_then(Focus::of_contradiction), &[]);
+    let notes = [&observed.logs.lines(), checked.remarks].concat();
     let content = html! {
         (page.opening(&coverage))
-        (log_section(&excerpt, &assessment.names))
+        (log_section(&excerpt, &checked.assessment.names))
         (page.operations())
         (sent_requests(&observed.sent))
         (page.closing(&coverage, &notes))
     };
-    page.render(title, &content, &Html::default())
+    page.render(fallback_title, &content, &Html::default())
+}
+
+/// Returns the title of a stored run, or `None` unless it is a real run that has finished.
+fn stored_title(record: &RealRun) -> Option<String> {
+    let setup = RunSetup::read(record.folder.as_ref()?).ok()?;
+    Some(title(&record.details.program, &setup.workload?, &setup.nemesis?, setup.seed?))
 }
 
 /// Writes the report of a run that has just ended, if the disk has room for it.
@@ -80,7 +89,8 @@ pub(super) fn write(
     let title = title_of(&observed.program, plan);
     let diagnosis = observed.full_diagnosis.as_ref();
     let remarks = observed.checks.iter().flat_map(|check| &check.remarks).cloned().collect_vec();
-    let html = render(record, &title, folder.path(), history, assessment, diagnosis, &remarks);
+    let checked = CheckedHistory { history, assessment, diagnosis, remarks: &remarks };
+    let html = render(record, &title, folder.path(), checked);
     folder.write_optional(report::Folder::PAGE, html.as_bytes());
 }
 
@@ -134,16 +144,9 @@ fn drop_outdated_findings(record: &mut RealRun, verdict: Verdict, assessment: &A
     record.findings.retain(|finding| finding.synopsis.is_some() || finding.kind != Kind::History);
 }
 
-/// Renders the report of a real run. `remarks` come from the checkers.
-fn render(
-    record: &RealRun,
-    title: &str,
-    directory: &Path,
-    history: &History<Untyped<'_>, ()>,
-    assessment: &Assessment,
-    diagnosis: Option<&Diagnosis>,
-    remarks: &[String],
-) -> String {
+/// Renders the report of a real run.
+fn render(record: &RealRun, title: &str, directory: &Path, checked: CheckedHistory<'_>) -> String {
+    let CheckedHistory { history, assessment, diagnosis, remarks } = checked;
     let observed = &record.details;
     let page = page(record, history, assessment);
     let coverage = coverage_lines(observed, counts_of_coverage(&record.coverage));

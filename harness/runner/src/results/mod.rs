@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::conclude::conclude;
 pub(crate) use self::html::write_for_startup_crash;
-pub use self::html::{html_of_history, html_of_stored_run};
+pub use self::html::{CheckedHistory, html_of_stored_run};
 pub(crate) use self::record::{Observed, RealRun};
 pub use self::record::{VirtualTime, note_on_service};
 pub use self::totals::outcome;
