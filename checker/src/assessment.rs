@@ -4,7 +4,6 @@ use history::{Attempt, Key, Moment, Operation, Outcome};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::evidence::draw::html::Totals;
 use crate::evidence::isolation::IsolationAnomaly;
 use crate::evidence::names::Names;
 use crate::interface::Caveat;
@@ -23,8 +22,6 @@ pub struct Assessment {
     /// Counts of the surviving and lost writes. Set by checkers whose workload needs its own way of counting
     /// them.
     pub fates: Option<Fates>,
-    /// Statistics for the whole history, if the checker received only some of its keys.
-    pub totals: Option<Box<Totals>>,
     /// The anomaly that the witness describes, if the history consists of transactions.
     pub isolation_anomaly: Option<IsolationAnomaly>,
     /// The weaker properties that hold although the verdict is *unknown*. The `remarks` describe them too.
@@ -57,7 +54,6 @@ impl Assessment {
             remarks,
             caveat: None,
             fates: None,
-            totals: None,
             isolation_anomaly: None,
             verified: Vec::new(),
             names: Names::default(),

@@ -303,7 +303,7 @@ impl<O: Operation> Evidence<'_, O> {
     fn count_of_lost_writes(&self) -> String {
         let mut loss =
             Loss::assessed(self.history, true, self.assessment.fates.as_ref(), &self.assessment.initial);
-        if let Some(totals) = &self.assessment.totals {
+        if let Some(totals) = self.totals {
             loss = totals.complete(loss);
         }
         if loss.lost == 0 {

@@ -5,6 +5,7 @@ use history::{Attempt, History, Operation};
 use super::bad_results::{self, BadResult};
 use super::misses::{self, Fate, Miss};
 use crate::assessment::Assessment;
+use crate::evidence::draw::html::Totals;
 use crate::evidence::draw::impact::{LostWrite, lost_writes};
 use crate::evidence::isolation::IsolationAnomaly;
 use crate::verdict::{By, Witness};
@@ -14,6 +15,8 @@ use crate::verdict::{By, Witness};
 pub(super) struct Evidence<'a, O: Operation> {
     pub(super) history: &'a History<O, O::Ret>,
     pub(super) assessment: &'a Assessment,
+    /// Statistics for the whole history, if `history` has only some of its keys.
+    pub(super) totals: Option<&'a Totals>,
     /// The contradictions that the checker found, starting with the verdict's witness.
     pub(super) objections: Vec<Objection>,
     pub(super) misses: Vec<Miss>,
@@ -39,10 +42,12 @@ impl<'a, O: Operation> Evidence<'a, O> {
         history: &'a History<O, O::Ret>,
         witness: &Witness,
         assessment: &'a Assessment,
+        totals: Option<&'a Totals>,
     ) -> Self {
         let mut evidence = Evidence {
             history,
             assessment,
+            totals,
             objections: Vec::new(),
             misses: Vec::new(),
             counted_losses: Vec::new(),

@@ -57,7 +57,7 @@ impl Assessment {
     /// one flag per op, and checks the history without the results of the flagged ops.
     fn check_repeatedly(&mut self, history: &History<Untyped<'_>, ()>, check: &dyn Fn(&[bool]) -> Verdict) {
         let Some(witness) = self.witness() else { return };
-        let mut evidence = Evidence::new(history, witness, self);
+        let mut evidence = Evidence::new(history, witness, self, None);
         let mut is_ignored = vec![false; history.attempts.len()];
         let mut found: Vec<Witness> = Vec::new();
         let limit = loop {

@@ -28,6 +28,7 @@ pub use self::leadership::Leadership;
 pub use self::report::AnomalyReport;
 use self::report::Context;
 use crate::assessment::Assessment;
+use crate::evidence::draw::html::Totals;
 use crate::evidence::synopsis::Synopsis;
 
 /// The label for an unclassified contradiction when it is listed next to named anomalies.
@@ -58,7 +59,18 @@ impl Diagnosis {
         assessment: &Assessment,
         leadership: Option<&Leadership>,
     ) -> Option<Diagnosis> {
-        let evidence = Evidence::new(history, assessment.witness()?, assessment);
+        Diagnosis::with_totals(history, assessment, leadership, None)
+    }
+
+    /// Diagnoses the history of a run that may have kept only some keys in memory. If so, `totals` has the
+    /// counts for the other keys. See [`Diagnosis::from_assessment`].
+    pub fn with_totals<O: Operation>(
+        history: &History<O, O::Ret>,
+        assessment: &Assessment,
+        leadership: Option<&Leadership>,
+        totals: Option<&Totals>,
+    ) -> Option<Diagnosis> {
+        let evidence = Evidence::new(history, assessment.witness()?, assessment, totals);
         let reports: Vec<AnomalyReport> = evidence
             .anomalies()
             .iter()

@@ -80,7 +80,7 @@ impl<'a> Answers<'a> {
             fault.name = with_role_names(&fault.name, names);
         }
 
-        let totals = assessment.totals.as_deref();
+        let totals = options.totals;
         let loss = Loss::assessed(history, word == "invalid", assessment.fates.as_ref(), &assessment.initial);
         let (loss, outage) = match totals {
             Some(totals) => (totals.complete(loss), totals.longest_outage()),

@@ -144,6 +144,7 @@ mod tests {
             highlight: &Highlight::default(),
             starts_at_zero: false,
             leaders: &[],
+            totals: None,
         };
         let drawn = charts(&history, &Answers::of(&history, &valid, &options));
 

@@ -14,6 +14,7 @@ use crate::evidence::draw::answers::Answers;
 use crate::evidence::draw::charts::{charts, start};
 use crate::evidence::draw::html::{json_script, script};
 use crate::evidence::draw::text::abridged;
+use crate::evidence::draw::totals::Totals;
 use crate::evidence::draw::words::{details, facts, footer};
 use crate::evidence::draw::{contradiction, cycle, locks, timeline};
 use crate::evidence::proof::INVARIANTS;
@@ -71,6 +72,8 @@ pub struct FigureOptions<'a> {
     pub starts_at_zero: bool,
     /// The leader changes to mark, each with its time and the new leader's ID.
     pub leaders: &'a [(Duration, String)],
+    /// Statistics for the whole history, if only some of its keys are drawn.
+    pub totals: Option<&'a Totals>,
 }
 
 /// The moment of a history that the figures point out. The default points out nothing.

@@ -93,6 +93,7 @@ pub(crate) fn report<O: Operation>(
         highlight: &highlight,
         starts_at_zero: false,
         leaders: &[],
+        totals: None,
     };
     layout(title, &options, &Figures::draw(history, assessment, &options))
 }

@@ -360,12 +360,13 @@ fn write_page(
     let (verdict, reason) = output::summary(found, run);
     let title = path.display().to_string();
     let text = if let Some(run) = run {
-        let checked = CheckedHistory { history, assessment, diagnosis: found.diagnosis.as_ref(), remarks };
+        let diagnosis = found.diagnosis.as_ref();
+        let checked = CheckedHistory { history, totals: None, assessment, diagnosis, remarks };
         html_of_stored_run(run.record.clone(), run.directory(), &title, checked, verdict, reason)
     } else {
         let mut record = report::RunRecord::new(SavedEngine::Run, 0, verdict);
         record.reason = reason.map(str::to_owned);
-        let page = RunPage::new(&record, history, assessment, None, &[]);
+        let page = RunPage::new(&record, history, assessment, None, &[], None);
         page.render_plain(&title, &[], remarks, &Html::default())
     };
     let text = text + overwrite::PAGE;

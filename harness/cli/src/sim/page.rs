@@ -29,7 +29,8 @@ pub(super) fn page(recorded: &RecordedRun, context: &Context<'_>) -> Result<Stri
     let history = Reader::<_, Plain>::new(history.as_slice()).read_all()?;
     let record = record_of(result, context);
     let assessment = assessment(recorded);
-    let page = RunPage::new(&record, &history.untyped(), &assessment, Some(&Leadership::default()), &[]);
+    let page =
+        RunPage::new(&record, &history.untyped(), &assessment, Some(&Leadership::default()), &[], None);
 
     let notes: Vec<String> = context.reduction.map(str::to_owned).into_iter().collect();
     let trace = describe::trace(result.trace.as_deref().unwrap_or_default(), context.trace_file);

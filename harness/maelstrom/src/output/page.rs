@@ -56,7 +56,7 @@ pub(super) fn page(
     let mut run = report.record.clone();
     run.findings.clear();
     run.doubts.clear();
-    let page = RunPage::new(&run, &history.untyped(), &assessment, None, &[]);
+    let page = RunPage::new(&run, &history.untyped(), &assessment, None, &[], None);
     let coverage = [format!("system under test: {}", test.program.path.display())];
     page.render_plain(&title, &coverage, &remarks, &diagram(test, record, results, report))
 }

@@ -159,7 +159,6 @@ impl Checked {
         let mut assessment =
             violated.unwrap_or_else(|| Assessment::new(self.checks[index].verdict.clone(), Vec::new()));
         assessment.fates.clone_from(&self.fates);
-        assessment.totals = self.totals.clone().map(Box::new);
         assessment
     }
 }

@@ -90,7 +90,7 @@ pub(crate) fn conclude(
 
     // Save the record last, because its presence marks the run as finished.
     let certificates = take_certificates(&mut record.details.checks, checked.totals.is_none());
-    html::write(&record, &history, &shown, plan, folder);
+    html::write(&record, &history, &shown, checked.totals.as_ref(), plan, folder);
     if let Some(certificates) = certificates {
         folder.write_optional(CERTIFICATES, &certificates);
     }

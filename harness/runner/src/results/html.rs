@@ -6,6 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use checker::draw::html::Totals;
 use checker::{Assessment, Diagnosis};
 use history::{History, Pairing, Plain, Untyped};
 use itertools::Itertools as _;
@@ -25,6 +26,8 @@ use crate::logs::{self, Focus};
 pub struct CheckedHistory<'a> {
     /// The operations and faults.
     pub history: &'a History<Untyped<'a>, ()>,
+    /// Statistics for the whole history, if `history` has only some of its keys.
+    pub totals: Option<&'a Totals>,
     /// The result of the checker.
     pub assessment: &'a Assessment,
     /// The anomalies, if the history is invalid.
@@ -57,7 +60,7 @@ pub fn html_of_stored_run(
     record.findings.clear();
     record.doubts.clear();
     let observed = &record.details;
-    let page = page(&record, checked.history, checked.assessment);
+    let page = page(&record, checked.history, checked.assessment, checked.totals);
     let coverage = coverage_lines(observed, record.coverage.lines());
     let excerpt = logs::excerpt(directory, checked.diagnosis.and_then(Focus::of_contradiction), &[]);
     let notes = [&observed.logs.lines(), checked.remarks].concat();
@@ -82,6 +85,7 @@ pub(super) fn write(
     record: &RealRun,
     history: &History<Untyped<'_>, ()>,
     assessment: &Assessment,
+    totals: Option<&Totals>,
     plan: &Plan,
     folder: &Folder,
 ) {
@@ -89,7 +93,7 @@ pub(super) fn write(
     let title = title_of(&observed.program, plan);
     let diagnosis = observed.full_diagnosis.as_ref();
     let remarks = observed.checks.iter().flat_map(|check| &check.remarks).cloned().collect_vec();
-    let checked = CheckedHistory { history, assessment, diagnosis, remarks: &remarks };
+    let checked = CheckedHistory { history, totals, assessment, diagnosis, remarks: &remarks };
     let html = render(record, &title, folder.path(), checked);
     folder.write_optional(report::Folder::PAGE, html.as_bytes());
 }
@@ -108,7 +112,7 @@ pub(crate) fn write_for_startup_crash(error: &Error, plan: &Plan) -> Result<(), 
     let history = Pairing::<Plain, _>::default().finish();
     let assessment = Assessment::new(checker::Verdict::Valid { linearization: None }, Vec::new());
     let coverage = coverage_lines(&record.details, Vec::new());
-    let page = page(&record, &history.untyped(), &assessment);
+    let page = page(&record, &history.untyped(), &assessment, None);
     let html = page.render_plain(&title, &coverage, &[], &Html::default());
     Folder::open(directory)?.write_optional(report::Folder::PAGE, html.as_bytes());
     Ok(())
@@ -146,9 +150,9 @@ fn drop_outdated_findings(record: &mut RealRun, verdict: Verdict, assessment: &A
 
 /// Renders the report of a real run.
 fn render(record: &RealRun, title: &str, directory: &Path, checked: CheckedHistory<'_>) -> String {
-    let CheckedHistory { history, assessment, diagnosis, remarks } = checked;
+    let CheckedHistory { history, totals, assessment, diagnosis, remarks } = checked;
     let observed = &record.details;
-    let page = page(record, history, assessment);
+    let page = page(record, history, assessment, totals);
     let coverage = coverage_lines(observed, counts_of_coverage(&record.coverage));
     let content = html! {
         (page.opening(&coverage))
@@ -165,10 +169,11 @@ fn page<'a>(
     record: &'a RealRun,
     history: &History<Untyped<'_>, ()>,
     assessment: &'a Assessment,
+    totals: Option<&Totals>,
 ) -> RunPage<'a, Observed> {
     let Observed { leadership, leaders, .. } = &record.details;
     let leaders = leaders.iter().map(|change| (Duration::from_nanos(change.at.0), change.leader.to_string()));
-    RunPage::new(record, history, assessment, Some(leadership), &leaders.collect_vec())
+    RunPage::new(record, history, assessment, Some(leadership), &leaders.collect_vec(), totals)
 }
 
 /// Reads the log lines around the main finding.

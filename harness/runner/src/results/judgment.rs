@@ -217,14 +217,15 @@ impl Facts<'_> {
         history: &History<O, O::Ret>,
         timeline: &Timeline<'_>,
     ) -> (Vec<Finding>, Option<Diagnosis>) {
-        let Checked { checks, invariants, .. } = self.checked;
+        let Checked { checks, invariants, totals, .. } = self.checked;
+        let leadership = Some(&self.observed.leadership);
         let mut findings = Vec::new();
         let mut first_diagnosis = None;
         for (index, check) in checks.iter().enumerate() {
             let Verdict::Invalid { witness } = &check.verdict else { continue };
             let mut assessment = self.checked.assessment(index);
             assessment.names = timeline.names.clone();
-            let diagnosis = Diagnosis::from_assessment(history, &assessment, Some(&self.observed.leadership));
+            let diagnosis = Diagnosis::with_totals(history, &assessment, leadership, totals.as_ref());
             let diagnosis = diagnosis.expect("the check is invalid");
             if check.name == application::NAME {
                 let queries = &self.ending.queries;

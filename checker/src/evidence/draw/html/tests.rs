@@ -45,6 +45,7 @@ fn render_as_invalid<O: Operation>(history: &History<O, O::Ret>) -> String {
         highlight: &Highlight::default(),
         starts_at_zero: false,
         leaders: &[],
+        totals: None,
     };
     let assessment = Assessment::new(Verdict::Valid { linearization: None }, Vec::new());
     layout("", &options, &Figures::draw(history, &assessment, &options))

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use checker::draw::html::{
-    Document, FigureOptions, Figures, Highlight, card, counted, explanation, headline, navigation, remarks,
-    script, sentence,
+    Document, FigureOptions, Figures, Highlight, Totals, card, counted, explanation, headline, navigation,
+    remarks, script, sentence,
 };
 use checker::{Assessment, Diagnosis, Leadership, Why};
 use history::{History, Untyped};
@@ -41,15 +41,18 @@ impl<'a, Details> RunPage<'a, Details> {
     /// With a `leadership`, even an empty one, the report shows the history's timestamps unchanged, as all
     /// other output of a run does. Without it, the time axis starts at the first op or fault. The charts mark
     /// the changes in `leaders`.
+    ///
+    /// Pass `totals` if `history` has only some of the run's keys.
     pub fn new(
         record: &'a RunRecord<Details>,
         history: &History<Untyped<'_>, ()>,
         assessment: &'a Assessment,
         leadership: Option<&Leadership>,
         leaders: &[(Duration, String)],
+        totals: Option<&Totals>,
     ) -> RunPage<'a, Details> {
         // If no finding describes the witness, as after a new check, the report starts with its anomalies.
-        let diagnosis = Diagnosis::from_assessment(history, assessment, leadership).unwrap_or_default();
+        let diagnosis = Diagnosis::with_totals(history, assessment, leadership, totals).unwrap_or_default();
         let has_witness = assessment.witness().is_some();
         let is_invalid = record.verdict == Verdict::Invalid;
         let is_described = record
@@ -68,6 +71,7 @@ impl<'a, Details> RunPage<'a, Details> {
             highlight: &highlight,
             starts_at_zero: leadership.is_some(),
             leaders,
+            totals,
         };
         let figures = Figures::draw(history, assessment, &options);
 

@@ -34,7 +34,7 @@ fn valid_history() -> History<Op, Ret> {
 
 fn render(record: &RunRecord) -> String {
     let valid = Assessment::new(checker::Verdict::Valid { linearization: None }, Vec::new());
-    let page = RunPage::new(record, &valid_history().untyped(), &valid, None, &[]);
+    let page = RunPage::new(record, &valid_history().untyped(), &valid, None, &[], None);
     page.render_plain("a run", &[], &[], &Html::default())
 }
 
@@ -69,7 +69,8 @@ fn run_page_has_coverage_logs_and_the_clock_of_the_run() {
     let line =
         LogLine { seconds: 7.5, node: Some("n1".to_owned()), kind: LogKind::Output, text: markup.to_owned() };
     let coverage = ["tested: 1 kill".to_owned()];
-    let page = RunPage::new(&record, &history.untyped(), &assessment, Some(&Leadership::default()), &[]);
+    let page =
+        RunPage::new(&record, &history.untyped(), &assessment, Some(&Leadership::default()), &[], None);
     let content = html! {
         (page.opening(&coverage))
         (log_section(&[line], &assessment.names))
