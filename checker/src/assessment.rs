@@ -7,7 +7,6 @@ use serde_json::Value;
 use crate::evidence::isolation::IsolationAnomaly;
 use crate::evidence::names::Names;
 use crate::interface::Caveat;
-use crate::shared_sort::SharedSort as _;
 use crate::verdict::{By, Standing, Verdict, Why, Witness, WitnessOp};
 
 /// A verdict and its supporting details.
@@ -154,7 +153,7 @@ impl Witness {
     }
 
     fn from_ops(by: By, sentence: String, key: Option<Key>, mut ops: Vec<WitnessOp>) -> Witness {
-        ops.shared_sort_by_key(|op| op.invoked);
+        ops.sort_by_key(|op| op.invoked);
         ops.dedup_by_key(|op| op.invoked);
         let answered = ops.iter().filter(|op| op.standing != Standing::Open).filter_map(|op| op.completed);
         let prefix_ends = answered.chain(ops.iter().map(|op| op.invoked)).max().unwrap_or_default();

@@ -32,7 +32,6 @@ mod evidence;
 mod interface;
 mod linearizable;
 mod models;
-mod shared_sort;
 mod span;
 mod testing;
 pub mod testkit;

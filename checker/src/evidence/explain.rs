@@ -8,7 +8,6 @@ use history::{Attempt, Operation};
 
 use crate::evidence::shrink::Contradiction;
 use crate::interface::{Model, RetOf};
-use crate::shared_sort::SharedSort as _;
 use crate::span::{Span, all_spans};
 use crate::verdict::{Standing, WitnessOp};
 
@@ -126,7 +125,7 @@ fn list(
     statement: &dyn Fn(usize) -> String,
 ) -> Option<Explanation> {
     let mut others = contradiction.needed.clone();
-    others.shared_sort_by_key(|&op| end(op));
+    others.sort_by_key(|&op| end(op));
     let last = others.pop()?;
     let last_answer = statement(last);
     let count = others.len();

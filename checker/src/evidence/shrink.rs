@@ -40,7 +40,6 @@ use crate::engine::setup::Setup;
 use crate::engine::{self, Found, Task};
 use crate::evidence::explain::Refuted;
 use crate::interface::Model;
-use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 use crate::testing::Mutant;
 
@@ -219,7 +218,7 @@ impl Shrink<'_> {
 
     /// Sorts candidates by preference: those in `hinted`, then those that ended last.
     fn preferred(&self, mut candidates: Vec<usize>, hinted: &[usize]) -> Vec<usize> {
-        candidates.shared_sort_by_key(|op| (!hinted.contains(op), std::cmp::Reverse(self.lines[*op].end)));
+        candidates.sort_by_key(|op| (!hinted.contains(op), std::cmp::Reverse(self.lines[*op].end)));
         candidates
     }
 

@@ -14,7 +14,6 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::engine::meter::{Meter, Reserved, STRIDE, Stop};
 use crate::interface::{Model, NextStates};
-use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 use crate::verdict::{By, Verdict, Why, Witness};
 
@@ -103,7 +102,7 @@ fn search<M: Model>(
 fn witness<M: Model>(spans: &[Span<'_, M::Op>], order: &Order, stuck_at: u64) -> Witness {
     let ended = spans.iter().zip(&order.ops).filter(|(_, timing)| timing.ended <= stuck_at);
     let mut ops: Vec<_> = ended.map(|(span, _)| span.attempt).collect();
-    ops.shared_sort_by_key(|op| op.completed);
+    ops.sort_by_key(|op| op.completed);
     let others = ops.len().saturating_sub(SHOWN_OPS);
     let by = By {
         engine: "a search that follows each client's order".into(),

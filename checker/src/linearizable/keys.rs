@@ -14,7 +14,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::key::KeyOutcome;
 use crate::engine::meter::Meter;
 use crate::interface::Budget;
-use crate::shared_sort::SharedSort as _;
 use crate::verdict::{Linearization, Verdict};
 
 /// The minimum number of ops for which keys are checked in parallel.
@@ -40,7 +39,7 @@ pub(super) fn check_keys(
     search: Phase<'_>,
 ) -> Checked {
     let mut numbers: Vec<usize> = (0..lengths.len()).collect();
-    numbers.shared_sort_by_key(|&number| std::cmp::Reverse(lengths[number]));
+    numbers.sort_by_key(|&number| std::cmp::Reverse(lengths[number]));
     let schedule = Schedule { lengths, numbers, meter: Meter::new(budget), budget };
     let all: Vec<usize> = (0..lengths.len()).collect();
     let mut outcomes = schedule.run(&all, linear);
@@ -96,7 +95,7 @@ impl Schedule<'_> {
             rayon::broadcast(|_| work());
         }
         let mut outcomes = outcomes.into_inner().expect("all threads are done");
-        outcomes.shared_sort_by_key(|&(turn, _)| turn);
+        outcomes.sort_unstable_by_key(|&(turn, _)| turn);
         outcomes
     }
 }
@@ -118,6 +117,6 @@ fn combine(outcomes: Vec<(usize, KeyOutcome)>) -> Verdict {
     if let Some(why) = unknown {
         return Verdict::Unknown { why };
     }
-    orders.shared_sort_by(|one, two| one.key.cmp(&two.key));
+    orders.sort_unstable_by(|one, two| one.key.cmp(&two.key));
     Verdict::Valid { linearization: Some(Linearization { keys: orders }) }
 }

@@ -36,7 +36,6 @@ use crate::evidence::proof;
 use crate::interface::{Audit, Budget, Caveat, Checker};
 use crate::models::interned::{self, Shown};
 use crate::models::{bad_value, fields, unique_values};
-use crate::shared_sort::SharedSort as _;
 use crate::span::{Span, by_key};
 use crate::verdict::{By, Verdict, Witness};
 
@@ -174,7 +173,7 @@ impl Checker<Op, Ret> for AsyncSet {
         let span =
             |attempt| Span::new(attempt, Attempted::ret(attempt).and(attempt.completed).map(|at| at.index));
         let mut shown: Vec<Span<'_, Op>> = ops.into_iter().map(span).collect();
-        shown.shared_sort_by_key(Span::from);
+        shown.sort_by_key(Span::from);
         let witness = Witness {
             sentence,
             key,
@@ -376,7 +375,7 @@ fn check_count<'a>(
     // after the last exit.
     let runs = |add: &&&Attempted| last_end.is_none_or(|end| end < add.invoked.index);
     let mut lost: Vec<&Attempted> = missing.lost.iter().filter(runs).copied().collect();
-    lost.shared_sort_by_key(|add| add.invoked.index);
+    lost.sort_by_key(|add| add.invoked.index);
     let (all, known) = (missing.lost.len() as u64, lost.len() as u64);
     let sentence = if window == 0 && all > 0 {
         format!("{all} acknowledged writes were lost, but none may be")

@@ -21,7 +21,6 @@ use crate::interface::{Audit, Budget, Checker};
 use crate::models::interned::Shown;
 use crate::models::ordered::{self, Clash};
 use crate::models::unique_values;
-use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 use crate::verdict::Verdict;
 
@@ -59,7 +58,7 @@ impl Checker<Op, Ret> for CachedReads {
             }
             let mut clashes: Vec<Clash> =
                 keys.values().filter_map(|ops| outdated(spans, ops, &clock, most).err()).collect();
-            clashes.shared_sort_by_key(|clash| clash.ops.clone());
+            clashes.sort_by(|one, other| one.ops.cmp(&other.ops));
             clashes.into_iter().next()
         })
     }
@@ -109,7 +108,7 @@ impl Clock {
             }
         }
         all.extend(open.into_iter().map(|(_, from, _)| (from, u64::MAX)));
-        all.shared_sort_by(Ord::cmp);
+        all.sort_unstable();
         let mut pauses: Vec<(u64, u64)> = Vec::new();
         for (from, to) in all {
             match pauses.last_mut() {
@@ -148,7 +147,7 @@ fn outdated(spans: &[Span<'_, Op>], ops: &[usize], clock: &Clock, most: u64) -> 
             ended.push(Ended { time: clock.at(time), latest: (span.from(), *number) });
         }
     }
-    ended.shared_sort_by_key(|write| write.time);
+    ended.sort_by_key(|write| write.time);
     let mut latest = (0, 0);
     for write in &mut ended {
         latest = latest.max(write.latest);

@@ -23,7 +23,6 @@ use serde_json::{Value, json};
 use crate::interface::{Audit, Budget, Caveat, Checker};
 use crate::models::ordered::{self, Clash, NO_SEARCH_REASON};
 use crate::models::{bad, fields, unique_values};
-use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 use crate::verdict::Verdict;
 
@@ -382,7 +381,7 @@ fn balances(spans: &[Span<'_, Op>], order: &Order<'_>, reads: &[Whole]) -> Resul
             _ => None,
         })
         .collect();
-    asked.shared_sort_by(Ord::cmp);
+    asked.sort_unstable();
     let shown = shown(spans);
     let zero_seen_at = position_zero_seen_at(spans, order);
     let mut transfers = order.iter().peekable();

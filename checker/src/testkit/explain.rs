@@ -12,7 +12,6 @@ use crate::assessment::Assessment;
 use crate::evidence::draw::text::{UNNAMED, label, shortened};
 use crate::evidence::explain::witness_op;
 use crate::evidence::shrink::MAX_NEEDED;
-use crate::shared_sort::SharedSort as _;
 use crate::span::span_at;
 use crate::verdict::{By, Standing, Verdict, Witness, WitnessOp};
 
@@ -70,8 +69,7 @@ pub(super) fn violation(history: &History<Plain, Answered>, contradiction: &Cont
             |op: &WitnessOp| op.standing == Standing::Open || op.completed > Some(last.invoked.index);
         let mut overlapping: Vec<_> =
             ops.iter_mut().zip(prefix).filter(|(op, _)| !op.named && overlaps(op)).collect();
-        overlapping
-            .shared_sort_by_key(|(_, attempt)| attempt.completed.map_or(u64::MAX, |moment| moment.index));
+        overlapping.sort_by_key(|(_, attempt)| attempt.completed.map_or(u64::MAX, |moment| moment.index));
         let hidden = overlapping.len().saturating_sub(MAX_OVERLAPPING);
         for (op, _) in &mut overlapping[hidden..] {
             op.named = true;

@@ -23,7 +23,6 @@ use super::figure::Figure;
 use super::misses::{Fate, Miss};
 use crate::assessment::Fates;
 use crate::evidence::draw::impact::{Change, Place, changes, places_read, succeeded};
-use crate::shared_sort::SharedSort as _;
 
 pub(crate) const LOST_WRITE: &str = "lost write";
 const STALE_READ: &str = "stale read";
@@ -249,7 +248,7 @@ impl<O: Operation> Evidence<'_, O> {
         let stale = self.best(self.misses.iter().filter(|miss| miss.fate == Fate::Survived));
         let undecided = if has_loss { None } else { self.undecided() };
         let mut figures: Vec<Figure> = stale.into_iter().chain(undecided).collect();
-        figures.shared_sort_by_key(|Figure { miss, .. }| (self.objection_to(miss.read).is_none(), miss.read));
+        figures.sort_by_key(|Figure { miss, .. }| (self.objection_to(miss.read).is_none(), miss.read));
         // If the model allows some stale reads, keep only the first example. The sort puts reads that the
         // checker flagged first, and the others may be legal.
         if self.by().allows_stale_reads() {

@@ -8,7 +8,6 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
 use crate::evidence::draw::impact::{Change, changes, contents_read, element, places_read, succeeded};
-use crate::shared_sort::SharedSort as _;
 
 /// A lost update, an aborted read or a suspected garbage read. `culprit` is the position in
 /// [`History::attempts`] of the op that returned the result.
@@ -42,7 +41,7 @@ pub(super) fn find<O: Operation>(history: &History<O, O::Ret>, initial: &Value) 
     for ops in by_key.values() {
         found.extend(scan_key(&history.attempts, ops, initial).unwrap_or_default());
     }
-    found.shared_sort_by_key(|result| history.attempts[result.culprit].completed);
+    found.sort_by_key(|result| history.attempts[result.culprit].completed);
     found
 }
 

@@ -14,7 +14,6 @@ use super::clock::{Clock, Period};
 use crate::evidence::draw::bands::{Fault, faults};
 use crate::evidence::names::Names;
 use crate::evidence::synopsis::as_sentence;
-use crate::shared_sort::SharedSort as _;
 
 /// The faults and leaders of one history.
 pub struct Circumstances {
@@ -145,7 +144,7 @@ impl Circumstances {
 
     fn split(&self, blocks: &Value) -> String {
         let mut blocks: Vec<&Value> = blocks.as_array().into_iter().flatten().collect();
-        blocks.shared_sort_by_key(|block| block.as_array().map(Vec::len));
+        blocks.sort_by_key(|block| block.as_array().map(Vec::len));
         if let [smaller, larger] = blocks[..] {
             return format!("a partition cut {} off from {}", self.list(smaller), self.list(larger));
         }

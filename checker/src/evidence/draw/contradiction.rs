@@ -8,7 +8,6 @@ use crate::evidence::draw::text::label;
 use crate::evidence::draw::timeline::tip;
 use crate::evidence::draw::words::client_at;
 use crate::evidence::names::Names;
-use crate::shared_sort::SharedSort as _;
 use crate::verdict::{Standing, WitnessOp};
 
 /// The maximum number of ops in the figure. More would push the faults and log lines off the report's first
@@ -27,10 +26,10 @@ pub(super) fn figure<O: Operation>(
     // Prefer the ops that the contradiction needs, and then the most recent ops.
     let culprit = witness.culprit().map(|op| op.invoked);
     let mut ops: Vec<&WitnessOp> = witness.ops.iter().collect();
-    ops.shared_sort_by_key(|op| (Some(op.invoked) == culprit, op.needed, op.named, op.invoked));
+    ops.sort_by_key(|op| (Some(op.invoked) == culprit, op.needed, op.named, op.invoked));
     let omitted = ops.len().saturating_sub(MAX_OPS);
     ops.drain(..omitted);
-    ops.shared_sort_by_key(|op| op.invoked);
+    ops.sort_by_key(|op| op.invoked);
 
     let rows = ops.into_iter().filter_map(|op| {
         let attempt = history.attempts.iter().find(|attempt| attempt.invoked.index == op.invoked)?;

@@ -4,7 +4,6 @@ use serde_json::{Value, json};
 
 use crate::evidence::draw::impact::{Hold, Holds};
 use crate::evidence::names::Names;
-use crate::shared_sort::SharedSort as _;
 use crate::verdict::Witness;
 
 /// The figure centers on one hold (a period in which a client held the lock). It selects up to `BEFORE`
@@ -31,7 +30,7 @@ pub(super) fn figure(holds: &Holds, witness: Option<&Witness>, names: &Names) ->
     // An overlap is drawn with both of its holds, however early the first began.
     let overlapped: Vec<&Hold> = drawn.iter().filter_map(|hold| Some(&holds.0[hold.overlaps?])).collect();
     drawn.extend(overlapped);
-    drawn.shared_sort_by_key(|hold| hold.from);
+    drawn.sort_by_key(|hold| hold.from);
     drawn.dedup();
 
     let data = |hold: &&Hold| {

@@ -17,7 +17,6 @@ use rustc_hash::FxHashMap;
 use serde_json::Value;
 
 use crate::evidence::names::Names;
-use crate::shared_sort::SharedSort as _;
 use crate::verdict::{Standing, Witness, WitnessOp};
 
 /// The maximum width of a diagram, in characters.
@@ -78,9 +77,9 @@ fn draw_with(witness: &Witness, style: &Style<'_>) -> String {
     let mut ops: Vec<&WitnessOp> = witness.ops.iter().collect();
     let left_out = ops.len().saturating_sub(style.max_rows);
     if left_out > 0 {
-        ops.shared_sort_by_key(|op| (op.needed, mark(witness, op) == '→', ends(op)));
+        ops.sort_by_key(|op| (op.needed, mark(witness, op) == '→', ends(op)));
         ops.drain(..left_out);
-        ops.shared_sort_by_key(|op| op.invoked);
+        ops.sort_by_key(|op| op.invoked);
     }
     let ways = [(Labels::InBars, 2), (Labels::Beside, 3), (Labels::Beside, 2), (Labels::Beside, 1)];
     let mut ways = ways.into_iter().map(|(labels, gap)| Rows::new(witness, &ops, style, labels, gap));

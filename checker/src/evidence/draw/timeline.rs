@@ -25,7 +25,6 @@ use crate::evidence::draw::totals::Totals;
 use crate::evidence::draw::words::{client_at, counted, grouped, pairs};
 use crate::evidence::explain::witness_op;
 use crate::evidence::names::Names;
-use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 use crate::verdict::{Linearization, Verdict, Witness};
 
@@ -88,7 +87,7 @@ pub(super) fn choose<O: Operation>(
             near.push((rank, from.abs_diff(focus), place));
         }
     }
-    near.shared_sort_by(Ord::cmp);
+    near.sort_unstable();
     let others = near.partition_point(|&(rank, ..)| rank < 2);
     near.truncate(MAX_DRAWN.min(others + MAX_OTHERS));
     let mut ops: Vec<usize> = near.into_iter().map(|(_, _, place)| place).collect();
@@ -181,7 +180,7 @@ impl Lanes {
         let all: FxHashMap<Process, Option<NodeId>> = ops.map(|op| (op.process, op.node)).collect();
         let mut sorted: Vec<(Option<NodeId>, Process)> =
             all.into_iter().map(|(process, node)| (node, process)).collect();
-        sorted.shared_sort_by(Ord::cmp);
+        sorted.sort_unstable();
         let name = |(node, process): &(Option<NodeId>, Process)| client_at(names, *process, *node);
         Lanes {
             names: sorted.iter().map(name).collect(),

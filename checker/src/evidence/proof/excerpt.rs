@@ -9,7 +9,6 @@ use history::{Attempt, History, Kind, Line, Moment, NodeId, Observation, Operati
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::OpKinds;
-use crate::shared_sort::SharedSort as _;
 
 /// Collects the part of a history that [`unproven`](super::unproven) needs.
 pub struct Excerpt<O: Operation> {
@@ -96,7 +95,7 @@ impl<O: Operation> Excerpt<O> {
     /// lines.
     pub fn finish(mut self) -> History<O, O::Ret> {
         self.kept.attempts.extend(self.open.into_values().map(|(attempt, _)| attempt));
-        self.kept.attempts.shared_sort_by_key(|attempt| attempt.invoked.index);
+        self.kept.attempts.sort_by_key(|attempt| attempt.invoked.index);
         self.kept
     }
 }

@@ -4,7 +4,6 @@ use history::{History, Moment};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Op, Ret};
-use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 
 /// The effect of a history line on the locks that its client holds.
@@ -69,7 +68,7 @@ pub(super) fn turns(spans: &[Span<'_, Op>], order: Order) -> Vec<(LockEvent, usi
 /// Locks that were acquired earlier are released first. Next, one client at a time, come the locks that are
 /// both acquired and released at this timestamp. Locks that are still held afterwards are acquired last.
 fn untangle(spans: &[Span<'_, Op>], mut tick: Vec<(LockEvent, usize)>) -> Vec<(LockEvent, usize)> {
-    tick.shared_sort_by_key(|&(event, number)| (spans[number].attempt.process, number, event));
+    tick.sort_unstable_by_key(|&(event, number)| (spans[number].attempt.process, number, event));
     let endings = tick.iter().copied().filter(|&(event, _)| event != LockEvent::Acquired);
 
     // Iterate backwards, so that we know at each acquire whether the lock is released again at the same

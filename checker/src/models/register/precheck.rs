@@ -23,7 +23,6 @@ use crate::engine::events::{Event, events};
 use crate::engine::meter::{Meter, Reserved, Stop};
 use crate::engine::rules::{Precheck, Violation};
 use crate::register::{Op, Register, Ret};
-use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 use crate::testing::Mutant;
 
@@ -288,7 +287,7 @@ impl Pass<'_, '_> {
 
         // Move `since` back until none of the `helpers` is in flight at that line. The helpers that ended
         // before it can then be left out.
-        helpers.shared_sort_by_key(|&op| Reverse(span(op).end()));
+        helpers.sort_by_key(|&op| Reverse(span(op).end()));
         let mut others = vec![rival];
         for op in helpers {
             if span(op).end() < since {

@@ -34,7 +34,6 @@ use crate::engine::rules::{Clash, Rule, Ruling};
 use crate::interface::{Interval, Model};
 use crate::linearizable::Linearizable;
 use crate::models::{bad_value, fields, interned};
-use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 use crate::testing::Mutant;
 use crate::{Explanation, Refuted};
@@ -259,7 +258,7 @@ impl<'s, 'a> Inclusion<'s, 'a> {
                 (Op::Add(_), Some(Ret::Elements(_))) | (Op::Read, Some(Ret::Added)) => return None,
             }
         }
-        reads.shared_sort_by_key(|(_, elements)| elements.len());
+        reads.sort_by_key(|(_, elements)| elements.len());
         Some(Inclusion { spans, adds, reads })
     }
 

@@ -17,7 +17,6 @@ use super::problem::{Call, Decision, Expect, Partition};
 use super::search::{Refuted, Search};
 use crate::engine::meter::Meter;
 use crate::interface::Budget;
-use crate::shared_sort::SharedSort as _;
 
 /// The time limit for the whole reduction.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -120,7 +119,7 @@ impl Reducer<'_> {
 
     fn blame(&self, calls: &[Call]) -> Blame {
         let mut earlier: Vec<usize> = (0..calls.len()).filter(|&op| calls[op].deadline.is_some()).collect();
-        earlier.shared_sort_by_key(|&op| calls[op].deadline);
+        earlier.sort_by_key(|&op| calls[op].deadline);
         let culprit = earlier.pop().expect("the prefix ends with a result");
         let correction = match self.probe(ignoring_results(calls, &[culprit])) {
             Some(Decision::Order(order)) => {

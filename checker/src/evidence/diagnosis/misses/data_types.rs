@@ -5,7 +5,6 @@ use serde_json::Value;
 
 use super::{Fate, KeyHistory, Miss, Read, Reads, Visibility, Write};
 use crate::evidence::draw::impact::element;
-use crate::shared_sort::SharedSort as _;
 
 /// The reads of one key with their results, in the order of their invocations.
 type Contents<'a> = &'a mut dyn Iterator<Item = (Read, Value)>;
@@ -381,7 +380,7 @@ impl KeyHistory<'_> {
 fn in_order_of_proof(proofs: &[Option<Proof>]) -> Vec<(usize, Proof)> {
     let mut proven: Vec<(usize, Proof)> =
         proofs.iter().enumerate().filter_map(|(write, proof)| Some((write, (*proof)?))).collect();
-    proven.shared_sort_by_key(|&(write, proof)| (proof, write));
+    proven.sort_by_key(|&(write, proof)| (proof, write));
     proven
 }
 

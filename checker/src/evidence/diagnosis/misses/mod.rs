@@ -29,7 +29,6 @@ use crate::evidence::draw::impact::{
     Change, MAX_UNNAMED_FINAL_READS, Place, changes, contents_read, final_reads_start, places_read, succeeded,
 };
 use crate::evidence::proof::windows;
-use crate::shared_sort::SharedSort as _;
 
 /// The maximum number of subsequent reads to scan for evidence that a missed write survived. The key's final
 /// reads and its last read are always checked as well.
@@ -122,7 +121,7 @@ pub(super) fn find<O: Operation>(history: &History<O, O::Ret>, initial: &Value) 
             key.add_misses(&mut contents)
         });
     }
-    misses.shared_sort_by_key(|miss| (history.attempts[miss.read].completed, miss.write));
+    misses.sort_by_key(|miss| (history.attempts[miss.read].completed, miss.write));
     misses
 }
 

@@ -4,7 +4,6 @@ use history::{Attempt, History, Key, Moment, Operation, Process};
 use rustc_hash::FxHashMap;
 
 use super::succeeded;
-use crate::shared_sort::SharedSort as _;
 
 /// The interval from a successful `acquire` until the client invokes `release` or its process ends with
 /// `info`.
@@ -61,7 +60,7 @@ impl Holds {
                 }
             }
         }
-        holds.shared_sort_by_key(|hold| hold.from);
+        holds.sort_by_key(|hold| hold.from);
 
         // To detect an overlap, it is enough to compare each hold with the earlier hold that ends last.
         let mut ends_last: FxHashMap<Option<Key>, usize> = FxHashMap::default();

@@ -7,7 +7,6 @@
 use history::{Attempt, History, Operation};
 
 use super::succeeded;
-use crate::shared_sort::SharedSort as _;
 
 /// A period in which clients tried to write and no write succeeded. Times use the history's clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,7 +27,7 @@ impl Outage {
             |attempt: &Attempt<O, O::Ret>| attempt.ret().is_some() && succeeded(attempt).is_none();
         let writes = history.attempts.iter().filter(|attempt| attempt.op.is_write() && !is_refused(attempt));
         let mut writes: Vec<Write> = writes.map(Write::of).collect();
-        writes.shared_sort_by_key(|write| write.ended);
+        writes.sort_by_key(|write| write.ended);
 
         // Scan backwards. Each gap ends at a success or at the last write, and starts no earlier than the
         // previous success.

@@ -24,7 +24,6 @@ use crate::bank::{Balances, Bank, Gain, Op, Ret};
 use crate::engine::meter::{Meter, Reserved, Stop};
 use crate::evidence::certificate::small;
 use crate::interface::Model as _;
-use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 
 /// The result of a search.
@@ -155,7 +154,7 @@ fn classes(
     }
     let mut all: Vec<(Class, Vec<u32>)> = members.into_iter().collect();
     if round == 0 {
-        all.shared_sort_by_key(|(_, ops)| Reverse(ops[0]));
+        all.sort_by_key(|(_, ops)| Reverse(ops[0]));
     } else {
         all.shuffle(&mut ChaCha8Rng::seed_from_u64(round));
     }

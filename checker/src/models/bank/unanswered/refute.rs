@@ -11,7 +11,6 @@ use crate::bank::{Balances, Op, Ret};
 use crate::engine::meter::{Meter, Stop};
 use crate::engine::rules::Clash;
 use crate::evidence::certificate::small;
-use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 
 /// The minimum step limit for the subset search of one read. `first_after` skips reads whose share of the
@@ -32,7 +31,7 @@ pub(super) fn first_after(
 ) -> Result<Option<Clash>, Stop> {
     let is_later_read = |op: &usize| shown(&spans[*op]).is_some() && spans[*op].end() >= line;
     let mut reads: Vec<usize> = (0..spans.len()).filter(is_later_read).collect();
-    reads.shared_sort_by_key(|op| spans[*op].end());
+    reads.sort_by_key(|op| spans[*op].end());
     let efforts = (1..).map(|rank| effort / rank).take_while(|effort| *effort >= MIN_EFFORT);
     for (op, effort) in reads.into_iter().zip(efforts) {
         meter.check(0)?;

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::ops::Index;
 
 use crate::counter::{Op, Ret};
-use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 
 /// The greatest total that the search accepts. This leaves room to add a few totals without overflow.
@@ -66,7 +65,7 @@ impl Ops {
             i64::from(deltas.clone().any(i64::is_positive)) - i64::from(deltas.any(i64::is_negative));
         let mut timeouts: Vec<Class> =
             timeouts.into_iter().map(|(delta, ops)| Class { delta, ops }).collect();
-        timeouts.shared_sort_by_key(|class| Reverse(class.delta.unsigned_abs()));
+        timeouts.sort_by_key(|class| Reverse(class.delta.unsigned_abs()));
         Some(Ops { adds: ByEnd::new(adds), reads: ByEnd::new(reads), timeouts, direction })
     }
 }
@@ -81,7 +80,7 @@ pub(super) struct ByEnd {
 
 impl ByEnd {
     fn new(mut entries: Vec<Entry>) -> ByEnd {
-        entries.shared_sort_by_key(|entry| entry.end);
+        entries.sort_by_key(|entry| entry.end);
         let mut next_earlier = vec![entries.len(); entries.len()];
         for position in (0..entries.len()).rev() {
             let mut next = position + 1;
