@@ -8,7 +8,7 @@ use history::{Attempt, Operation};
 
 use crate::evidence::shrink::Contradiction;
 use crate::interface::{Model, RetOf};
-use crate::span::{Span, all_spans};
+use crate::span::{Span, all_spans, span_at};
 use crate::verdict::{Standing, WitnessOp};
 
 /// A prefix of one key's ops that is not linearizable.
@@ -184,6 +184,14 @@ pub(crate) fn index<O: Operation>(span: &Span<'_, O>) -> String {
         Some(to) => format!("(index {to})"),
         None if span.attempt.failed() => format!("(index {}, failed)", span.from()),
         None => format!("(index {}, unanswered)", span.from()),
+    }
+}
+
+impl WitnessOp {
+    /// Describes an op as it appears in the history prefix that ends at line `cut`. The op is marked as
+    /// neither needed nor named.
+    pub fn in_prefix<O: Operation>(attempt: &Attempt<O, O::Ret>, cut: u64) -> WitnessOp {
+        witness_op(&span_at(attempt, cut), false, false)
     }
 }
 

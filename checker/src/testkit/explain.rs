@@ -7,12 +7,10 @@ use history::{Answered, Asked, Attempt, History, Moment, Plain};
 use serde_json::Value;
 
 use super::Violation;
-use super::reduce::{Blame, Contradiction, Correction};
 use crate::assessment::Assessment;
 use crate::evidence::draw::text::{UNNAMED, label, shortened};
-use crate::evidence::explain::witness_op;
 use crate::evidence::shrink::MAX_NEEDED;
-use crate::span::span_at;
+use crate::step_function::{Blame, Contradiction, Correction};
 use crate::verdict::{By, Standing, Verdict, Witness, WitnessOp};
 
 /// The number of characters that a sentence shows of an operation or a result.
@@ -50,8 +48,7 @@ pub(super) fn violation(history: &History<Plain, Answered>, contradiction: &Cont
     let last = history.attempts.iter().find(|op| op.completed.is_some_and(|moment| moment.index == end));
     let last = last.expect("the prefix ends with a result");
     let prefix = history.attempts.iter().filter(|op| op.key == last.key && op.invoked.index < end);
-    let mut ops: Vec<WitnessOp> =
-        prefix.clone().map(|op| witness_op(&span_at(op, end), false, false)).collect();
+    let mut ops: Vec<WitnessOp> = prefix.clone().map(|op| WitnessOp::in_prefix(op, end)).collect();
 
     let last_failed = ops.iter().rfind(|op| op.standing == Standing::Failed).map(describe);
     let reduced = contradiction.blame.as_ref().filter(|blame| blame.conflicting.len() < MAX_NEEDED);

@@ -1,6 +1,5 @@
 //! Decides whether a history passes, with either a step function or a built-in checker.
 
-use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::hash::Hash;
 use std::mem::discriminant;
@@ -8,13 +7,11 @@ use std::mem::discriminant;
 use history::{Attempt, History, Operation};
 use rustc_hash::FxHashSet;
 
-use super::problem::Call;
-use super::search::{self, Search};
-use super::steps::{KeyOps, Step};
-use super::{CheckError, Violation, explain, reduce};
+use super::{CheckError, Violation, explain};
 use crate::evidence::draw::text::{caption, shortened};
 use crate::evidence::proof::{unproven, unproven_ignoring_events};
 use crate::interface::{Budget, Caveat, Checker};
+use crate::step_function::{Step, refute};
 use crate::verdict::Verdict;
 
 /// The result of a check: `None` if the history passed, or a closure that builds the violation. Building is
@@ -40,23 +37,11 @@ where
 {
     fn find_violation<'a>(&'a self, history: &'a History<Op, Ret>, budget: Budget) -> Checked<'a> {
         reject_mixed_keys(history.attempts.iter())?;
-        let mut keys: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for attempt in history.attempts.iter().filter(|attempt| !attempt.failed()) {
-            keys.entry(&attempt.key).or_default().push(attempt);
-        }
-        let keys: Vec<_> =
-            keys.into_values().map(|ops| KeyOps::new(&self.initial, &self.step, ops)).collect();
-        let calls = |ops: &[&Attempt<Op, Ret>]| ops.iter().copied().map(Call::from_attempt).collect();
-        let searches = keys.iter().map(|key| Search::new(key, calls(&key.attempts))).collect();
-
-        let Some(refuted) = search::refute_any(searches, budget).map_err(CheckError::gave_up)? else {
+        let refuted = refute(&self.initial, &self.step, history, budget).map_err(CheckError::gave_up)?;
+        let Some(reduce) = refuted else {
             return require_success_of_each_kind(history).map(|()| None);
         };
-        Ok(Some(Box::new(move || {
-            let key = &keys[refuted.key];
-            let contradiction = reduce::reduce(key, &calls(&key.attempts), &refuted, budget);
-            explain::violation(&explain::labeled(history), &contradiction)
-        })))
+        Ok(Some(Box::new(move || explain::violation(&explain::labeled(history), &reduce()))))
     }
 }
 

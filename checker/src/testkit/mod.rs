@@ -31,11 +31,7 @@ mod error;
 mod explain;
 mod method;
 mod model;
-mod problem;
 mod recorder;
-mod reduce;
-mod search;
-mod steps;
 mod stress;
 
 pub use assertion::assert_linearizable;

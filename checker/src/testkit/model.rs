@@ -10,8 +10,8 @@ use history::{History, Operation};
 
 use super::CheckError;
 use super::method::{ByChecker, BySteps, Checked, Method};
-use super::steps::{Deterministic, Nondeterministic};
 use crate::interface::{Budget, Checker};
+use crate::step_function::{Deterministic, Nondeterministic};
 
 /// A description of how a system behaves when its operations run one at a time.
 ///

@@ -48,7 +48,7 @@ fn synopsis(broken: &crate::driver::Finding, faults: &[String]) -> Synopsis {
     synopsis.figure = match &broken.witness {
         // Show the log instead of the witness's timeline for an unanswered request. The timeline is designed
         // to explain a wrong response, not a missing response.
-        Some(witness) if broken.rule != "unanswered" => witness.synopsis().figure,
+        Some(witness) if broken.rule != "unanswered" => Synopsis::from_witness(witness).figure,
         _ => {
             let last_lines = &broken.output[broken.output.len().saturating_sub(MAX_LOG_LINES)..];
             last_lines.iter().map(|line| format!("| {line}")).join("\n")

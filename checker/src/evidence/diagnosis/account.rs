@@ -39,35 +39,36 @@ pub(super) struct Account {
     pub(super) contradicted: Option<usize>,
 }
 
-impl Witness {
-    /// Returns the synopsis of this contradiction, for a caller that no longer has the history.
-    pub fn synopsis(&self) -> Synopsis {
-        let mut synopsis = Synopsis::new(self.headline());
-        synopsis.add_sentence(&self.sentence);
+impl Synopsis {
+    /// Describes a contradiction, for a caller that no longer has the history.
+    pub fn from_witness(witness: &Witness) -> Synopsis {
+        let mut synopsis = Synopsis::new(generic_headline(witness));
+        synopsis.add_sentence(&witness.sentence);
         let end = |op: &WitnessOp| op.completed.map(|index| Clock::UNTIMED.at(Moment { index, time: 0 }));
-        synopsis.figure = small_timeline(self, self.omitted(), &Names::default(), &|op| ending(op, end(op)));
+        synopsis.figure =
+            small_timeline(witness, omitted_ops(witness), &Names::default(), &|op| ending(op, end(op)));
         synopsis
     }
+}
 
-    /// Returns the number of unlisted ops that may be part of the contradiction. This is zero if the witness
-    /// was reduced to the ops that it needs.
-    fn omitted(&self) -> usize {
-        if self.ops.iter().any(|op| op.needed) { 0 } else { self.others }
-    }
+/// Returns the number of unlisted ops that may be part of the contradiction. This is zero if the witness
+/// was reduced to the ops that it needs.
+fn omitted_ops(witness: &Witness) -> usize {
+    if witness.ops.iter().any(|op| op.needed) { 0 } else { witness.others }
+}
 
-    /// Returns a generic headline, for a contradiction that wasn't classified as a specific anomaly.
-    fn headline(&self) -> String {
-        let on_key = self.key.as_ref().map(|key| format!(" on {}", show_key(key)));
-        let on_key = on_key.unwrap_or_default();
-        match self.culprit() {
-            _ if self.by.engine == By::MESSAGES => "a delivery guarantee was violated".to_owned(),
-            _ if self.by.engine == By::INVARIANT => "an invariant was violated".to_owned(),
-            _ if self.by.engine == By::TRANSACTIONS => "the isolation level was violated".to_owned(),
-            Some(culprit) => {
-                format!("impossible result of {}{on_key}", shortened(op_name(culprit), MAX_VALUE))
-            }
-            None => format!("contradictory results{on_key}"),
+/// Returns a generic headline, for a contradiction that wasn't classified as a specific anomaly.
+fn generic_headline(witness: &Witness) -> String {
+    let on_key = witness.key.as_ref().map(|key| format!(" on {}", show_key(key)));
+    let on_key = on_key.unwrap_or_default();
+    match witness.culprit() {
+        _ if witness.by.engine == By::MESSAGES => "a delivery guarantee was violated".to_owned(),
+        _ if witness.by.engine == By::INVARIANT => "an invariant was violated".to_owned(),
+        _ if witness.by.engine == By::TRANSACTIONS => "the isolation level was violated".to_owned(),
+        Some(culprit) => {
+            format!("impossible result of {}{on_key}", shortened(op_name(culprit), MAX_VALUE))
         }
+        None => format!("contradictory results{on_key}"),
     }
 }
 
@@ -109,7 +110,7 @@ impl<O: Operation> Evidence<'_, O> {
             (Some(LOST_WRITE), _) if witness.by.engine == By::MESSAGES => "lost message".to_owned(),
             (Some(name), _) => name.to_owned(),
             (None, _) if self.is_lock_held_twice(witness) => "two clients held the same lock".to_owned(),
-            (None, _) => witness.headline(),
+            (None, _) => generic_headline(witness),
         };
         let mut synopsis = Synopsis::new(headline);
 
@@ -129,7 +130,7 @@ impl<O: Operation> Evidence<'_, O> {
         Account {
             synopsis,
             ops: witness.clone(),
-            omitted: witness.omitted(),
+            omitted: omitted_ops(witness),
             clock: self.clock_for(witness, clock),
             culprit: *culprit,
             contradicted: objection.ops.iter().copied().find(is_lost),

@@ -13,87 +13,88 @@ use crate::assessment::Assessment;
 use crate::interface::{Budget, Checker};
 use crate::verdict::{By, Verdict, Why, Witness};
 
-impl Assessment {
-    /// Checks a history. If it is invalid, this spends the rest of the budget on further kinds of anomaly,
-    /// which its [`Diagnosis`](super::Diagnosis) then reports. If the budget runs out, a remark says so.
-    pub fn complete<O: Operation>(
-        checker: &dyn Checker<O, O::Ret>,
-        history: &History<O, O::Ret>,
-        budget: &Budget,
-    ) -> Assessment {
-        let began = Instant::now();
-        let mut assessment = checker.assess(history, budget);
-        assessment.add_hidden_violations(checker, history, budget, began);
-        assessment
+/// Checks a history. If it is invalid, this spends the rest of the budget on further kinds of anomaly,
+/// which its [`Diagnosis`](super::Diagnosis) then reports. If the budget runs out, a remark says so.
+pub fn assess_fully<O: Operation>(
+    checker: &dyn Checker<O, O::Ret>,
+    history: &History<O, O::Ret>,
+    budget: &Budget,
+) -> Assessment {
+    let began = Instant::now();
+    let mut assessment = checker.assess(history, budget);
+    add_hidden_violations(&mut assessment, checker, history, budget, began);
+    assessment
+}
+
+fn add_hidden_violations<O: Operation>(
+    assessment: &mut Assessment,
+    checker: &dyn Checker<O, O::Ret>,
+    history: &History<O, O::Ret>,
+    budget: &Budget,
+    began: Instant,
+) {
+    let Some(witness) = assessment.witness() else { return };
+    // Two checkers aren't rerun. The transaction checker reports all kinds of anomaly in one run. The
+    // final-read checker would mistake an earlier read for the final read once results are dropped.
+    let needs_rerun = assessment.isolation_anomaly.is_none() && witness.by.engine != By::LAST_READS;
+    let ends = history.attempts.iter().filter_map(|op| op.completed);
+    assessment.checked_until = ends.max().map_or(0, |end| end.index);
+    if !needs_rerun {
+        return;
     }
-
-    fn add_hidden_violations<O: Operation>(
-        &mut self,
-        checker: &dyn Checker<O, O::Ret>,
-        history: &History<O, O::Ret>,
-        budget: &Budget,
-        began: Instant,
-    ) {
-        let Some(witness) = self.witness() else { return };
-        // Two checkers aren't rerun. The transaction checker reports all kinds of anomaly in one run. The
-        // final-read checker would mistake an earlier read for the final read once results are dropped.
-        let needs_rerun = self.isolation_anomaly.is_none() && witness.by.engine != By::LAST_READS;
-        let ends = history.attempts.iter().filter_map(|op| op.completed);
-        self.checked_until = ends.max().map_or(0, |end| end.index);
-        if !needs_rerun {
-            return;
-        }
-        let copy_size = size_of_val(history.attempts.as_slice());
-        self.check_repeatedly(&history.untyped(), &|is_ignored| {
-            let Some(memory) = budget.memory.checked_sub(copy_size) else {
-                return Verdict::Unknown { why: Why::OutOfMemory };
-            };
-            let time = budget.time.saturating_sub(began.elapsed());
-            checker.check(&without_results(history, is_ignored), &Budget { time, memory, ..*budget })
-        });
-    }
-
-    /// Reruns the checker until it finds no new kind of anomaly, and stores the new witnesses. `check` takes
-    /// one flag per op, and checks the history without the results of the flagged ops.
-    fn check_repeatedly(&mut self, history: &History<Untyped<'_>, ()>, check: &dyn Fn(&[bool]) -> Verdict) {
-        let Some(witness) = self.witness() else { return };
-        let mut evidence = Evidence::new(history, witness, self, None);
-        let mut is_ignored = vec![false; history.attempts.len()];
-        let mut found: Vec<Witness> = Vec::new();
-        let limit = loop {
-            // For a standard model, the diagnosis finds named anomalies itself, and reruns only serve to find
-            // an unnamed contradiction. Stop once we have one.
-            let anomalies = evidence.anomalies();
-            if self.has_standard_model && anomalies.iter().any(|anomaly| anomaly.name.is_none()) {
-                break None;
-            }
-
-            // Ignore the ops that the anomalies so far explain. This set grows only with a new kind of
-            // anomaly, so the loop ends after a few rounds.
-            let mut has_changed = false;
-            for (ignored, explained) in is_ignored
-                .iter_mut()
-                .zip(evidence.explained_ops(&anomalies, &evidence.lagging_keys(&anomalies)))
-            {
-                has_changed |= explained && !*ignored;
-                *ignored |= explained;
-            }
-            if !has_changed {
-                break None;
-            }
-            match check(&is_ignored) {
-                Verdict::Valid { .. } => break None,
-                Verdict::Unknown { why } => break Some(why),
-                Verdict::Invalid { witness } => {
-                    evidence.add_objection((*witness).clone(), None);
-                    found.push(*witness);
-                }
-            }
+    let copy_size = size_of_val(history.attempts.as_slice());
+    check_repeatedly(assessment, &history.untyped(), &|is_ignored| {
+        let Some(memory) = budget.memory.checked_sub(copy_size) else {
+            return Verdict::Unknown { why: Why::OutOfMemory };
         };
-        self.other_witnesses.extend(found.into_iter().map(|witness| (witness, None)));
-        if let Some(why) = limit {
-            self.note_limit(why);
+        let time = budget.time.saturating_sub(began.elapsed());
+        checker.check(&without_results(history, is_ignored), &Budget { time, memory, ..*budget })
+    });
+}
+
+/// Reruns the checker until it finds no new kind of anomaly, and stores the new witnesses. `check` takes
+/// one flag per op, and checks the history without the results of the flagged ops.
+fn check_repeatedly(
+    assessment: &mut Assessment,
+    history: &History<Untyped<'_>, ()>,
+    check: &dyn Fn(&[bool]) -> Verdict,
+) {
+    let Some(witness) = assessment.witness() else { return };
+    let mut evidence = Evidence::new(history, witness, assessment, None);
+    let mut is_ignored = vec![false; history.attempts.len()];
+    let mut found: Vec<Witness> = Vec::new();
+    let limit = loop {
+        // For a standard model, the diagnosis finds named anomalies itself, and reruns only serve to find
+        // an unnamed contradiction. Stop once we have one.
+        let anomalies = evidence.anomalies();
+        if assessment.has_standard_model && anomalies.iter().any(|anomaly| anomaly.name.is_none()) {
+            break None;
         }
+
+        // Ignore the ops that the anomalies so far explain. This set grows only with a new kind of
+        // anomaly, so the loop ends after a few rounds.
+        let mut has_changed = false;
+        for (ignored, explained) in
+            is_ignored.iter_mut().zip(evidence.explained_ops(&anomalies, &evidence.lagging_keys(&anomalies)))
+        {
+            has_changed |= explained && !*ignored;
+            *ignored |= explained;
+        }
+        if !has_changed {
+            break None;
+        }
+        match check(&is_ignored) {
+            Verdict::Valid { .. } => break None,
+            Verdict::Unknown { why } => break Some(why),
+            Verdict::Invalid { witness } => {
+                evidence.add_objection((*witness).clone(), None);
+                found.push(*witness);
+            }
+        }
+    };
+    assessment.other_witnesses.extend(found.into_iter().map(|witness| (witness, None)));
+    if let Some(why) = limit {
+        assessment.note_limit(why);
     }
 }
 

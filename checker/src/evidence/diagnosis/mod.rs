@@ -24,6 +24,7 @@ use serde::Serialize;
 pub(crate) use self::anomaly::{LOST_WRITE, MISSED_WRITE};
 pub use self::circumstances::Circumstances;
 use self::evidence::Evidence;
+pub use self::hidden::assess_fully;
 pub use self::leadership::Leadership;
 pub use self::report::AnomalyReport;
 use self::report::Context;

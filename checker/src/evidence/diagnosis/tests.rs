@@ -12,7 +12,7 @@ fn diagnosis<O: Operation>(
     history: &History<O, O::Ret>,
     leadership: &Leadership,
 ) -> Diagnosis {
-    let assessment = Assessment::complete(checker, history, &Budget::default());
+    let assessment = assess_fully(checker, history, &Budget::default());
     Diagnosis::from_assessment(history, &assessment, Some(leadership)).expect("the history is invalid")
 }
 
@@ -135,8 +135,7 @@ fn limit_that_ends_the_search_for_other_anomalies_is_reported() {
     }
     add_steps(&mut script, "read 1", 500);
     let remarks = |time| {
-        Assessment::complete(&register::register(), &script.history(), &Budget { time, ..Budget::default() })
-            .remarks
+        assess_fully(&register::register(), &script.history(), &Budget { time, ..Budget::default() }).remarks
     };
     assert!(
         remarks(Duration::ZERO)[0].starts_with("the checker ran out of time before it had checked every key")

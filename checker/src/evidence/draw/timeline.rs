@@ -23,10 +23,8 @@ use crate::evidence::draw::impact::Hold;
 use crate::evidence::draw::text::{label, shortened};
 use crate::evidence::draw::totals::Totals;
 use crate::evidence::draw::words::{client_at, counted, grouped, pairs};
-use crate::evidence::explain::witness_op;
 use crate::evidence::names::Names;
-use crate::span::Span;
-use crate::verdict::{Linearization, Verdict, Witness};
+use crate::verdict::{Linearization, Standing, Verdict, Witness, WitnessOp};
 
 /// The maximum number of ops in the timeline.
 const MAX_DRAWN: usize = 1_200;
@@ -116,7 +114,9 @@ pub(super) fn figure<O: Operation>(
     let culprit = witness.and_then(Witness::culprit).map(|op| op.invoked);
     let ops = drawn.ops.iter().map(|&place| {
         let attempt = &history.attempts[place];
-        let (span, from) = (span(attempt), attempt.invoked.index);
+        let described = describe(attempt);
+        let from = attempt.invoked.index;
+        let is_acknowledged = described.standing == Standing::Acknowledged;
         let known = shown.iter().find(|op| op.invoked == from);
         let needed = known.is_some_and(|op| op.needed);
         json!({
@@ -126,8 +126,8 @@ pub(super) fn figure<O: Operation>(
             "began": attempt.invoked.time,
             "to": attempt.completed.map(|at| at.index),
             "ended": attempt.completed.map(|at| at.time),
-            "outcome": if is_refused(attempt) || attempt.failed() { 1 } else if span.to().is_some() { 0 } else { 2 },
-            "label": label(&witness_op(&span, false, false), VALUE),
+            "outcome": if is_refused(attempt) || attempt.failed() { 1 } else if is_acknowledged { 0 } else { 2 },
+            "label": label(&described, VALUE),
             "name": witness.zip(known).and_then(|(witness, op)| witness.name_of(op)),
             "hold": holds.get(&from).map(|hold| json!({ "to": hold.to })),
             "tip": tip(attempt, answers.names),
@@ -164,8 +164,9 @@ fn is_refused<O: Operation>(attempt: &Attempt<O, O::Ret>) -> bool {
     attempt.ret().is_some_and(|ret| attempt.op.answer(ret).result == Some(Value::Bool(false)))
 }
 
-fn span<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Span<'_, O> {
-    Span::new(attempt, attempt.ret().and(attempt.completed).map(|at| at.index))
+/// Describes an op with the outcome that it has in the whole history.
+fn describe<O: Operation>(attempt: &Attempt<O, O::Ret>) -> WitnessOp {
+    WitnessOp::in_prefix(attempt, u64::MAX)
 }
 
 /// One lane for each process with drawn ops, sorted by node.
@@ -215,7 +216,7 @@ fn density<O: Operation>(history: &History<O, O::Ret>) -> Vec<[u32; 3]> {
 
 /// Returns the tooltip of an op.
 pub(super) fn tip<O: Operation>(attempt: &Attempt<O, O::Ret>, names: &Names) -> String {
-    let shown = witness_op(&span(attempt), false, false);
+    let shown = describe(attempt);
     let client = client_at(names, attempt.process, attempt.node);
     let key = attempt.key.as_ref().map_or_else(String::new, |key| format!(", key {key}"));
     let mut tip = format!("{}\n{client}{key}\n", label(&shown, 200));

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use checker::proof::unproven;
-use checker::{Assessment, Budget, By, Caveat, Checker, Diagnosis, Property, TimeUse, Verdict, Witness};
+use checker::{
+    Assessment, Budget, By, Caveat, Checker, Diagnosis, Property, TimeUse, Verdict, Witness, assess_fully,
+};
 use history::{
     Asked, Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn, Untyped,
 };
@@ -148,7 +150,7 @@ pub(super) fn check_whole<O: Operation>(
         if args.together {
             ties::assess_merged(checker, history, budget)
         } else {
-            Assessment::complete(checker, history, budget)
+            assess_fully(checker, history, budget)
         }
     };
     let as_read = (args.together && times != TimeUse::None).then(|| history.clone());

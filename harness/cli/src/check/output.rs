@@ -108,7 +108,7 @@ pub(super) fn terminal_summary(name: &str, checked: &Checked) -> TerminalSummary
                 summary.finding(verdict, &diagnosis.synopsis());
                 diagnosis.synopses().skip(1).for_each(|other| summary.also(other));
             }
-            None => summary.finding(verdict, &witness.synopsis()),
+            None => summary.finding(verdict, &Synopsis::from_witness(witness)),
         },
         (Verdict::Unknown { why }, None) => {
             let (limit, flag) =
@@ -215,7 +215,7 @@ fn is_drawn_later(found: &Findings, witness: &Witness) -> bool {
     let ops: Vec<u64> =
         witness.ops.iter().filter(|op| op.needed || !is_reduced).map(|op| op.invoked).collect();
     let has_enough_rows = |synopsis: &Synopsis| synopsis.figure.lines().count() >= ops.len();
-    let Some(diagnosis) = &found.diagnosis else { return has_enough_rows(&witness.synopsis()) };
+    let Some(diagnosis) = &found.diagnosis else { return has_enough_rows(&Synopsis::from_witness(witness)) };
     let mut anomalies = diagnosis.synopses().zip(diagnosis.op_indexes());
     anomalies.any(|(synopsis, drawn)| has_enough_rows(synopsis) && ops.iter().all(|op| drawn.contains(op)))
 }

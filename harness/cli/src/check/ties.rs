@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use checker::{Assessment, Budget, Checker, Verdict, Witness};
+use checker::{Assessment, Budget, Checker, Verdict, Witness, assess_fully};
 use history::{Attempt, History, Moment, Operation, Process, Untyped};
 use itertools::Itertools as _;
 
@@ -25,7 +25,7 @@ pub(super) fn assess_merged<O: Operation>(
     history: &mut History<O, O::Ret>,
     budget: &Budget,
 ) -> Assessment {
-    let merged = Assessment::complete(checker, history, budget);
+    let merged = assess_fully(checker, history, budget);
     let Verdict::Invalid { witness } = &merged.verdict else { return merged };
     let Some(widened) = widen(history, witness) else { return merged };
 
@@ -35,7 +35,7 @@ pub(super) fn assess_merged<O: Operation>(
         return Assessment::new(valid, Vec::new());
     }
 
-    let mut assessment = Assessment::complete(checker, &widened, &half);
+    let mut assessment = assess_fully(checker, &widened, &half);
     if !matches!(assessment.verdict, Verdict::Invalid { .. }) {
         // The widened history has no violation, but widening can hide one, because it keeps the op order of
         // only one client per timestamp. So prefer the result of `check_by_time`, and retry that check with

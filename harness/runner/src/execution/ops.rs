@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use checker::{Assessment, Budget, Checker, Witness, Writes};
+use checker::{Assessment, Budget, Checker, Witness, Writes, assess_fully};
 use history::{History, Key, Kind, Line, NemesisOp, Observation, Operation, Outcome, Pairing, Process};
 use nemesis::{NodeId, Nodes};
 use workload::registry::{Choice, Definition, OtherChecker, Translations, Visitor};
@@ -479,7 +479,7 @@ impl<W: Workload> Checkable for Complete<W> {
 
     fn assess(&self, checker: usize, before: Option<u64>, budget: &Budget) -> Assessment {
         let part = before.map(|line| self.history.before(line));
-        Assessment::complete(&*self.checkers[checker], part.as_ref().unwrap_or(&self.history), budget)
+        assess_fully(&*self.checkers[checker], part.as_ref().unwrap_or(&self.history), budget)
     }
 
     fn lost_commit(&self, agreed_from: u64) -> Option<Witness> {

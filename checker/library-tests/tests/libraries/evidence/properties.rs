@@ -1,6 +1,6 @@
 //! Compares the diagnoses of generated histories with brute force and with the planted defects.
 
-use checker::{Assessment, Budget, Checker, Diagnosis, counter, register, set};
+use checker::{Budget, Checker, Diagnosis, assess_fully, counter, register, set};
 use history::{Operation, Reader};
 
 use super::store::Defect::{AppliesFailedWrites, CarelessCas, InventsValues, LosesWrites, StaleReads};
@@ -14,7 +14,7 @@ fn diagnose_with<O: Operation>(
 ) -> Option<Diagnosis> {
     let checker = &*checker.into();
     let history = Reader::<_, O>::new(run.text().as_bytes()).read_all().unwrap();
-    let assessment = Assessment::complete(checker, &history, &Budget::default());
+    let assessment = assess_fully(checker, &history, &Budget::default());
     Diagnosis::from_assessment(&history.untyped(), &assessment, None)
 }
 

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use std::{fs, mem};
 
 use checker::draw::html::Totals;
-use checker::{Assessment, Budget, Checker, Diagnosis, Writes};
+use checker::{Assessment, Budget, Checker, Diagnosis, Writes, assess_fully};
 use history::{Attempt, History, Key, Kind, Line, Operation, Outcome, Pairing, Process, Unreadable, Untyped};
 use itertools::Itertools as _;
 use read_back::{OpCounts, Overview, PlainOp, ReadBackError, read_keys};
@@ -229,7 +229,7 @@ impl LongHistory {
         let (from_file, in_memory) = self.select(&memory.untyped(), &|from_file, in_memory, budget| {
             let attempts = join(from_file, in_memory, memory)?;
             let history = History { attempts, nemesis: last_nemesis.to_vec(), lines, torn: None };
-            Ok((Assessment::complete(checker, &history, budget), Box::new(history)))
+            Ok((assess_fully(checker, &history, budget), Box::new(history)))
         });
         let attempts = join(from_file, &in_memory, memory).expect("the pass has already converted these ops");
         History { attempts, nemesis: memory.nemesis.clone(), lines: lines.max(memory.lines), torn: None }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use crate::engine::meter::Meter;
 use crate::engine::numbering::StateId;
 use crate::evidence::certificate::small;
-use crate::testkit::problem::{Call, Class, Expect, Partition, StateTable, replay};
+use crate::step_function::problem::{Call, Class, Expect, Partition, StateTable, replay};
 
 /// The maximum number of operations in `Correction::changes` and in `Correction::summary`.
 const MAX_LISTED: usize = 6;
@@ -22,7 +22,8 @@ const MAX_STATES: usize = 4096;
 
 /// The result that the blamed operation should have returned, and the operations that lead to that result.
 /// Operations are identified by the index of their invocation.
-pub(crate) struct Correction {
+pub struct Correction {
+    /// The `Debug` string of the correct result.
     pub result: String,
     /// The last operations that changed the state before the culprit, in the order of their effects.
     pub changes: Vec<u64>,

@@ -12,13 +12,14 @@ use crate::engine::meter::{Meter, Stop};
 use crate::engine::numbering::{ClassId, Next, Numbers, StateId, States};
 
 /// A model's step function, either deterministic or nondeterministic.
-pub(super) trait Step<State, Op, Ret> {
+pub trait Step<State, Op, Ret> {
     /// Calls `visit` with each possible next state and result. `scratch` is a spare state whose memory can be
     /// reused.
     fn outcomes(&self, state: &State, op: &Op, scratch: &mut State, visit: impl FnMut(&State, Ret));
 }
 
-pub(super) struct Deterministic<F>(pub F);
+/// A step function that updates the state in place and returns the only possible result.
+pub struct Deterministic<F>(pub F);
 
 impl<State: Clone, Op, Ret, F: Fn(&mut State, &Op) -> Ret> Step<State, Op, Ret> for Deterministic<F> {
     fn outcomes(&self, state: &State, op: &Op, scratch: &mut State, mut visit: impl FnMut(&State, Ret)) {
@@ -28,7 +29,8 @@ impl<State: Clone, Op, Ret, F: Fn(&mut State, &Op) -> Ret> Step<State, Op, Ret> 
     }
 }
 
-pub(super) struct Nondeterministic<F>(pub F);
+/// A step function that returns every possible pair of next state and result.
+pub struct Nondeterministic<F>(pub F);
 
 impl<State, Op, Ret, Outcomes, F> Step<State, Op, Ret> for Nondeterministic<F>
 where

@@ -12,7 +12,7 @@ mod correction;
 
 use std::time::Duration;
 
-pub(super) use self::correction::Correction;
+pub use self::correction::Correction;
 use super::problem::{Call, Decision, Expect, Partition};
 use super::search::{Refuted, Search};
 use crate::engine::meter::Meter;
@@ -29,7 +29,7 @@ const RELATED_CANDIDATES: usize = 32;
 const MAX_RELATED: usize = 3;
 
 /// A reduced contradiction. Operations are identified by the index of their invocation.
-pub(super) struct Contradiction {
+pub struct Contradiction {
     /// The last history index of the non-linearizable prefix.
     pub end: u64,
     /// The operations that contradict the prefix's last result. `None` if the budget ran out before the
@@ -37,7 +37,8 @@ pub(super) struct Contradiction {
     pub blame: Option<Blame>,
 }
 
-pub(super) struct Blame {
+/// The operations that explain why the last result of a prefix is impossible.
+pub struct Blame {
     /// The operations whose results contradict the prefix's last result, regardless of all other results.
     pub conflicting: Vec<u64>,
     /// True if none of the `conflicting` results can be ignored.
