@@ -2,11 +2,10 @@
 
 use std::fmt;
 
+use checker_core::{Assessment, Why, Witness};
 use history::{History, Operation, printable};
 
-use crate::assessment::Assessment;
-use crate::evidence::draw::{html, text};
-use crate::verdict::{Why, Witness};
+use crate::draw::{html, text};
 
 /// The reason why a history didn't pass. Only [`NotLinearizable`](CheckError::NotLinearizable) proves a
 /// violation.

@@ -3,15 +3,13 @@
 
 use std::fmt::Debug;
 
+use checker_core::step_function::{Blame, Contradiction, Correction};
+use checker_core::{Assessment, By, MAX_NEEDED, Standing, Verdict, Witness, WitnessOp};
 use history::{Answered, Asked, Attempt, History, Moment, Plain};
 use serde_json::Value;
 
 use super::Violation;
-use crate::assessment::Assessment;
-use crate::evidence::draw::text::{UNNAMED, label, shortened};
-use crate::evidence::shrink::MAX_NEEDED;
-use crate::step_function::{Blame, Contradiction, Correction};
-use crate::verdict::{By, Standing, Verdict, Witness, WitnessOp};
+use crate::draw::text::{UNNAMED, label, shortened};
 
 /// The number of characters that a sentence shows of an operation or a result.
 pub(super) const MAX_LABEL: usize = 120;

@@ -4,15 +4,14 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::mem::discriminant;
 
+use checker_core::proof::{unproven, unproven_ignoring_events};
+use checker_core::step_function::{Step, refute};
+use checker_core::{Budget, Caveat, Checker, Verdict};
 use history::{Attempt, History, Operation};
 use rustc_hash::FxHashSet;
 
 use super::{CheckError, Violation, explain};
-use crate::evidence::draw::text::{caption, shortened};
-use crate::evidence::proof::{unproven, unproven_ignoring_events};
-use crate::interface::{Budget, Caveat, Checker};
-use crate::step_function::{Step, refute};
-use crate::verdict::Verdict;
+use crate::draw::text::{caption, shortened};
 
 /// The result of a check: `None` if the history passed, or a closure that builds the violation. Building is
 /// deferred because it can cost more than the check.

@@ -6,12 +6,12 @@ use std::hash::Hash;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use checker_core::step_function::{Deterministic, Nondeterministic};
+use checker_core::{Budget, Checker};
 use history::{History, Operation};
 
 use super::CheckError;
 use super::method::{ByChecker, BySteps, Checked, Method};
-use crate::interface::{Budget, Checker};
-use crate::step_function::{Deterministic, Nondeterministic};
 
 /// A description of how a system behaves when its operations run one at a time.
 ///

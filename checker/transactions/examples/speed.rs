@@ -15,7 +15,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use adya::{Opts, Workload};
-use checker::Budget;
+use checker_core::Budget;
 use store::{Load, Store, for_adya, history};
 use transactions::{Check, Isolation};
 

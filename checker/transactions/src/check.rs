@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use checker::{Assessment, Budget, By, Checker, KeyOrder, Linearization, Verdict, Why as Limit};
+use checker_core::{Assessment, Budget, By, Checker, KeyOrder, Linearization, Verdict, Why as Limit};
 use history::{History, Key, Line, MicroOp, Seen, Txn, TxnRead};
 use rustc_hash::{FxHashMap, FxHashSet};
 

@@ -5,7 +5,7 @@
 //! refuted, and a stronger level has more dependencies, which narrow its search. Only the requested level may
 //! use the whole budget.
 
-use checker::{IsolationAnomaly, Why as Limit, Witness};
+use checker_core::{IsolationAnomaly, Why as Limit, Witness};
 use history::{Key, Seen};
 use rustc_hash::FxHashSet;
 

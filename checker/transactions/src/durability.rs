@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use checker::Witness;
+use checker_core::Witness;
 use history::{History, Key, MicroOp, Seen, Txn, TxnRead};
 
 use crate::explain;

@@ -48,7 +48,7 @@ mod watch;
 #[cfg(test)]
 mod tests;
 
-use checker::Verdict;
+use checker_core::Verdict;
 use history::{Attempt, Txn, TxnRead};
 
 pub use anomaly::{Cycle, Kind};

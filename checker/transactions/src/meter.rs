@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use checker::{Budget, Why};
+use checker_core::{Budget, Why};
 
 /// The number of steps between clock readings.
 const STRIDE: u64 = 4096;

@@ -6,7 +6,7 @@
 //! unwritten value does not stop the check. If an earlier line wrote the same value, the read is attributed
 //! to that write.
 
-use checker::{Assessment, Budget, Checker as _, Verdict};
+use checker_core::{Assessment, Budget, Checker as _, Verdict};
 use history::{Line, Pairing, Txn, TxnRead};
 
 use crate::{Check, Kind};

@@ -5,7 +5,7 @@ mod store;
 use std::time::Duration;
 
 use adya::{Opts, Workload};
-use checker::Budget;
+use checker_core::Budget;
 use store::{Bug, Load, for_adya, history};
 use transactions::{Check, Isolation, Kind};
 

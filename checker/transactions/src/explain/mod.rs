@@ -13,7 +13,7 @@ mod cases;
 
 use std::mem;
 
-use checker::{By, Dependency, DependencyKind, IsolationAnomaly, Standing, Witness, WitnessOp};
+use checker_core::{By, Dependency, DependencyKind, IsolationAnomaly, Standing, Witness, WitnessOp};
 use history::{Key, Operation as _, show_value};
 
 use crate::Transaction;

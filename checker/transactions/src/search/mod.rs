@@ -27,7 +27,7 @@ mod sweep;
 
 use std::ops::ControlFlow;
 
-use checker::Why as Limit;
+use checker_core::Why as Limit;
 
 use crate::anomaly::Anomaly;
 use crate::cycles;

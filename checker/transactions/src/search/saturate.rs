@@ -11,7 +11,7 @@
 
 use std::ops::Range;
 
-use checker::Why as Limit;
+use checker_core::Why as Limit;
 use rustc_hash::FxHashMap;
 
 use super::Search;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use checker::{Budget, Verdict};
+use checker_core::{Budget, Verdict};
 use history::{History, Key, MicroOp, Seen, Txn, TxnRead};
 use rand_chacha::ChaCha8Rng;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use checker::{Assessment, Budget, Checker as _, Verdict, Why};
+use checker_core::{Assessment, Budget, Checker as _, Verdict, Why};
 use history::{Attempt, History, Key, MicroOp, Moment, Outcome, Process, Seen, Txn, TxnRead};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;

@@ -7,7 +7,7 @@ mod names;
 mod packing;
 mod random;
 
-use checker::{Assessment, Budget, Checker as _, Verdict};
+use checker_core::{Assessment, Budget, Checker as _, Verdict};
 use history::{History, Reader, Seen, Txn, TxnRead};
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Tests that packing a history is lossless and preserves its verdict.
 
-use checker::{Budget, KeyOrder, Verdict};
+use checker_core::{Budget, KeyOrder, Verdict};
 use history::{History, Key, Kind, Line, NemesisOp, Observation, Pairing, Seen, Txn, TxnRead};
 
 use super::random::{self, Data, Shape};

@@ -1,0 +1,292 @@
+//! Pairs nemesis lines into the fault intervals that figures draw as bands, from injection to the end of the
+//! heal.
+
+use checker_core::proof::{CALLS, CLOCK_RATE, HEAL, INTERRUPTED, INVARIANTS, ROLES, fault};
+use history::NemesisOp;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::draw::imported_faults;
+use crate::draw::text::shortened;
+
+/// A fault, or a period in which the nemesis waited.
+#[derive(Serialize)]
+pub(crate) struct Fault {
+    /// The full description, such as `partition n1 | n2 n3 (hold)`.
+    pub(crate) name: String,
+    /// The description without the fault's parameters.
+    pub(crate) label: String,
+    tip: String,
+    /// The indexes of the history lines at which the fault begins and ends.
+    from: u64,
+    to: Option<u64>,
+    /// The times at which the fault begins and ends, in nanoseconds.
+    pub(crate) began: u64,
+    pub(crate) ended: Option<u64>,
+    /// True if this is a wait, such as `await-health`, and not a fault.
+    pub(crate) awaits: bool,
+    /// The `f` (`kind`) and the value (`on`) of the nemesis op that injected the fault.
+    #[serde(skip)]
+    pub(crate) kind: String,
+    #[serde(skip)]
+    pub(crate) on: Value,
+    /// The time at which the fault took effect. For example, a power failure stalls syncs before it kills the
+    /// node.
+    #[serde(skip)]
+    pub(crate) confirmed: u64,
+    /// The time at which the heal began. For example, a killed node is restarted at this time, but the fault
+    /// only ends when the node responds.
+    pub(crate) healing: Option<u64>,
+}
+
+/// The interval of one fault, assembled from the nemesis lines that inject and heal it.
+pub(super) struct Band<'a> {
+    f: &'a str,
+    /// The nodes or links that the fault affects, and its parameters.
+    on: Value,
+    from: u64,
+    began: u64,
+    confirmed: Option<u64>,
+    to: Option<u64>,
+    healing: Option<u64>,
+    ended: Option<u64>,
+    pub(super) error: Option<&'a str>,
+    /// True if the history shows that the fault is over. This can be false even if `ended` is set: an
+    /// imported `bump-clock` with no matching heal is drawn as a brief event, but may still be in effect.
+    pub(super) is_healed: bool,
+}
+
+impl<'a> Band<'a> {
+    /// Creates a fault that begins with this line.
+    pub(super) fn new(line: &'a NemesisOp, on: Value) -> Band<'a> {
+        let error = line.error.as_deref();
+        Band {
+            f: &line.f,
+            on,
+            from: line.index,
+            began: line.time,
+            confirmed: None,
+            to: None,
+            healing: None,
+            ended: None,
+            error,
+            is_healed: false,
+        }
+    }
+
+    pub(super) fn end_at(&mut self, line: &NemesisOp) {
+        self.to = Some(line.index);
+        self.healing.get_or_insert(line.time);
+        self.ended = Some(line.time);
+        self.is_healed = true;
+    }
+}
+
+/// True if the lines were written by this harness rather than imported.
+fn are_ours(lines: &[&NemesisOp]) -> bool {
+    let has_heals = lines.iter().any(|line| line.f.starts_with(HEAL));
+    lines.iter().any(|line| line.f == "await-health" || line.value.get("evidence").is_some())
+        || (has_heals && lines.iter().all(|line| fault(line).is_some()))
+}
+
+/// Pairs the lines of our own runs, in which `heal-X` ends the fault `X` that has the same value.
+fn own_bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
+    let mut bands: Vec<Band<'_>> = Vec::new();
+    for op in lines {
+        let (f, heals) = match op.f.strip_prefix(HEAL) {
+            Some(f) => (f, true),
+            None => (op.f.as_str(), false),
+        };
+        let mut on = op.value.clone();
+        if let Value::Object(fields) = &mut on {
+            fields.remove("evidence");
+        }
+        // Waits and `restart-all` have no `heal-` line. They log their start and their end under the same
+        // name.
+        let waits = f.starts_with("await") || f == "restart-all";
+        let known = bands.iter_mut().rfind(|band| band.f == f && (waits || band.on == on));
+        match known {
+            Some(band) if heals || waits => band.end_at(op),
+            Some(band) if band.confirmed.is_none() && band.to.is_none() => {
+                band.confirmed = Some(op.time);
+                band.error = op.error.as_deref();
+                // If the cluster rejected the removal of a member, there is nothing to heal.
+                let node = on["node"].as_str().unwrap_or_default();
+                band.is_healed = op.value["evidence"]["removals"][node]["refused"].is_string();
+            }
+            _ if heals => {}
+            _ => bands.push(Band::new(op, on)),
+        }
+    }
+    bands
+}
+
+fn bands(nemesis: &[NemesisOp]) -> Vec<Band<'_>> {
+    let lines: Vec<_> = nemesis
+        .iter()
+        .filter(|op| ![ROLES, CALLS, CLOCK_RATE, INVARIANTS, INTERRUPTED].contains(&op.f.as_str()))
+        .collect();
+    if are_ours(&lines) { own_bands(&lines) } else { imported_faults::bands(&lines) }
+}
+
+/// True if there were faults, and the history shows that all of them are over.
+pub(super) fn are_all_healed(nemesis: &[NemesisOp]) -> bool {
+    let mut bands = bands(nemesis);
+    bands.retain(|band| !band.f.starts_with("await"));
+    !bands.is_empty() && bands.iter().all(|band| band.is_healed)
+}
+
+/// Returns all faults of a history, ordered by start.
+pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
+    let drawn = bands(nemesis).into_iter().map(|band| {
+        let label = format!("{}{}", band.f, nodes_of(&band.on));
+        let name = format!("{label}{}", details_of(&band.on));
+        let until = band.to.map_or("to the end".to_owned(), |to| format!("to {to}"));
+        let error = band.error.map_or_else(String::new, |error| format!("\n{}", shortened(error, 160)));
+        Fault {
+            tip: format!("{name}\nindex {} {until}{error}", band.from),
+            label: beginning(&label, 40),
+            name: shortened(&name, 60),
+            from: band.from,
+            to: band.to,
+            began: band.began,
+            ended: band.ended,
+            awaits: band.f.starts_with("await"),
+            kind: band.f.to_owned(),
+            on: band.on,
+            confirmed: band.confirmed.unwrap_or(band.began),
+            healing: band.healing,
+        }
+    });
+    drawn.collect()
+}
+
+/// The maximum number of links listed in a label. With more links, it shows only their count.
+const MAX_LINKS: usize = 4;
+
+/// The nodes or links of a fault, such as " n4 | n1 n2 n3 n5" or " n2".
+fn nodes_of(on: &Value) -> String {
+    let names = |value: &Value| {
+        let names = value
+            .as_array()
+            .map(|all| all.iter().map(|one| one.as_str().map_or_else(|| one.to_string(), str::to_owned)));
+        names.map(|names| names.collect::<Vec<String>>().join(" "))
+    };
+    let blocks =
+        || Some(on.get("blocks")?.as_array()?.iter().filter_map(names).collect::<Vec<_>>().join(" | "));
+    let listed = |field| names(on.get(field)?);
+    if !on.is_object() {
+        return if on.is_null() { String::new() } else { format!(" {on}") };
+    }
+    let node = || on.get("node")?.as_str().map(str::to_owned);
+    let links = || match on.get("links")?.as_array()?.len() {
+        ..=MAX_LINKS => listed("links"),
+        many => Some(format!("on {many} links")),
+    };
+    let named = blocks().or_else(|| listed("nodes")).or_else(links).or_else(node);
+    named.map_or_else(String::new, |named| format!(" {named}"))
+}
+
+/// Formats a fault's parameters, such as " (hold)".
+fn details_of(on: &Value) -> String {
+    if let Some(request) = on["request"]["name"].as_str() {
+        return format!(" ({request})");
+    }
+    let fields = on.as_object().into_iter().flatten();
+    let others = fields.filter(|(name, _)| !["blocks", "nodes", "links", "node"].contains(&name.as_str()));
+    let details: Vec<String> = others.map(|(name, value)| detail(name, value)).collect();
+    if details.is_empty() { String::new() } else { format!(" ({})", details.join(", ")) }
+}
+
+/// Truncates `text` to `most` characters, adding an ellipsis if it was longer.
+fn beginning(text: &str, most: usize) -> String {
+    match text.char_indices().nth(most) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+/// The fault parameters that are percentages.
+const PERCENTAGES: [&str; 5] = ["drift", "loss", "connections", "duplicate", "reorder"];
+
+/// Formats one fault parameter, such as `drift -50%` or `hold`.
+fn detail(name: &str, value: &Value) -> String {
+    match value {
+        Value::Object(fields) => {
+            fields.iter().map(|(name, value)| detail(name, value)).collect::<Vec<String>>().join(", ")
+        }
+        Value::String(text) if name == "sever" => text.clone(),
+        Value::String(text) => format!("{name} {text}"),
+        _ if PERCENTAGES.contains(&name) => format!("{name} {value}%"),
+        _ => format!("{name} {value}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn fault_name_includes_targets_and_parameters() {
+        let shown = |f: &str, value: Value| {
+            let line = NemesisOp { index: 1, time: 1, f: f.to_owned(), value, error: None };
+            let band = &faults(&[line])[0];
+            [band.name.clone(), band.label.clone()]
+        };
+        let cut = json!({ "blocks": [["n1"], ["n2", "n3"]], "sever": "hold" });
+        assert_eq!(shown("partition", cut), ["partition n1 | n2 n3 (hold)", "partition n1 | n2 n3"]);
+        let clock = json!({ "nodes": ["n1"], "skew": { "drift": -50 } });
+        assert_eq!(shown("clock", clock), ["clock n1 (drift -50%)", "clock n1"]);
+        let packets = json!({ "links": ["n1→n2"], "conditions": { "delay": "5ms", "duplicate": 10 } });
+        assert_eq!(shown("packets", packets), ["packets n1→n2 (delay 5ms, duplicate 10%)", "packets n1→n2"]);
+        let many = json!({ "links": ["n1→n2", "n1→n3", "n2→n1", "n2→n3", "n3→n1"] });
+        assert_eq!(shown("packets", many), ["packets on 5 links"; 2]);
+        assert_eq!((&*beginning("n1→n2", 5), &*beginning("n1→n2", 3)), ("n1→n2", "n1→…"));
+    }
+
+    #[test]
+    fn fault_lasts_until_its_heal_completes() {
+        let line = |index, f: &str, nodes: &[&str], evidence: bool| NemesisOp {
+            index,
+            time: index,
+            f: f.to_owned(),
+            value: if evidence {
+                json!({ "nodes": nodes, "evidence": {} })
+            } else {
+                json!({ "nodes": nodes })
+            },
+            error: None,
+        };
+        let nemesis = [
+            line(1, "kill", &["n1"], false),
+            line(2, "kill", &["n1"], true),
+            line(3, "pause", &["n2", "n3"], false),
+            line(4, "heal-kill", &["n1"], false),
+            line(6, "heal-kill", &["n1"], true),
+            line(7, "kill", &["n1"], false),
+        ];
+        let seen = faults(&nemesis);
+        let bands: Vec<_> = seen.iter().map(|band| (band.name.as_str(), band.from, band.to)).collect();
+        assert_eq!(bands, [("kill n1", 1, Some(6)), ("pause n2 n3", 3, None), ("kill n1", 7, None)]);
+    }
+
+    #[test]
+    fn rejected_removal_needs_no_heal() {
+        let is_healed = |refused: Option<&str>| {
+            let line = |index, value| NemesisOp {
+                index,
+                time: index,
+                f: "membership".to_owned(),
+                value,
+                error: None,
+            };
+            let result =
+                json!({ "node": "n1", "evidence": { "removals": { "n1": { "refused": refused } } } });
+            are_all_healed(&[line(0, json!({ "node": "n1" })), line(1, result)])
+        };
+        assert!(is_healed(Some("no quorum")));
+        assert!(!is_healed(None));
+    }
+}
