@@ -1,4 +1,4 @@
-//! Properties that hold for every input of a reader. Used by the fuzz targets, and by `library-tests`,
+//! Properties that hold for every input of a reader. Used by the fuzz targets, and by `checker/tests`,
 //! which replays their corpora on stable Rust.
 
 use history::{Format, MutexOp, Opening, Operation, Plain, ReadError, Reader, Reading, Txn, Writer};

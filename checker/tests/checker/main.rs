@@ -1,4 +1,6 @@
-//! Tests with long histories, which need an optimized build. The other integration tests are in
-//! `library-tests`.
+//! Tests of `checker` and `history` through their public APIs.
 
-mod long_histories;
+mod evidence;
+mod histories;
+mod testkit;
+mod verdicts;

@@ -106,7 +106,7 @@ impl Known {
 
 /// Returns the corpus directory and its index entries.
 fn known() -> (PathBuf, Vec<Known>) {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/histories");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories");
     let index = fs::read_to_string(directory.join("INDEX.tsv")).expect("../shared/histories has an index");
     (directory, index.lines().skip(1).filter_map(Known::of_line).collect())
 }

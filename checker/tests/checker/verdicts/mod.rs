@@ -6,3 +6,4 @@ mod generated;
 mod known_verdicts;
 mod kv;
 mod limits;
+mod long_histories;

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use history::{Format, Plain, Reader};
 
-#[path = "../../../../../histories/fuzz/properties.rs"]
+#[path = "../../../../histories/fuzz/properties.rs"]
 mod properties;
 
 use properties::check;
@@ -25,7 +25,7 @@ const TARGETS: [(&str, Option<Format>); 5] = [
 ];
 
 fn corpus(target: &str) -> Vec<Vec<u8>> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../histories/fuzz/corpus").join(target);
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../histories/fuzz/corpus").join(target);
     let mut files: Vec<_> = fs::read_dir(directory).unwrap().map(|file| file.unwrap().path()).collect();
     files.sort();
     files.iter().map(|file| fs::read(file).unwrap()).collect()

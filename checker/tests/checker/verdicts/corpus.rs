@@ -10,7 +10,7 @@ use checker::{Budget, Checker, Verdict, Witness, verify_linearization};
 use history::{History, Reader};
 
 fn corpus(directory: &str) -> Vec<PathBuf> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../histories/corpus").join(directory);
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../histories/corpus").join(directory);
     let mut files: Vec<PathBuf> = directory.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     files
