@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use checker_core::Fates;
-use history::{History, Key, Operation};
+use checker_core::scan::{Loss, unsettled_keys};
+use history::{History, Key, Untyped};
 use serde::{Deserialize, Serialize};
 
 use crate::draw::html::Totals;
-use crate::draw::impact::{Loss, Outage, unsettled_keys};
+use crate::draw::impact::Outage;
 
 /// Statistics about the writes in a history. The HTML report shows the same numbers.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
@@ -24,11 +25,7 @@ impl Writes {
     /// write may be due to a stale read that the model allows.
     ///
     /// Uses the checker's own counts if `fates` is given.
-    pub fn with_fates<O: Operation>(
-        history: &History<O, O::Ret>,
-        is_invalid: bool,
-        fates: Option<&Fates>,
-    ) -> Writes {
+    pub fn with_fates(history: &History<Untyped<'_>, ()>, is_invalid: bool, fates: Option<&Fates>) -> Writes {
         Writes::new(
             &Loss::assessed(history, is_invalid, fates, &serde_json::Value::Null),
             Outage::longest(history),
@@ -38,11 +35,7 @@ impl Writes {
 
     /// Measures the writes of a long run that kept only some keys in memory. `history` has the ops of those
     /// keys, and `totals` has the counts for the rest.
-    pub fn with_totals<O: Operation>(
-        history: &History<O, O::Ret>,
-        is_invalid: bool,
-        totals: &Totals,
-    ) -> Writes {
+    pub fn with_totals(history: &History<Untyped<'_>, ()>, is_invalid: bool, totals: &Totals) -> Writes {
         Writes::new(&totals.complete(Loss::of(history, is_invalid)), totals.longest_outage(), is_invalid)
     }
 
@@ -64,7 +57,7 @@ impl Writes {
     /// these keys miss a write, disagree with each other, or got no result.
     ///
     /// Each key comes with the time at which its newest unconfirmed write was acknowledged.
-    pub fn unsettled_keys<O: Operation>(history: &History<O, O::Ret>) -> Vec<(Key, Duration)> {
+    pub fn unsettled_keys(history: &History<Untyped<'_>, ()>) -> Vec<(Key, Duration)> {
         unsettled_keys(history).into_iter().map(|(key, time)| (key, Duration::from_nanos(time))).collect()
     }
 
@@ -90,3 +83,6 @@ impl Writes {
         Duration::try_from_secs_f64(self.longest_outage_s?).ok()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -15,6 +15,7 @@
 //!   `rules` checks some data types without a search. `frontier` is the general search, and tests check it
 //!   against the simpler `wgl` search.
 //! - `evidence` verifies the order that was found, or reduces a contradiction to a few ops and explains it.
+//! - [`scan`] finds the lost writes and stale reads of a whole history, for its diagnosis.
 //! - `testing` provides a brute-force checker and deliberate checker bugs.
 #![forbid(unsafe_code)]
 
@@ -30,6 +31,7 @@ mod generate;
 mod interface;
 mod linearizable;
 mod models;
+pub mod scan;
 mod span;
 pub mod step_function;
 mod testing;

@@ -4,17 +4,16 @@
 //! or lost write, the operations may differ from the checker's witness, which only covers the first
 //! contradiction in the history.
 
+use checker_core::scan::{BadResult, Fate, Flaw, Loss, Miss, key_of};
 use checker_core::{By, DependencyKind, IsolationAnomaly, Names, Standing, Witness, WitnessOp};
-use history::{Key, Moment, Operation};
+use history::{Key, Moment, Operation as _};
 use serde_json::Value;
 
-use super::anomaly::{Anomaly, Example, LOST_WRITE};
-use super::bad_results::{BadResult, Flaw};
+use super::anomaly::{Anomaly, Example, LOST_WRITE, name_of_flaw, name_of_miss};
 use super::clock::Clock;
 use super::evidence::{Evidence, Objection};
 use super::figure::{DataType, Figure};
-use super::misses::{Fate, Miss};
-use crate::draw::impact::{Holds, Loss, key_of};
+use crate::draw::impact::Holds;
 use crate::draw::text::{op_name, shortened, small_timeline};
 use crate::synopsis::Synopsis;
 
@@ -70,7 +69,7 @@ fn generic_headline(witness: &Witness) -> String {
     }
 }
 
-impl<O: Operation> Evidence<'_, O> {
+impl Evidence<'_> {
     pub(super) fn account(&self, anomaly: &Anomaly<'_>, clock: Clock) -> Account {
         let mut account = match &anomaly.example {
             Example::Miss(figure) => self.account_of_miss(figure, clock),
@@ -178,7 +177,7 @@ impl<O: Operation> Evidence<'_, O> {
             Flaw::Garbage => unreachable!("garbage is reported only with the checker's witness"),
         };
         let key = self.op(culprit).key.as_ref().map(|key| format!(" of {}", show_key(key)));
-        let headline = format!("{}{}", flaw.name().unwrap_or_default(), key.unwrap_or_default());
+        let headline = format!("{}{}", name_of_flaw(flaw).unwrap_or_default(), key.unwrap_or_default());
         let ops: Vec<usize> = [culprit, other].into_iter().chain(source).collect();
         let mut account = self.account_of_ops(headline, culprit, &ops, clock);
 
@@ -219,7 +218,7 @@ impl<O: Operation> Evidence<'_, O> {
                 && let Some(objection) =
                     self.objections.iter().find(|objection| self.is_about_misses(objection))
             {
-                return self.account_of_objection(objection, Some(miss.fate.name()), clock);
+                return self.account_of_objection(objection, Some(name_of_miss(miss.fate)), clock);
             }
             ops.extend(broken_rule.iter().flat_map(|objection| &objection.ops));
         }
@@ -228,7 +227,7 @@ impl<O: Operation> Evidence<'_, O> {
         let preposition = if miss.fate == Fate::Survived { "of" } else { "to" };
         let of_key = key.map_or_default(|key| format!(" {preposition} {key}"));
         let mut account =
-            self.account_of_ops(format!("{}{of_key}", miss.fate.name()), miss.read, &ops, clock);
+            self.account_of_ops(format!("{}{of_key}", name_of_miss(miss.fate)), miss.read, &ops, clock);
         account.omitted = figure.omitted;
         account.contradicted = Some(miss.write);
         account.ops.sentence = self.sentence_of_miss(figure, account.clock);

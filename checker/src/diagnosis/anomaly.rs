@@ -15,14 +15,12 @@
 //! anomalies.
 
 use checker_core::Fates;
+use checker_core::scan::{BadResult, Change, Fate, Flaw, Miss, Place, changes, places_read, succeeded};
 use history::{Attempt, Key, Operation};
 use rustc_hash::FxHashSet;
 
-use super::bad_results::{BadResult, Flaw};
 use super::evidence::{Evidence, Objection};
 use super::figure::Figure;
-use super::misses::{Fate, Miss};
-use crate::draw::impact::{Change, Place, changes, places_read, succeeded};
 
 pub(crate) const LOST_WRITE: &str = "lost write";
 const STALE_READ: &str = "stale read";
@@ -49,7 +47,7 @@ pub(super) enum Example<'e> {
     Objection(&'e Objection),
 }
 
-impl<O: Operation> Evidence<'_, O> {
+impl Evidence<'_> {
     /// Returns the anomalies that the history proves, with the most harmful first. There is at least one.
     pub(super) fn anomalies(&self) -> Vec<Anomaly<'_>> {
         if !self.violated_rules().is_empty() {
@@ -132,7 +130,8 @@ impl<O: Operation> Evidence<'_, O> {
             damaged.extend(self.losses().map(|miss| &miss.place.0));
         }
         if has(Some(LOST_UPDATE)) {
-            let updates = self.bad_results.iter().filter(|result| result.flaw.name() == Some(LOST_UPDATE));
+            let updates =
+                self.bad_results.iter().filter(|result| name_of_flaw(result.flaw) == Some(LOST_UPDATE));
             damaged.extend(updates.map(|result| &attempts[result.culprit].key));
         }
         // In a custom model, a key that is never written may be a view of all keys, such as `$all` in an
@@ -146,12 +145,12 @@ impl<O: Operation> Evidence<'_, O> {
         let explained = attempts.iter().map(|op| match op.ret() {
             // A write's response can only be wrong if it has a result, as a compare-and-set's does.
             Some(ret) if !op.op.is_read() => damaged.contains(&op.key) && op.op.answer(ret).result.is_some(),
-            Some(_) => damaged.contains(&op.key) || lagging.contains(&op.key),
+            Some(()) => damaged.contains(&op.key) || lagging.contains(&op.key),
             None => false,
         });
         let mut is_explained: Vec<bool> = explained.collect();
         for result in &self.bad_results {
-            is_explained[result.culprit] = has(result.flaw.name());
+            is_explained[result.culprit] = has(name_of_flaw(result.flaw));
         }
         is_explained
     }
@@ -166,7 +165,7 @@ impl<O: Operation> Evidence<'_, O> {
     /// Returns the first lost update or aborted read, as selected by `name`. A custom model might allow such
     /// results, so with a custom model the op must also appear in one of the checker's witnesses.
     fn bad_result(&self, name: &'static str) -> Option<Anomaly<'_>> {
-        let mut results = self.bad_results.iter().filter(|result| result.flaw.name() == Some(name));
+        let mut results = self.bad_results.iter().filter(|result| name_of_flaw(result.flaw) == Some(name));
         let result = results.find(|result| {
             self.assessment.has_standard_model || self.objection_to(result.culprit).is_some()
         })?;
@@ -280,7 +279,7 @@ impl<O: Operation> Evidence<'_, O> {
         let first = &self.objections[0];
         let label = &first.isolation.as_ref()?.label;
         let is_involved =
-            self.misses.iter().any(|miss| miss.fate.name() == name && first.ops.contains(&miss.read));
+            self.misses.iter().any(|miss| name_of_miss(miss.fate) == name && first.ops.contains(&miss.read));
         (is_involved && self.is_about_misses(first)).then(|| label.clone())
     }
 }
@@ -291,27 +290,24 @@ fn is_assignment<O: Operation>(op: &Attempt<O, O::Ret>) -> bool {
 
 impl From<Figure> for Anomaly<'_> {
     fn from(figure: Figure) -> Self {
-        Anomaly { name: Some(figure.miss.fate.name()), example: Example::Miss(Box::new(figure)) }
+        Anomaly { name: Some(name_of_miss(figure.miss.fate)), example: Example::Miss(Box::new(figure)) }
     }
 }
 
-impl Fate {
-    /// The name of the anomaly in which a missed write has this fate.
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Fate::Lost => LOST_WRITE,
-            Fate::Survived => STALE_READ,
-            Fate::Overwritten | Fate::ShownEarlier | Fate::Disputed { .. } | Fate::Unknown => MISSED_WRITE,
-        }
+/// Returns the name of the anomaly in which a missed write has this fate.
+pub(super) fn name_of_miss(fate: Fate) -> &'static str {
+    match fate {
+        Fate::Lost => LOST_WRITE,
+        Fate::Survived => STALE_READ,
+        Fate::Overwritten | Fate::ShownEarlier | Fate::Disputed { .. } | Fate::Unknown => MISSED_WRITE,
     }
 }
 
-impl Flaw {
-    pub(super) fn name(self) -> Option<&'static str> {
-        match self {
-            Flaw::LostUpdate { .. } => Some(LOST_UPDATE),
-            Flaw::AbortedRead { .. } => Some(ABORTED_READ),
-            Flaw::Garbage => None,
-        }
+/// Returns the name of the anomaly in which a result has this flaw, if it has a name.
+pub(super) fn name_of_flaw(flaw: Flaw) -> Option<&'static str> {
+    match flaw {
+        Flaw::LostUpdate { .. } => Some(LOST_UPDATE),
+        Flaw::AbortedRead { .. } => Some(ABORTED_READ),
+        Flaw::Garbage => None,
     }
 }

@@ -1,17 +1,15 @@
 //! Collects the facts about an invalid history from which its anomalies are named.
 
+use checker_core::scan::{BadResult, Fate, LostWrite, Miss, find_bad_results, find_misses, lost_writes};
 use checker_core::{Assessment, By, IsolationAnomaly, Witness};
-use history::{Attempt, History, Operation};
+use history::{Attempt, History, Untyped};
 
-use super::bad_results::{self, BadResult};
-use super::misses::{self, Fate, Miss};
 use crate::draw::html::Totals;
-use crate::draw::impact::{LostWrite, lost_writes};
 
 /// An invalid history, with the contradictions that its checker found, and the missed writes and bad results
 /// that the diagnosis found. Ops are identified by their positions in [`History::attempts`].
-pub(super) struct Evidence<'a, O: Operation> {
-    pub(super) history: &'a History<O, O::Ret>,
+pub(super) struct Evidence<'a> {
+    pub(super) history: &'a History<Untyped<'a>, ()>,
     pub(super) assessment: &'a Assessment,
     /// Statistics for the whole history, if `history` has only some of its keys.
     pub(super) totals: Option<&'a Totals>,
@@ -35,9 +33,9 @@ pub(super) struct Objection {
     pub(super) culprit: Option<usize>,
 }
 
-impl<'a, O: Operation> Evidence<'a, O> {
+impl<'a> Evidence<'a> {
     pub(super) fn new(
-        history: &'a History<O, O::Ret>,
+        history: &'a History<Untyped<'a>, ()>,
         witness: &Witness,
         assessment: &'a Assessment,
         totals: Option<&'a Totals>,
@@ -67,8 +65,8 @@ impl<'a, O: Operation> Evidence<'a, O> {
             && evidence.violated_rules().is_empty()
         {
             let initial = &assessment.initial;
-            evidence.misses = misses::find(history, initial);
-            evidence.bad_results = bad_results::find(history, initial);
+            evidence.misses = find_misses(history, initial);
+            evidence.bad_results = find_bad_results(history, initial);
             evidence.counted_losses =
                 lost_writes(history, initial).into_iter().filter_map(|lost| evidence.as_miss(lost)).collect();
         }
@@ -111,7 +109,7 @@ impl<'a, O: Operation> Evidence<'a, O> {
         Some(Miss { place, read: self.position(read)?, write, value, proof: write, fate: Fate::Lost })
     }
 
-    pub(super) fn op(&self, position: usize) -> &'a Attempt<O, O::Ret> {
+    pub(super) fn op(&self, position: usize) -> &'a Attempt<Untyped<'a>, ()> {
         &self.history.attempts[position]
     }
 

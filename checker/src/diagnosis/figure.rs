@@ -5,12 +5,11 @@
 //! "write 1 (timed out), write 2, read 1" is legal, unless the figure also has the earlier read that
 //! returned 1. So we try every order before we show a figure.
 
+use checker_core::scan::{Change, Miss, Place, changes, contents_read, element, places_read, succeeded};
 use history::{Attempt, Operation};
 use serde_json::Value;
 
 use super::evidence::Evidence;
-use super::misses::Miss;
-use crate::draw::impact::{Change, Place, changes, contents_read, element, places_read, succeeded};
 
 /// The maximum number of adds shown in a counter's timeline. Earlier adds are only counted.
 const MAX_ADDS: usize = 4;
@@ -45,7 +44,7 @@ struct Access {
     value: Value,
 }
 
-impl<O: Operation> Evidence<'_, O> {
+impl Evidence<'_> {
     /// Selects the operations that demonstrate a missed write. Returns `None` if those operations alone are
     /// linearizable, and so prove nothing.
     pub(super) fn figure(&self, miss: &Miss) -> Option<Figure> {

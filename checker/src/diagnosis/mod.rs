@@ -6,20 +6,18 @@
 
 mod account;
 mod anomaly;
-mod bad_results;
 mod circumstances;
 mod clock;
 mod evidence;
 mod figure;
 mod hidden;
 mod leadership;
-mod misses;
 mod report;
 
 use std::time::Duration;
 
 use checker_core::Assessment;
-use history::{History, Operation};
+use history::{History, Untyped};
 use serde::Serialize;
 
 pub(crate) use self::anomaly::{LOST_WRITE, MISSED_WRITE};
@@ -55,8 +53,8 @@ impl Diagnosis {
     ///
     /// Pass `Some` as `leadership` for a history that the harness recorded, even if it observed no leader.
     /// With `None`, the history counts as imported, and the descriptions include line indexes.
-    pub fn from_assessment<O: Operation>(
-        history: &History<O, O::Ret>,
+    pub fn from_assessment(
+        history: &History<Untyped<'_>, ()>,
         assessment: &Assessment,
         leadership: Option<&Leadership>,
     ) -> Option<Diagnosis> {
@@ -65,8 +63,8 @@ impl Diagnosis {
 
     /// Diagnoses the history of a run that may have kept only some keys in memory. If so, `totals` has the
     /// counts for the other keys. See [`Diagnosis::from_assessment`].
-    pub fn with_totals<O: Operation>(
-        history: &History<O, O::Ret>,
+    pub fn with_totals(
+        history: &History<Untyped<'_>, ()>,
         assessment: &Assessment,
         leadership: Option<&Leadership>,
         totals: Option<&Totals>,

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use checker_core::Witness;
-use history::{NodeId, Operation};
+use history::NodeId;
 use serde::Serialize;
 
 use super::account::Account;
@@ -66,8 +66,8 @@ pub(super) struct FaultInPeriod {
 }
 
 impl AnomalyReport {
-    pub(super) fn new<O: Operation>(
-        evidence: &Evidence<'_, O>,
+    pub(super) fn new(
+        evidence: &Evidence<'_>,
         anomaly: &Anomaly<'_>,
         leadership: Option<&Leadership>,
     ) -> AnomalyReport {
@@ -136,11 +136,7 @@ impl AnomalyReport {
 }
 
 impl Context {
-    fn new<O: Operation>(
-        evidence: &Evidence<'_, O>,
-        account: &Account,
-        leadership: Option<&Leadership>,
-    ) -> Context {
+    fn new(evidence: &Evidence<'_>, account: &Account, leadership: Option<&Leadership>) -> Context {
         let mut context = Context::default();
         let Some(culprit) = account.culprit.map(|op| evidence.op(op)) else { return context };
         let Some(answered) = culprit.completed else { return context };

@@ -1,5 +1,5 @@
 use checker_core::{Budget, Checker};
-use history::NodeId;
+use history::{NodeId, Operation};
 use serde_json::{Value, json};
 
 use super::*;
@@ -13,7 +13,8 @@ fn diagnosis<O: Operation>(
     leadership: &Leadership,
 ) -> Diagnosis {
     let assessment = assess_fully(checker, history, &Budget::default());
-    Diagnosis::from_assessment(history, &assessment, Some(leadership)).expect("the history is invalid")
+    Diagnosis::from_assessment(&history.untyped(), &assessment, Some(leadership))
+        .expect("the history is invalid")
 }
 
 /// Builds a history from sequential steps, such as `write 1, fail write 2, recover, at n2, read 1`.
@@ -56,7 +57,7 @@ fn assert_names<O: Operation>(checker: &dyn Checker<O, O::Ret>, cases: &[(&'stat
         let found = diagnosis(checker, &history, &Leadership::default());
         assert_eq!(found.anomalies().collect::<Vec<_>>().join(", "), *expected, "{steps}");
         assert_eq!(found.anomaly(), found.anomalies().next(), "{steps}");
-        let counts_loss = Writes::with_fates(&history, true, None).lost() > Some(0);
+        let counts_loss = Writes::with_fates(&history.untyped(), true, None).lost() > Some(0);
         assert!(!counts_loss || found.anomaly() == Some(LOST_WRITE), "{steps}");
     }
 }
@@ -361,7 +362,7 @@ fn synopsis_of<O: Operation>(checker: &dyn Checker<O, O::Ret>, script: &Script, 
     let history = script.history();
     let mut assessment = checker.assess(&history, &Budget::default());
     assessment.names = names;
-    let synopsis = Diagnosis::from_assessment(&history, &assessment, None).unwrap().synopsis();
+    let synopsis = Diagnosis::from_assessment(&history.untyped(), &assessment, None).unwrap().synopsis();
     format!("{}\n{}\n{}", synopsis.headline, synopsis.sentences.join("\n"), synopsis.figure)
 }
 

@@ -6,8 +6,9 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use checker_core::scan::Loss;
 use checker_core::{Assessment, Names, Witness};
-use history::{History, Operation};
+use history::{History, Untyped};
 use maud::{Html, html};
 use rustc_hash::FxHashSet;
 use serde::Serialize;
@@ -16,7 +17,7 @@ use crate::diagnosis::{Diagnosis, LOST_WRITE, MISSED_WRITE};
 use crate::draw::bands::{Fault, faults};
 use crate::draw::charts::{length, start};
 use crate::draw::figures::FigureOptions;
-use crate::draw::impact::{Holds, Loss, Outage};
+use crate::draw::impact::{Holds, Outage};
 use crate::draw::totals::Totals;
 use crate::draw::words::{counted, duration, grouped};
 
@@ -61,8 +62,8 @@ struct Answer {
 
 impl<'a> Answers<'a> {
     /// Measures a history.
-    pub(super) fn of<O: Operation>(
-        history: &History<O, O::Ret>,
+    pub(super) fn of(
+        history: &History<Untyped<'_>, ()>,
         assessment: &'a Assessment,
         options: &FigureOptions<'a>,
     ) -> Answers<'a> {

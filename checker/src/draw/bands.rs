@@ -1,12 +1,10 @@
-//! Pairs nemesis lines into the fault intervals that figures draw as bands, from injection to the end of the
-//! heal.
+//! Describes the faults of a history, which figures draw as bands.
 
-use checker_core::proof::{CALLS, CLOCK_RATE, HEAL, INTERRUPTED, INVARIANTS, ROLES, fault};
+use checker_core::scan::fault_intervals;
 use history::NemesisOp;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::draw::imported_faults;
 use crate::draw::text::shortened;
 
 /// A fault, or a period in which the nemesis waited.
@@ -39,106 +37,9 @@ pub(crate) struct Fault {
     pub(crate) healing: Option<u64>,
 }
 
-/// The interval of one fault, assembled from the nemesis lines that inject and heal it.
-pub(super) struct Band<'a> {
-    f: &'a str,
-    /// The nodes or links that the fault affects, and its parameters.
-    on: Value,
-    from: u64,
-    began: u64,
-    confirmed: Option<u64>,
-    to: Option<u64>,
-    healing: Option<u64>,
-    ended: Option<u64>,
-    pub(super) error: Option<&'a str>,
-    /// True if the history shows that the fault is over. This can be false even if `ended` is set: an
-    /// imported `bump-clock` with no matching heal is drawn as a brief event, but may still be in effect.
-    pub(super) is_healed: bool,
-}
-
-impl<'a> Band<'a> {
-    /// Creates a fault that begins with this line.
-    pub(super) fn new(line: &'a NemesisOp, on: Value) -> Band<'a> {
-        let error = line.error.as_deref();
-        Band {
-            f: &line.f,
-            on,
-            from: line.index,
-            began: line.time,
-            confirmed: None,
-            to: None,
-            healing: None,
-            ended: None,
-            error,
-            is_healed: false,
-        }
-    }
-
-    pub(super) fn end_at(&mut self, line: &NemesisOp) {
-        self.to = Some(line.index);
-        self.healing.get_or_insert(line.time);
-        self.ended = Some(line.time);
-        self.is_healed = true;
-    }
-}
-
-/// True if the lines were written by this harness rather than imported.
-fn are_ours(lines: &[&NemesisOp]) -> bool {
-    let has_heals = lines.iter().any(|line| line.f.starts_with(HEAL));
-    lines.iter().any(|line| line.f == "await-health" || line.value.get("evidence").is_some())
-        || (has_heals && lines.iter().all(|line| fault(line).is_some()))
-}
-
-/// Pairs the lines of our own runs, in which `heal-X` ends the fault `X` that has the same value.
-fn own_bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
-    let mut bands: Vec<Band<'_>> = Vec::new();
-    for op in lines {
-        let (f, heals) = match op.f.strip_prefix(HEAL) {
-            Some(f) => (f, true),
-            None => (op.f.as_str(), false),
-        };
-        let mut on = op.value.clone();
-        if let Value::Object(fields) = &mut on {
-            fields.remove("evidence");
-        }
-        // Waits and `restart-all` have no `heal-` line. They log their start and their end under the same
-        // name.
-        let waits = f.starts_with("await") || f == "restart-all";
-        let known = bands.iter_mut().rfind(|band| band.f == f && (waits || band.on == on));
-        match known {
-            Some(band) if heals || waits => band.end_at(op),
-            Some(band) if band.confirmed.is_none() && band.to.is_none() => {
-                band.confirmed = Some(op.time);
-                band.error = op.error.as_deref();
-                // If the cluster rejected the removal of a member, there is nothing to heal.
-                let node = on["node"].as_str().unwrap_or_default();
-                band.is_healed = op.value["evidence"]["removals"][node]["refused"].is_string();
-            }
-            _ if heals => {}
-            _ => bands.push(Band::new(op, on)),
-        }
-    }
-    bands
-}
-
-fn bands(nemesis: &[NemesisOp]) -> Vec<Band<'_>> {
-    let lines: Vec<_> = nemesis
-        .iter()
-        .filter(|op| ![ROLES, CALLS, CLOCK_RATE, INVARIANTS, INTERRUPTED].contains(&op.f.as_str()))
-        .collect();
-    if are_ours(&lines) { own_bands(&lines) } else { imported_faults::bands(&lines) }
-}
-
-/// True if there were faults, and the history shows that all of them are over.
-pub(super) fn are_all_healed(nemesis: &[NemesisOp]) -> bool {
-    let mut bands = bands(nemesis);
-    bands.retain(|band| !band.f.starts_with("await"));
-    !bands.is_empty() && bands.iter().all(|band| band.is_healed)
-}
-
 /// Returns all faults of a history, ordered by start.
 pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
-    let drawn = bands(nemesis).into_iter().map(|band| {
+    let drawn = fault_intervals(nemesis).into_iter().map(|band| {
         let label = format!("{}{}", band.f, nodes_of(&band.on));
         let name = format!("{label}{}", details_of(&band.on));
         let until = band.to.map_or("to the end".to_owned(), |to| format!("to {to}"));
@@ -270,23 +171,5 @@ mod tests {
         let seen = faults(&nemesis);
         let bands: Vec<_> = seen.iter().map(|band| (band.name.as_str(), band.from, band.to)).collect();
         assert_eq!(bands, [("kill n1", 1, Some(6)), ("pause n2 n3", 3, None), ("kill n1", 7, None)]);
-    }
-
-    #[test]
-    fn rejected_removal_needs_no_heal() {
-        let is_healed = |refused: Option<&str>| {
-            let line = |index, value| NemesisOp {
-                index,
-                time: index,
-                f: "membership".to_owned(),
-                value,
-                error: None,
-            };
-            let result =
-                json!({ "node": "n1", "evidence": { "removals": { "n1": { "refused": refused } } } });
-            are_all_healed(&[line(0, json!({ "node": "n1" })), line(1, result)])
-        };
-        assert!(is_healed(Some("no quorum")));
-        assert!(!is_healed(None));
     }
 }

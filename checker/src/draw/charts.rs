@@ -4,11 +4,11 @@
 //! with few ops gets fewer columns, so that they aren't empty just by chance.
 
 use checker_core::proof::{CALLS, CLOCK_RATE, ROLES};
+use checker_core::scan::succeeded;
 use history::{History, Operation};
 use serde_json::{Value, json};
 
 use crate::draw::answers::Answers;
-use crate::draw::impact::succeeded;
 
 const MIN_COLUMNS: usize = 40;
 pub(super) const MAX_COLUMNS: usize = 240;
@@ -146,7 +146,7 @@ mod tests {
             leaders: &[],
             totals: None,
         };
-        let drawn = charts(&history, &Answers::of(&history, &valid, &options));
+        let drawn = charts(&history, &Answers::of(&history.untyped(), &valid, &options));
 
         let columns = drawn["columns"].as_array().unwrap();
         let counts = |place: usize| {

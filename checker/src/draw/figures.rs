@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use checker_core::proof::INVARIANTS;
 use checker_core::{Assessment, By};
-use history::{History, Operation};
+use history::{History, Operation as _, Untyped};
 use maud::{Html, html};
 use serde_json::{Value, json};
 
@@ -114,8 +114,8 @@ impl Highlight {
 
 impl Figures {
     /// Draws a history with its checker's assessment.
-    pub fn draw<O: Operation>(
-        history: &History<O, O::Ret>,
+    pub fn draw(
+        history: &History<Untyped<'_>, ()>,
         assessment: &Assessment,
         options: &FigureOptions<'_>,
     ) -> Figures {

@@ -11,7 +11,7 @@
 use std::borrow::Cow;
 
 use checker_core::Assessment;
-use history::{History, Operation, printable_lines};
+use history::{History, Untyped, printable_lines};
 use maud::{Html, html};
 use serde_json::Value;
 
@@ -79,11 +79,7 @@ impl Document<'_> {
 }
 
 /// Renders the report of an invalid history, which starts with the most harmful anomaly.
-pub(crate) fn report<O: Operation>(
-    title: &str,
-    history: &History<O, O::Ret>,
-    assessment: &Assessment,
-) -> String {
+pub(crate) fn report(title: &str, history: &History<Untyped<'_>, ()>, assessment: &Assessment) -> String {
     let verdict = assessment.verdict.word();
     let diagnosis = Diagnosis::from_assessment(history, assessment, None).unwrap_or_default();
     let highlight = diagnosis.reports().first().map_or_default(Highlight::from_anomaly);

@@ -4,7 +4,7 @@
 //! also shows the history around them:
 //!
 //! - `opening` has the headline and its explanation, and `figures` arranges the figures in sections.
-//! - `impact` measures lost writes, outages and overlapping holds of locks, and `answers` puts them into
+//! - `impact` measures outages and overlapping holds of locks. `answers` puts them and the lost writes into
 //!   words.
 //! - `contradiction`, `cycle`, `locks`, `charts` and `timeline` compute the data of one figure each. The
 //!   script of the same name in `assets` draws it. `bands` has the faults, which several figures show.
@@ -19,7 +19,6 @@ mod cycle;
 mod figures;
 pub mod html;
 pub(crate) mod impact;
-mod imported_faults;
 mod locks;
 mod opening;
 #[cfg(test)]

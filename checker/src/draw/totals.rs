@@ -3,12 +3,13 @@
 //! The HTML report of a long run receives the ops of only a few keys. It takes its charts and counts from
 //! [`Totals`], which sees every op once and has a bounded size.
 
+use checker_core::scan::{Loss, succeeded};
 use hdrhistogram::Histogram;
-use history::{Attempt, History, Moment, Operation};
+use history::{Attempt, History, Moment, Operation, Untyped};
 use serde_json::{Value, json};
 
 use super::charts::MAX_COLUMNS;
-use super::impact::{Loss, Outage, succeeded};
+use super::impact::Outage;
 
 /// Latencies are recorded with this many significant digits, which keeps them accurate to 1%.
 const LATENCY_DIGITS: u8 = 2;
@@ -82,7 +83,7 @@ impl Totals {
 
     /// Counts the writes of a key whose ops won't be passed to the report. `history` must contain all ops of
     /// that key.
-    pub fn omit_key<O: Operation>(&mut self, history: &History<O, O::Ret>) {
+    pub fn omit_key(&mut self, history: &History<Untyped<'_>, ()>) {
         let loss = Loss::of(history, false);
         self.omitted_keys += 1;
         self.omitted_writes += loss.acknowledged;

@@ -75,7 +75,7 @@ impl Violation {
         lines.extend(text::draw(witness).lines().map(str::to_owned));
         Violation {
             lines,
-            html: html::report("linearizability check", history, assessment),
+            html: html::report("linearizability check", &history.untyped(), assessment),
             invocations: witness.ops.iter().filter(|op| op.needed).map(|op| op.invoked).collect(),
         }
     }

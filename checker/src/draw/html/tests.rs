@@ -1,4 +1,5 @@
 use checker_core::{Budget, Checker};
+use history::Operation;
 use history::{Key, Line, NemesisOp, NodeId, Outcome, Pairing, Process, Txn, Writer};
 use serde_json::json;
 
@@ -34,7 +35,7 @@ fn history(name: &str, rounds: u64, wrong_at: Option<u64>) -> History<Op, Ret> {
 
 /// Renders the report of a verdict that comes without further details.
 fn render<O: Operation>(title: &str, history: &History<O, O::Ret>, verdict: &Verdict) -> String {
-    report(title, history, &Assessment::new(verdict.clone(), Vec::new()))
+    report(title, &history.untyped(), &Assessment::new(verdict.clone(), Vec::new()))
 }
 
 /// Renders a history without anomalies under the verdict `invalid`.
@@ -48,7 +49,7 @@ fn render_as_invalid<O: Operation>(history: &History<O, O::Ret>) -> String {
         totals: None,
     };
     let assessment = Assessment::new(Verdict::Valid { linearization: None }, Vec::new());
-    layout("", &options, &Figures::draw(history, &assessment, &options))
+    layout("", &options, &Figures::draw(&history.untyped(), &assessment, &options))
 }
 
 fn drawn(history: &History<Op, Ret>) -> String {
@@ -97,7 +98,7 @@ fn figures_use_the_names_of_clients_and_roles() {
     let history = history("k", 20, Some(11));
     let mut assessment = register().assess(&history, &Budget::default());
     assessment.names = Names::new(2, [("n1".to_owned(), "db".to_owned())]);
-    let report = report("", &history, &assessment);
+    let report = report("", &history.untyped(), &assessment);
 
     let scene = scene_of(&report);
     let ops = scene["contradiction"]["ops"].as_array().unwrap();
@@ -205,12 +206,12 @@ fn loss_is_not_claimed_without_final_reads() {
     script.op([4, 5], "ok", "read", &json!(1));
     let page = drawn(&script.history());
     assert!(page.contains("<h1>Missed write<") && page.contains("<b>Possibly<"));
-    assert_eq!(crate::Writes::with_fates(&script.history::<Op>(), true, None).lost(), None);
+    assert_eq!(crate::Writes::with_fates(&script.history::<Op>().untyped(), true, None).lost(), None);
 
     script.recover(6).op([7, 8], "ok", "read", &json!(1));
     let page = drawn(&script.history());
     assert!(page.contains("<h1>Lost write<") && page.contains("<b>At least 1 write<"));
-    assert_eq!(crate::Writes::with_fates(&script.history::<Op>(), true, None).lost(), Some(1));
+    assert_eq!(crate::Writes::with_fates(&script.history::<Op>().untyped(), true, None).lost(), Some(1));
 }
 
 #[test]

@@ -1,9 +1,8 @@
 //! The intervals during which clients held locks, as defined by the [`lock`](crate::lock) model.
 
+use checker_core::scan::succeeded;
 use history::{Attempt, History, Key, Moment, Operation, Process};
 use rustc_hash::FxHashMap;
-
-use super::succeeded;
 
 /// The interval from a successful `acquire` until the client invokes `release` or its process ends with
 /// `info`.

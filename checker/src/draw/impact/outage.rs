@@ -4,9 +4,8 @@
 //! doesn't count, so an outage begins only when a client tries to write. A rejected write, such as a
 //! compare-and-set mismatch, is a correct response and counts as neither a success nor a failure.
 
+use checker_core::scan::succeeded;
 use history::{Attempt, History, Operation};
-
-use super::succeeded;
 
 /// A period in which clients tried to write and no write succeeded. Times use the history's clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

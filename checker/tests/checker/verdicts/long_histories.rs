@@ -215,7 +215,7 @@ fn assert_blames_the_planted_response(ops: u32, seed: usize) {
         assert_eq!(witness.prefix_ends, line, "seed {seed}: {witness:#?}");
     }
     if wrong == Wrong::StaleRead {
-        let diagnosis = Diagnosis::from_assessment(&history, &assessment, None).unwrap();
+        let diagnosis = Diagnosis::from_assessment(&history.untyped(), &assessment, None).unwrap();
         assert!(
             matches!(diagnosis.anomaly(), Some("stale read" | "missed write")),
             "seed {seed}: {diagnosis:?}"

@@ -30,7 +30,8 @@ fn with_final_read(transactions: &[&str]) -> History<Txn, TxnRead> {
 /// name follows in parentheses.
 fn names(level: &str, history: &History<Txn, TxnRead>) -> Vec<String> {
     let assessment = Check::new(level.parse::<Level>().unwrap()).assess(history, &Budget::default());
-    let diagnosis = Diagnosis::from_assessment(history, &assessment, None).expect("the history is invalid");
+    let diagnosis =
+        Diagnosis::from_assessment(&history.untyped(), &assessment, None).expect("the history is invalid");
     let describe = |name: &str| match diagnosis.former_name(name) {
         Some(former) => format!("{name} ({former})"),
         None => name.to_owned(),

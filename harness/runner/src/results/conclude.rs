@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use checker::{Assessment, Verdict, Writes};
-use history::{History, Operation};
+use history::{History, Untyped};
 use nemesis::{Fault, Time};
 use report::Commands;
 use report::Verdict::{Invalid, Valid};
@@ -171,7 +171,7 @@ fn shown_assessment(checked: &Checked) -> Assessment {
     checked.assessment(wrong.unwrap_or_default())
 }
 
-fn count_writes<O: Operation>(checked: &Checked, history: &History<O, O::Ret>, is_invalid: bool) -> Writes {
+fn count_writes(checked: &Checked, history: &History<Untyped<'_>, ()>, is_invalid: bool) -> Writes {
     match &checked.totals {
         Some(totals) => Writes::with_totals(history, is_invalid, totals),
         None => Writes::with_fates(history, is_invalid, checked.fates.as_ref()),

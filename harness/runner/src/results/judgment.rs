@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use checker::{Circumstances, Diagnosis, Verdict, Why};
-use history::{History, Operation};
+use history::{History, Untyped};
 use itertools::Itertools as _;
 use nemesis::{Roles, Time};
 use report::Verdict::{Invalid, Unknown, Valid};
@@ -80,7 +80,7 @@ pub(super) struct Judgment {
 }
 
 impl Facts<'_> {
-    pub(super) fn judge<O: Operation>(&self, history: &History<O, O::Ret>) -> Judgment {
+    pub(super) fn judge(&self, history: &History<Untyped<'_>, ()>) -> Judgment {
         let Facts { observed, ending, checked, .. } = *self;
         let names = self.plan.names();
         let timeline = Timeline {
@@ -212,9 +212,9 @@ impl Facts<'_> {
     }
 
     /// Returns the violations that the checkers found, and the diagnosis of the first failed check.
-    fn contradictions<O: Operation>(
+    fn contradictions(
         &self,
-        history: &History<O, O::Ret>,
+        history: &History<Untyped<'_>, ()>,
         timeline: &Timeline<'_>,
     ) -> (Vec<Finding>, Option<Diagnosis>) {
         let Checked { checks, invariants, totals, .. } = self.checked;

@@ -202,7 +202,7 @@ fn findings(ops: &[&str]) -> Vec<String> {
         attempt.node = Some(NodeId(attempt.process.0.try_into().unwrap()));
     }
     let assessment = Topic.assess(&history, &checker::Budget::default());
-    let diagnosis = checker::Diagnosis::from_assessment(&history, &assessment, None).unwrap();
+    let diagnosis = checker::Diagnosis::from_assessment(&history.untyped(), &assessment, None).unwrap();
     let positions = diagnosis.op_indexes().map(|ops| ops.iter().map(|index| index / 2).collect::<Vec<_>>());
     diagnosis.anomalies().zip(positions).map(|(name, ops)| format!("{name} {ops:?}")).collect()
 }

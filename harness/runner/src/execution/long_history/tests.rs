@@ -96,7 +96,7 @@ fn valid_history_leaves_memory_and_is_counted_in_full() {
     assert_eq!((verdict.word(), &omitted.unproven, &omitted.caveat), ("valid", &None, &None));
     assert!(history.attempts.len() < 2000, "{} ops are kept", history.attempts.len());
     assert!(omitted.remark.unwrap().ends_with("900 passed, 0 failed"));
-    assert_eq!(Writes::with_totals(&history, false, &omitted.totals).acknowledged(), 1800);
+    assert_eq!(Writes::with_totals(&history.untyped(), false, &omitted.totals).acknowledged(), 1800);
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn final_read_is_checked_against_the_dropped_ops_of_its_key() {
     assert_eq!(run.unsettled_keys(), ["k700"]);
     let (verdict, history, omitted) = run.check();
     assert_eq!(key_of_violation(&verdict), "k700");
-    assert_eq!(Writes::with_totals(&history, true, &omitted.totals).lost(), Some(1));
+    assert_eq!(Writes::with_totals(&history.untyped(), true, &omitted.totals).lost(), Some(1));
 }
 
 #[test]

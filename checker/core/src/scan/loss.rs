@@ -15,45 +15,49 @@
 
 use std::collections::BTreeMap;
 
-use checker_core::Fates;
-use history::{Attempt, History, Key, Moment, Operation};
+use history::{Attempt, History, Key, Moment, Operation, Untyped};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
 use super::accesses::{Change, LastRead, Place, changes, key_of, last_reads};
 use super::{final_reads_start, succeeded};
+use crate::assessment::Fates;
 
 /// Counts of acknowledged writes by outcome. A write that isn't counted in `kept`, `doubtful` or `lost` could
 /// not be checked.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Loss {
-    pub(crate) acknowledged: usize,
+pub struct Loss {
+    /// The number of acknowledged writes.
+    pub acknowledged: usize,
     /// The number of writes that the last reads show.
-    pub(crate) kept: usize,
+    pub kept: usize,
     /// The number of writes that are missing from a possibly stale read.
-    pub(crate) doubtful: usize,
+    pub doubtful: usize,
     /// The number of lost writes.
-    pub(crate) lost: usize,
+    pub lost: usize,
     /// The sorted moments at which the lost writes were acknowledged. Excludes adds to counters.
-    pub(crate) moments: Vec<Moment>,
+    pub moments: Vec<Moment>,
     /// How many keys have lost writes.
-    pub(crate) keys: usize,
+    pub keys: usize,
     /// True if the history has no final reads, so that a write which the last reads show may still be lost
     /// later.
-    pub(crate) lacks_final_reads: bool,
+    pub lacks_final_reads: bool,
 }
 
-/// An acknowledged write and a final read that misses it. `write` and `read` are the indexes of their
-/// invocation lines.
-pub(crate) struct LostWrite {
-    pub(crate) place: Place,
-    pub(crate) write: u64,
-    pub(crate) value: Value,
-    pub(crate) read: u64,
+/// An acknowledged write and a final read that misses it.
+pub struct LostWrite {
+    /// The location that was written.
+    pub place: Place,
+    /// The line that invokes the write.
+    pub write: u64,
+    /// The value that the write assigns or adds.
+    pub value: Value,
+    /// The line that invokes the read.
+    pub read: u64,
 }
 
 /// Returns one example of a lost write for each key that lost writes. Assumes that the history is invalid.
-pub(crate) fn lost_writes<O: Operation>(history: &History<O, O::Ret>, initial: &Value) -> Vec<LostWrite> {
+pub fn lost_writes(history: &History<Untyped<'_>, ()>, initial: &Value) -> Vec<LostWrite> {
     Loss::count(history, true, initial).1
 }
 
@@ -69,8 +73,8 @@ enum Fate {
 impl Loss {
     /// Returns the checker's own counts of kept and lost writes (`fates`) if it has them, and otherwise
     /// counts the writes in the history.
-    pub(crate) fn assessed<O: Operation>(
-        history: &History<O, O::Ret>,
+    pub fn assessed(
+        history: &History<Untyped<'_>, ()>,
         is_invalid: bool,
         fates: Option<&Fates>,
         initial: &Value,
@@ -84,14 +88,14 @@ impl Loss {
     }
 
     /// Counts the writes, assuming that keys start empty. `is_invalid` is true if the run is invalid.
-    pub(crate) fn of<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool) -> Loss {
+    pub fn of(history: &History<Untyped<'_>, ()>, is_invalid: bool) -> Loss {
         Loss::count(history, is_invalid, &Value::Null).0
     }
 
     /// Counts the writes by outcome, given that every key starts with the value `initial`. Also returns one
     /// example of a lost write for each key that lost writes.
-    fn count<O: Operation>(
-        history: &History<O, O::Ret>,
+    fn count(
+        history: &History<Untyped<'_>, ()>,
         is_invalid: bool,
         initial: &Value,
     ) -> (Loss, Vec<LostWrite>) {
@@ -152,14 +156,14 @@ impl Loss {
     }
 
     /// Whether every acknowledged write is known to be kept or lost.
-    pub(crate) fn is_exact(&self) -> bool {
+    pub fn is_exact(&self) -> bool {
         self.kept + self.moments.len() == self.acknowledged
     }
 }
 
 /// Returns the keys that have an unconfirmed write, each with the latest acknowledgement time of such a
 /// write. A write is unconfirmed if the final reads miss it, disagree about its key, or skip its key.
-pub(crate) fn unsettled_keys<O: Operation>(history: &History<O, O::Ret>) -> BTreeMap<Key, u64> {
+pub fn unsettled_keys(history: &History<Untyped<'_>, ()>) -> BTreeMap<Key, u64> {
     let mut keys = BTreeMap::new();
     if final_reads_start(history).is_none() {
         return keys;
@@ -319,6 +323,3 @@ impl Counter {
         usize::try_from(fewest).map_or(self.adds, |fewest| fewest.min(self.adds))
     }
 }
-
-#[cfg(test)]
-mod tests;

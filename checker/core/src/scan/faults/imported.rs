@@ -2,13 +2,13 @@
 //!
 //! Jepsen's histories don't say which nemesis op ends which fault, so we go by the usual names. For example,
 //! `stop-partition` ends `start-partition`, `resume` ends `pause`, and `start` ends `kill`. An op with no
-//! matching heal is shown as a brief event, unless its name implies a lasting fault, as `kill` does.
+//! matching heal counts as a brief event, unless its name implies a lasting fault, as `kill` does.
 
-use checker_core::proof;
 use history::NemesisOp;
 use serde_json::Value;
 
-use super::bands::Band;
+use super::FaultInterval;
+use crate::proof;
 
 /// Verbs that end a fault with a matching subject: `reset-clock` ends `bump-clock`.
 const HEALS: [&str; 8] = ["stop", "heal", "recover", "end", "reset", "restore", "repair", "fix"];
@@ -141,13 +141,13 @@ impl<'a> Vocabulary<'a> {
 }
 
 /// Returns the faults, ordered by start.
-pub(super) fn bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
+pub(super) fn intervals<'a>(lines: &[&'a NemesisOp]) -> Vec<FaultInterval<'a>> {
     let mut actions = actions(lines);
     // Drop ops such as `check-clock-offsets`, which inject no fault.
     actions.retain(|action| action.name.verb != "check");
     let vocabulary = Vocabulary::new(&actions);
 
-    let mut bands: Vec<Band<'a>> = Vec::new();
+    let mut intervals: Vec<FaultInterval<'a>> = Vec::new();
     let mut active: Vec<(usize, &Action<'_>)> = Vec::new();
     for action in &actions {
         if vocabulary.heals.contains(&action.name) {
@@ -159,10 +159,10 @@ pub(super) fn bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
             let is_for_all = action.first.value == "all";
             let is_targeted =
                 !is_for_all && active.iter().any(|(_, fault)| is_ended(fault) && has_target(fault));
-            for (band, _) in
+            for (interval, _) in
                 active.extract_if(.., |(_, fault)| is_ended(fault) && (!is_targeted || has_target(fault)))
             {
-                bands[band].end_at(action.last);
+                intervals[interval].end_at(action.last);
             }
             continue;
         }
@@ -170,18 +170,18 @@ pub(super) fn bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
         // Jepsen's invocation often has no value, and then the completion says what happened.
         let values = [&action.first.value, &action.last.value];
         let on = values.into_iter().find(|value| !is_nil(value)).cloned().unwrap_or_default();
-        let mut band = Band::new(action.first, on);
-        band.error = action.last.error.as_deref();
+        let mut interval = FaultInterval::new(action.first, on);
+        interval.error = action.last.error.as_deref();
         if vocabulary.lasts(action) {
-            active.push((bands.len(), action));
+            active.push((intervals.len(), action));
         } else {
-            band.end_at(action.last);
+            interval.end_at(action.last);
             // A restart undoes itself. Any other op, such as `bump-clock`, may still be in effect.
-            band.is_healed = action.name.verb == "restart";
+            interval.is_healed = action.name.verb == "restart";
         }
-        bands.push(band);
+        intervals.push(interval);
     }
-    bands
+    intervals
 }
 
 /// Groups lines into ops. Jepsen writes two lines for each op, but other recorders may write only one.
@@ -219,7 +219,7 @@ mod tests {
     use history::NemesisOp;
     use serde_json::{Value, json};
 
-    use crate::draw::bands::faults;
+    use crate::scan::fault_intervals;
 
     /// Describes the faults of these ops, with the positions of the ops that begin and end them. Each op is
     /// `F` or `F=VALUE`, and is written `copies` times.
@@ -238,9 +238,9 @@ mod tests {
                 });
             }
         }
-        let described = faults(&lines).into_iter().map(|fault| {
+        let described = fault_intervals(&lines).into_iter().map(|fault| {
             let end = fault.ended.map_or_default(|end| end.to_string());
-            format!("{} {}..{end}", fault.label.split(' ').next().unwrap(), fault.began)
+            format!("{} {}..{end}", fault.f, fault.began)
         });
         described.collect::<Vec<_>>().join(", ")
     }
@@ -248,7 +248,7 @@ mod tests {
     #[test]
     fn completion_that_adds_a_result_is_not_another_fault() {
         let line = |index, value| NemesisOp { index, time: index, f: "kill".to_owned(), value, error: None };
-        let count = |second| faults(&[line(0, json!({ "node": 1 })), line(1, second)]).len();
+        let count = |second| fault_intervals(&[line(0, json!({ "node": 1 })), line(1, second)]).len();
         assert_eq!(count(json!({ "node": 1, "pid": 70 })), 1);
         assert_eq!(count(json!({ "node": 2, "pid": 70 })), 2);
     }

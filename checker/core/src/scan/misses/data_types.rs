@@ -4,7 +4,7 @@ use rustc_hash::FxHashMap;
 use serde_json::Value;
 
 use super::{Fate, KeyHistory, Miss, Read, Reads, Visibility, Write};
-use crate::draw::impact::element;
+use crate::scan::element;
 
 /// The reads of one key with their results, in the order of their invocations.
 type Contents<'a> = &'a mut dyn Iterator<Item = (Read, Value)>;

@@ -20,15 +20,15 @@
 
 mod data_types;
 
-use checker_core::proof::windows;
-use history::{Attempt, History, NodeId, Operation};
+use history::{Attempt, History, NodeId, Operation, Untyped};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
 use super::bad_results::replaced;
-use crate::draw::impact::{
+use super::{
     Change, MAX_UNNAMED_FINAL_READS, Place, changes, contents_read, final_reads_start, places_read, succeeded,
 };
+use crate::proof::windows;
 
 /// The maximum number of subsequent reads to scan for evidence that a missed write survived. The key's final
 /// reads and its last read are always checked as well.
@@ -36,21 +36,27 @@ const MAX_LATER_READS: usize = 256;
 
 /// A read that misses a write. Ops are positions in [`History::attempts`].
 #[derive(Clone, Debug)]
-pub(super) struct Miss {
-    pub(super) place: Place,
-    pub(super) read: usize,
-    pub(super) write: usize,
+pub struct Miss {
+    /// The location that was written and read.
+    pub place: Place,
+    /// The read that misses the write.
+    pub read: usize,
+    /// The write that was missed.
+    pub write: usize,
     /// The value that the write assigns or adds.
-    pub(super) value: Value,
+    pub value: Value,
     /// The op which proves that the write had taken effect: the write itself, or a read that showed it.
-    pub(super) proof: usize,
-    pub(super) fate: Fate,
+    pub proof: usize,
+    /// The eventual outcome of the write.
+    pub fate: Fate,
 }
 
 /// The eventual outcome of a write that a read missed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Fate {
+pub enum Fate {
+    /// The final reads miss the write too.
     Lost,
+    /// A later op shows the write.
     Survived,
     /// A later write replaced the value, and no fault began between the missed write and the read that missed
     /// it.
@@ -61,8 +67,11 @@ pub(super) enum Fate {
     /// Reads disagree on the order of this write and a concurrent one. The write may have been lost, but the
     /// read that showed it may also have been stale.
     Disputed {
+        /// True if a fault began between the write and the read that missed it, or if the read that showed
+        /// the write may come from a split brain.
         spans_fault: bool,
     },
+    /// The rest of the history proves nothing about the write.
     Unknown,
 }
 
@@ -105,7 +114,7 @@ struct FaultWindow {
 }
 
 /// Finds the reads that missed a write, and returns them in completion order.
-pub(super) fn find<O: Operation>(history: &History<O, O::Ret>, initial: &Value) -> Vec<Miss> {
+pub fn find_misses(history: &History<Untyped<'_>, ()>, initial: &Value) -> Vec<Miss> {
     let faults = fault_windows(history);
     let final_start = final_reads_start(history);
 

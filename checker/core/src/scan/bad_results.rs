@@ -3,36 +3,46 @@
 //! A checker stops at the first contradiction, so a stale read could hide these more serious anomalies. They
 //! need no search, and a single pass finds them all. Transactions are left to their own checker.
 
-use history::{Asked, Attempt, History, Key, Operation};
+use history::{Asked, Attempt, History, Key, Operation, Untyped};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
-use crate::draw::impact::{Change, changes, contents_read, element, places_read, succeeded};
+use super::{Change, changes, contents_read, element, places_read, succeeded};
 
-/// A lost update, an aborted read or a suspected garbage read. `culprit` is the position in
-/// [`History::attempts`] of the op that returned the result.
+/// A lost update, an aborted read or a suspected garbage read. Ops are positions in
+/// [`History::attempts`].
 #[derive(Clone, Debug)]
-pub(super) struct BadResult {
-    pub(super) culprit: usize,
+pub struct BadResult {
+    /// The op that returned the result.
+    pub culprit: usize,
     /// The value that the culprit has read or replaced.
-    pub(super) value: Value,
-    pub(super) flaw: Flaw,
+    pub value: Value,
+    /// The reason why the result is impossible.
+    pub flaw: Flaw,
 }
 
+/// The kind of a [`BadResult`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Flaw {
-    /// Two compare-and-sets, the culprit and `rival`, replaced a value that was written only once. `source`
-    /// is the op that wrote the value, or `None` for the initial value.
-    LostUpdate { rival: usize, source: Option<usize> },
-    /// A read returned a value that only failed ops had tried to write. `write` is the latest of those ops.
-    AbortedRead { write: usize },
+pub enum Flaw {
+    /// Two compare-and-sets, the culprit and `rival`, replaced a value that was written only once.
+    LostUpdate {
+        /// The other compare-and-set.
+        rival: usize,
+        /// The op that wrote the value, or `None` for the initial value.
+        source: Option<usize>,
+    },
+    /// A read returned a value that only failed ops had tried to write.
+    AbortedRead {
+        /// The latest of those ops.
+        write: usize,
+    },
     /// A read returned a value that no op wrote, a duplicate element, or too large a sum. This is reported
     /// only if the checker blames the same read.
     Garbage,
 }
 
 /// Returns all bad results, in the order in which they arrived.
-pub(super) fn find<O: Operation>(history: &History<O, O::Ret>, initial: &Value) -> Vec<BadResult> {
+pub fn find_bad_results(history: &History<Untyped<'_>, ()>, initial: &Value) -> Vec<BadResult> {
     let mut by_key: FxHashMap<&Option<Key>, Vec<usize>> = FxHashMap::default();
     for (position, op) in history.attempts.iter().enumerate() {
         by_key.entry(&op.key).or_default().push(position);

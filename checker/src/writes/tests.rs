@@ -1,5 +1,5 @@
-use history::Txn;
-use serde_json::json;
+use history::{Operation, Txn};
+use serde_json::{Value, json};
 
 use super::*;
 use crate::draw::testing::{SECOND, Script};
@@ -8,7 +8,7 @@ use crate::{bank, counter, events, log, register, set};
 /// Returns the write counts `[acknowledged, kept, doubtful, lost]` of the script, treating the run as
 /// invalid.
 fn counts<O: Operation>(script: &Script) -> [usize; 4] {
-    let loss = Loss::of(&script.history::<O>(), true);
+    let loss = Loss::of(&script.history::<O>().untyped(), true);
     [loss.acknowledged, loss.kept, loss.doubtful, loss.lost]
 }
 
@@ -20,7 +20,7 @@ fn set_loses_only_acknowledged_adds() {
     script.op([4, 5], "info", "add", &json!(3)).op([6, 7], "fail", "add", &json!(4));
     script.recover(7).op([8, 9], "ok", "read", &json!([1]));
     assert_eq!(counts::<set::Op>(&script), [2, 1, 0, 1]);
-    let loss = Loss::of(&script.history::<set::Op>(), false);
+    let loss = Loss::of(&script.history::<set::Op>().untyped(), false);
     assert_eq!((loss.moments[0].time, loss.keys, loss.is_exact()), (3 * SECOND, 1, true));
 }
 
@@ -48,7 +48,7 @@ fn keys_are_unsettled_until_the_final_reads_agree_and_show_their_writes() {
         script.key(key).op([time, time + 1], "ok", "add", &json!(1));
     }
     let unsettled = |script: &Script| {
-        let keys = unsettled_keys(&script.history::<set::Op>());
+        let keys = unsettled_keys(&script.history::<set::Op>().untyped());
         keys.into_iter().map(|(key, time)| format!("{key} {}", time / SECOND)).collect::<Vec<_>>()
     };
     assert_eq!(unsettled(&script), [""; 0], "the cluster has not recovered");
@@ -70,8 +70,8 @@ fn transaction_is_lost_once_and_only_in_an_invalid_run() {
     script.op([2, 3], "ok", "txn", &json!([["append", "x", 2], ["append", 9, 3]]));
     script.recover(3).op([4, 5], "ok", "txn", &json!([["r", 9, null], ["r", "x", [1]]]));
     assert_eq!(counts::<Txn>(&script), [2, 1, 0, 1]);
-    assert_eq!(Loss::of(&script.history::<Txn>(), true).keys, 2);
-    let valid = Loss::of(&script.history::<Txn>(), false);
+    assert_eq!(Loss::of(&script.history::<Txn>().untyped(), true).keys, 2);
+    let valid = Loss::of(&script.history::<Txn>().untyped(), false);
     assert_eq!((valid.doubtful, valid.lost), (1, 0), "most isolation levels allow a stale read");
 }
 
@@ -125,7 +125,8 @@ fn log_is_compared_only_with_a_read_from_its_start() {
             {{"process":0,"type":"invoke","f":"read","value":{offset}}}
             {{"process":0,"type":"ok","f":"read","value":{offset},"result":[]}}"#
         );
-        Loss::of(&history::Reader::<_, log::Op>::new(text.as_bytes()).read_all().unwrap(), true).lost
+        Loss::of(&history::Reader::<_, log::Op>::new(text.as_bytes()).read_all().unwrap().untyped(), true)
+            .lost
     };
     assert_eq!([after(0), after(1)], [1, 0]);
 }

@@ -7,10 +7,10 @@ use serde_json::Value;
 use super::{MAX_UNNAMED_FINAL_READS, succeeded};
 
 /// The location that is read or written: the op's key and, in a transaction, the step's key.
-pub(crate) type Place = (Option<Key>, Option<Value>);
+pub type Place = (Option<Key>, Option<Value>);
 
 /// Returns the key of the transaction step if there is one, and otherwise the key of the op.
-pub(crate) fn key_of((of_op, of_step): &Place) -> Option<Key> {
+pub fn key_of((of_op, of_step): &Place) -> Option<Key> {
     match of_step {
         Some(Value::String(name)) => Some(Key::new(name.as_str())),
         Some(other) => Some(Key::new(other.to_string())),
@@ -19,7 +19,7 @@ pub(crate) fn key_of((of_op, of_step): &Place) -> Option<Key> {
 }
 
 /// The effect of a write.
-pub(crate) enum Change {
+pub enum Change {
     /// Adds an element to a collection, or a number to a counter.
     Add(Value),
     /// Replaces the value of a register.
@@ -29,7 +29,7 @@ pub(crate) enum Change {
 }
 
 /// Returns the changes that an op requests. Empty if the op has no effect that can be checked against a read.
-pub(crate) fn changes<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<(Place, Change)> {
+pub fn changes<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<(Place, Change)> {
     let Asked { f, value } = attempt.op.ask();
     let own = |change| ((attempt.key.clone(), None), change);
     match f.as_str() {
@@ -127,7 +127,7 @@ pub(super) fn last_reads<O: Operation>(
 
 /// Returns the places whose entire contents an op reads. A read of a log counts only if it starts at
 /// offset 0.
-pub(crate) fn places_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Place> {
+pub fn places_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Place> {
     let Asked { f, value } = attempt.op.ask();
     match f.as_str() {
         "txn" => read_steps(&value).map(|step| place_of_step(attempt, step)).collect(),
@@ -137,7 +137,7 @@ pub(crate) fn places_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Pla
 }
 
 /// Returns the value that an op read at each of its [`places_read`].
-pub(crate) fn contents_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Value> {
+pub fn contents_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Value> {
     let Some(answer) = attempt.ret().map(|ret| attempt.op.answer(ret)) else { return Vec::new() };
     if attempt.op.ask().f == "txn" {
         return read_steps(&answer.value).map(|step| step[2].clone()).collect();
@@ -146,7 +146,7 @@ pub(crate) fn contents_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<V
 }
 
 /// Extracts the written value from an element of a read. Events are read as `[position, revision, event]`.
-pub(crate) fn element(read: Value) -> Value {
+pub fn element(read: Value) -> Value {
     read.get(2).cloned().unwrap_or(read)
 }
 

@@ -12,23 +12,23 @@
 //!   them were read.
 //! - The history names several nodes, and every key was read at each of them.
 
-use checker_core::proof::{CALLS, CLOCK_RATE, INTERRUPTED, INVARIANTS, ROLES};
 use history::{History, Operation};
 use rustc_hash::FxHashSet;
 
 use super::accesses::{changes, places_read};
+use super::faults::are_all_healed;
 use super::succeeded;
-use crate::draw::bands::are_all_healed;
+use crate::proof::{CALLS, CLOCK_RATE, INTERRUPTED, INVARIANTS, ROLES};
 
 /// The nemesis line with which a run records whether the healed cluster has recovered.
 const AWAIT_HEALTH: &str = "await-health";
 
 /// The number of final reads to consider per key if the history doesn't name its nodes. The last read alone
 /// isn't enough, because each read may have gone to a different node.
-pub(crate) const MAX_UNNAMED_FINAL_READS: usize = 64;
+pub(super) const MAX_UNNAMED_FINAL_READS: usize = 64;
 
 /// The line after which every read is a final read. `None` if the history has no such phase.
-pub(crate) fn final_reads_start<O: Operation>(history: &History<O, O::Ret>) -> Option<u64> {
+pub(super) fn final_reads_start<O: Operation>(history: &History<O, O::Ret>) -> Option<u64> {
     let writes = history.attempts.iter().filter(|op| op.op.is_write());
     let last_write = writes.map(|op| op.completed.unwrap_or(op.invoked).index).max().unwrap_or_default();
     let last_action = history
