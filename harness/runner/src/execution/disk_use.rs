@@ -18,8 +18,8 @@ use nemesis::{Capability, Effect, Fault, Kind, NodeId, Nodes, Role, Roles};
 use report::InjectedFault;
 
 use super::outcome::Ending;
+use super::record::{Observed, RealRun};
 use crate::cluster::disks::DiskUse;
-use crate::results::{Observed, RealRun};
 
 /// The evidence that a role keeps no data on the faulty disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -24,6 +24,7 @@ pub(crate) mod play;
 pub(crate) mod progress;
 mod rare_operations;
 mod read_round;
+pub(crate) mod record;
 pub(crate) mod recorder;
 pub(crate) mod required_faults;
 pub(crate) mod resources;
@@ -31,6 +32,7 @@ mod run_info;
 mod schedule;
 mod script;
 mod stalled_election;
+pub(crate) mod statistics;
 mod violations;
 
 pub use invariants::model::{ModelError, model_of};

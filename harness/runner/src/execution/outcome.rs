@@ -9,9 +9,9 @@ use super::final_check::Checked;
 use super::invariants::QueryRecord;
 use super::play::Played;
 use super::recorder::Recorder;
+use super::record::{Observed, RealRun};
 use crate::cluster::disks::DiskUse;
 use crate::cluster::failures::NodeFailure;
-use crate::results::{Observed, RealRun};
 
 /// A run that has ended, and whose history has been checked.
 pub(crate) struct Outcome {

@@ -15,6 +15,7 @@ use serde_json::Value;
 use workload::application::{self, Ruling};
 
 use crate::execution::invariants::{FinalState, QueryRecord};
+use crate::execution::record::invariant_signature;
 use crate::logs::{Growth, Output};
 use crate::results::findings::Timeline;
 use crate::results::story::{Explanation, Sources, outcome_and_result};
@@ -42,12 +43,6 @@ pub(super) struct Invariants<'a> {
     pub(super) output: &'a [Growth],
 }
 
-/// Returns the signature of the finding that reports this violation, without any precondition.
-pub(super) fn signature(violation: &application::Finding) -> String {
-    let anomaly = violation.anomaly.map_or_else(String::new, |anomaly| format!(" ({anomaly})"));
-    format!("invariant: {}{anomaly}", violation.name)
-}
-
 impl Timeline<'_> {
     /// Returns a finding for each violated invariant of the system file.
     pub(super) fn of_invariants<O: Operation>(
@@ -58,7 +53,7 @@ impl Timeline<'_> {
         let mut findings = Vec::new();
         for violation in invariants.results.iter().filter(|result| result.verdict == Ruling::Invalid) {
             let application::Finding { name, reason, .. } = violation;
-            let signature = signature(violation);
+            let signature = invariant_signature(violation);
             let mut finding = Finding::new(Kind::Invariant, signature, format!("\"{name}\": {reason}"));
             finding.source = Source::Invariant;
             finding.former_signatures.push(format!("history: {}", application::NAME));

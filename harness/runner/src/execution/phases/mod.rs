@@ -62,6 +62,7 @@ use crate::execution::ops::{Ops, ops_of};
 use crate::execution::outcome::{Ending, Outcome};
 use crate::execution::play::{Played, Player, Recovery, Retries};
 use crate::execution::progress::{Live, Phase, Progress};
+use crate::execution::record::{Observed, RealRun};
 use crate::execution::recorder::Recorder;
 use crate::execution::resources::shortage;
 use crate::execution::run_info::{RunInfo, fingerprint, resolved, table};
@@ -69,7 +70,6 @@ use crate::execution::schedule::nemesis_of;
 use crate::execution::stalled_election::{ElectionWatch, election_timeout};
 use crate::folder::Folder;
 use crate::paths::is_file;
-use crate::results::{Observed, RealRun};
 use crate::settings::layout::LeaderSource;
 
 /// The minimum timeout for creating what clients need, such as tables.

@@ -12,9 +12,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use workload::application;
 
-use super::{Check, Failings, Figures, KeptData, Program, Sent, Untested, invariants};
+use super::findings::{Check, Failings, Program, Sent, Untested};
+use super::recorder::Violation;
+use super::statistics::Figures;
 use crate::cluster::leaders::LeaderChange;
-use crate::execution::recorder::Violation;
+use crate::folder::KeptData;
 use crate::logs::LogReport;
 use crate::settings::layout::{Layout, LeaderSource};
 
@@ -39,7 +41,7 @@ pub struct Observed {
     pub(crate) harness_failure: Option<String>,
     /// The JSON form of `full_diagnosis`, which only scripts read. It omits too much to be parsed back into a
     /// `Diagnosis`, but must survive when a run in virtual time passes its record to the parent process.
-    pub(super) diagnosis: Value,
+    pub(crate) diagnosis: Value,
 
     // Test coverage and statistics.
     pub skipped: Vec<String>,
@@ -120,13 +122,13 @@ impl Observed {
 
     /// Returns the check whose witness shows this finding. Always `None` for a record read from disk, because
     /// `Finding::check` is not saved.
-    pub(super) fn check_of(&self, finding: &Finding) -> Option<&Check> {
+    pub(crate) fn check_of(&self, finding: &Finding) -> Option<&Check> {
         self.checks.get(finding.check?)
     }
 
     /// Returns the result of the invariant whose violation this finding reports, if any.
     pub fn invariant_of(&self, finding: &Finding) -> Option<&application::Finding> {
-        self.invariants.iter().find(|result| invariants::signature(result) == finding.plain_name())
+        self.invariants.iter().find(|result| invariant_signature(result) == finding.plain_name())
     }
 
     /// Returns the counterexample of the first check that found a violation, if any.
@@ -153,4 +155,10 @@ impl VirtualTime {
 pub fn note_on_service(nodes: &Nodes) -> Option<String> {
     let nodes = nodes.iter().join(" and ");
     (!nodes.is_empty()).then(|| format!("not tested: the data of {nodes}, where no read succeeded"))
+}
+
+/// Returns the signature of the finding that reports this violation of an invariant.
+pub(crate) fn invariant_signature(violation: &application::Finding) -> String {
+    let anomaly = violation.anomaly.map_or_else(String::new, |anomaly| format!(" ({anomaly})"));
+    format!("invariant: {}{anomaly}", violation.name)
 }
