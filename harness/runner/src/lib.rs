@@ -56,9 +56,9 @@ pub use containers::{ComposeVariable, ComposeVariables};
 pub use error::Error;
 pub use execute::execute;
 pub use execution::progress::{Live, Phase, Progress, Silent};
+pub use execution::record::{Observed, RealRun};
 pub use execution::{ModelError, model_of, time_for_faults};
 pub use heal::{heal, helper};
-pub use execution::record::{Observed, RealRun};
 pub use settings::options::{
     CheckOptions, Disk, DiskOptions, InjectionOptions, Keep, LoadOptions, MOST_CLIENTS, MOST_NODES,
     NetworkKind, NetworkOptions, NodeOptions, OutputOptions, Reads, ScriptedOp,

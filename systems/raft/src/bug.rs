@@ -11,11 +11,11 @@ use hooks::bugs::BugId;
 pub use hooks::bugs::raft::Bug;
 pub use hooks::bugs::{KnownBug, UnknownBug};
 
-/// The set of bugs that are switched on in a process: Raft bugs, and bugs of the server that is built on Raft.
-/// A server passes the same set to all of its layers.
+/// The set of bugs that are switched on in a process: Raft bugs, and bugs of the server that is built on
+/// Raft. A server passes the same set to all of its layers.
 ///
-/// In a build without the `bugs` feature, the set has no size and is always empty, so the compiler removes the
-/// code of every bug.
+/// In a build without the `bugs` feature, the set has no size and is always empty, so the compiler removes
+/// the code of every bug.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Bugs(#[cfg(feature = "bugs")] u128);
 

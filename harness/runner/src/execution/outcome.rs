@@ -8,8 +8,8 @@ use super::doubt::Doubt;
 use super::final_check::Checked;
 use super::invariants::QueryRecord;
 use super::play::Played;
-use super::recorder::Recorder;
 use super::record::{Observed, RealRun};
+use super::recorder::Recorder;
 use crate::cluster::disks::DiskUse;
 use crate::cluster::failures::NodeFailure;
 
