@@ -15,7 +15,7 @@ use rand::seq::{IndexedRandom, IteratorRandom, SliceRandom};
 use crate::aim::route::Route;
 use crate::aim::shape::{Impossible, Shape};
 use crate::fault::kind::Kind;
-use crate::fault::{Fault, Harm, LinkConditions, Sever};
+use crate::fault::{Fault, LinkConditions, NodeFault, Sever};
 use crate::ids::{NodeId, Nodes, list};
 
 /// The nodes that a fault is aimed at.
@@ -91,14 +91,14 @@ pub enum Aim {
         /// The rule that selects the links to degrade.
         route: Route,
         /// The conditions to apply, such as delay and packet loss.
-        weather: LinkConditions,
+        conditions: LinkConditions,
     },
     /// A fault that acts on nodes.
-    Harm {
+    NodeFault {
         /// The rule that selects the target nodes.
         who: Who,
         /// The fault to apply to the nodes.
-        harm: Harm,
+        node_fault: NodeFault,
     },
     /// Replaces one member. If several nodes match, one of them is chosen at random.
     Membership {
@@ -118,31 +118,31 @@ impl Aim {
     pub fn telling(kind: Kind) -> Aim {
         match kind {
             Kind::Partition => Aim::Partition { shape: Shape::IsolateLeader, sever: Sever::Hold },
-            Kind::Packets => Aim::Packets { route: Route::Leader, weather: random::default_conditions() },
+            Kind::Packets => Aim::Packets { route: Route::Leader, conditions: random::default_conditions() },
             Kind::Membership => Aim::Membership { who: Who::Leader },
-            _ => Aim::Harm { who: Who::Leader, harm: Harm::default_for(kind) },
+            _ => Aim::NodeFault { who: Who::Leader, node_fault: NodeFault::default_for(kind) },
         }
     }
 
     /// Like [`Aim::telling`] for [`Kind::Packets`], but only uses conditions that a TCP proxy can apply.
     pub(crate) fn telling_on_connections() -> Aim {
-        Aim::Packets { route: Route::Leader, weather: random::default_tcp_conditions() }
+        Aim::Packets { route: Route::Leader, conditions: random::default_tcp_conditions() }
     }
 
     /// Like [`Aim::random`] for [`Kind::Packets`], but only uses conditions that a TCP proxy can apply.
     pub(crate) fn random_on_connections(rng: &mut impl Rng) -> Aim {
         let route = *Route::ALL.choose(rng).expect("there are four of them");
-        let mut weather = random::conditions_of_connections(rng);
+        let mut conditions = random::conditions_of_connections(rng);
         if route == Route::OneLink {
             // Affect every connection, because a single link may have only one.
-            weather.connections = LinkConditions::default().connections;
+            conditions.connections = LinkConditions::default().connections;
         }
-        Aim::Packets { route, weather }
+        Aim::Packets { route, conditions }
     }
 
     /// Returns a random aim of this generic kind for a cluster of this size.
     pub fn random(kind: Kind, nodes: usize, rng: &mut impl Rng) -> Aim {
-        let harm = match kind {
+        let node_fault = match kind {
             Kind::Partition => {
                 let shapes: Vec<Shape> =
                     Shape::ALL.into_iter().filter(|shape| shape.least() <= nodes).collect();
@@ -152,19 +152,19 @@ impl Aim {
             }
             Kind::Packets => {
                 let route = *Route::ALL.choose(rng).expect("there are four of them");
-                return Aim::Packets { route, weather: random::conditions(rng) };
+                return Aim::Packets { route, conditions: random::conditions(rng) };
             }
             Kind::Membership => {
                 let who = Aim::REPLACEABLE.choose(rng).expect("there are two of them").clone();
                 return Aim::Membership { who };
             }
-            _ => Harm::random(kind, rng),
+            _ => NodeFault::random(kind, rng),
         };
         // Limit permanent data loss to a minority (the first three selectors), because no cluster can recover
         // from losing a majority of its disks.
         let lasting = matches!(kind, Kind::BitFlip | Kind::Wipe);
         let roles = if lasting { &Who::ROLES[..3] } else { &Who::ROLES[..] };
-        Aim::Harm { who: roles.choose(rng).expect("there are several of them").clone(), harm }
+        Aim::NodeFault { who: roles.choose(rng).expect("there are several of them").clone(), node_fault }
     }
 
     /// The kind of fault.
@@ -172,7 +172,7 @@ impl Aim {
         match self {
             Aim::Partition { .. } => Kind::Partition,
             Aim::Packets { .. } => Kind::Packets,
-            Aim::Harm { harm, .. } => harm.kind(),
+            Aim::NodeFault { node_fault, .. } => node_fault.kind(),
             Aim::Membership { .. } => Kind::Membership,
             Aim::Exactly(fault) => fault.kind(),
         }
@@ -181,7 +181,7 @@ impl Aim {
     /// The fault's name in `--nemesis` and schedules.
     pub fn name(&self) -> &str {
         match self {
-            Aim::Harm { harm, .. } => harm.name(),
+            Aim::NodeFault { node_fault, .. } => node_fault.name(),
             Aim::Exactly(fault) => fault.name(),
             _ => self.kind().name(),
         }
@@ -191,7 +191,7 @@ impl Aim {
     /// one.
     pub fn command(&self) -> Option<&str> {
         match self {
-            Aim::Harm { harm: Harm::Maintenance(command), .. } => command.as_deref(),
+            Aim::NodeFault { node_fault: NodeFault::Maintenance(command), .. } => command.as_deref(),
             Aim::Exactly(fault) => fault.command(),
             _ => None,
         }
@@ -199,7 +199,7 @@ impl Aim {
 
     /// Sets the command of a `maintenance` aim. Other aims are unchanged.
     pub(crate) fn with_command(mut self, name: Option<&str>) -> Aim {
-        if let Aim::Harm { harm: Harm::Maintenance(command), .. } = &mut self {
+        if let Aim::NodeFault { node_fault: NodeFault::Maintenance(command), .. } = &mut self {
             *command = name.map(str::to_owned);
         }
         self
@@ -210,7 +210,7 @@ impl Aim {
     pub(crate) fn exact_fault(&self) -> Option<Fault> {
         match self {
             Aim::Exactly(fault) => Some(fault.clone()),
-            Aim::Harm { who: Who::These(nodes), harm } => Some(harm.on(nodes.clone())),
+            Aim::NodeFault { who: Who::These(nodes), node_fault } => Some(node_fault.on(nodes.clone())),
             _ => None,
         }
     }
@@ -220,7 +220,7 @@ impl Aim {
         match self {
             Aim::Partition { shape, .. } => matches!(shape, Shape::IsolateLeader | Shape::Majority),
             Aim::Packets { route, .. } => *route == Route::Leader,
-            Aim::Harm { who, .. } | Aim::Membership { who } => *who == Who::Leader,
+            Aim::NodeFault { who, .. } | Aim::Membership { who } => *who == Who::Leader,
             Aim::Exactly(_) => false,
         }
     }
@@ -236,10 +236,10 @@ impl Aim {
             Aim::Partition { shape, sever } => {
                 Fault::Partition { grudge: shape.grudge(nodes, leader, rng)?, sever: *sever }
             }
-            Aim::Packets { route, weather } => {
-                Fault::Packets { links: route.links(nodes, leader, rng)?, weather: *weather }
+            Aim::Packets { route, conditions } => {
+                Fault::Packets { links: route.links(nodes, leader, rng)?, conditions: *conditions }
             }
-            Aim::Harm { who, harm } => harm.on(who.resolve(nodes, leader, rng)?),
+            Aim::NodeFault { who, node_fault } => node_fault.on(who.resolve(nodes, leader, rng)?),
             Aim::Membership { who } => {
                 if nodes.len() < Kind::Membership.needs_nodes() {
                     return Err(Impossible::TooFewMembers { nodes: nodes.len() });
@@ -260,9 +260,9 @@ impl fmt::Display for Aim {
         let kind = self.kind();
         match self {
             Aim::Partition { shape, sever } => write!(f, "{kind} {shape} ({sever})"),
-            Aim::Packets { route, weather } => write!(f, "{kind} {route} ({weather})"),
-            Aim::Harm { harm, .. } if !kind.is_generic() => f.write_str(harm.name()),
-            Aim::Harm { who, harm } => write!(f, "{kind} {who}{harm}"),
+            Aim::Packets { route, conditions } => write!(f, "{kind} {route} ({conditions})"),
+            Aim::NodeFault { node_fault, .. } if !kind.is_generic() => f.write_str(node_fault.name()),
+            Aim::NodeFault { who, node_fault } => write!(f, "{kind} {who}{node_fault}"),
             Aim::Membership { who } => write!(f, "{kind} {who}"),
             Aim::Exactly(fault) => fault.fmt(f),
         }

@@ -17,9 +17,9 @@ pub(crate) mod conditions;
 pub(crate) mod effect;
 pub mod evidence;
 pub(crate) mod grudge;
-pub(crate) mod harm;
 pub(crate) mod kind;
 pub(crate) mod names;
+pub(crate) mod node_fault;
 pub(crate) mod properties;
 pub(crate) mod quorum;
 pub(crate) mod target;
@@ -40,9 +40,9 @@ use crate::ids::{Link, NodeId, Nodes, list};
 pub(crate) use claim::Claim;
 pub use conditions::LinkConditions;
 pub use grudge::{Grudge, Sever};
-pub use harm::{Harm, Pace, Skew};
+pub use node_fault::{NodeFault, Pace, Skew};
 pub(crate) use quorum::leave_quorums;
-pub use target::{Target, Trouble};
+pub use target::{DiskFault, Target};
 
 /// A fault with resolved targets. Injecting it again affects the same nodes and links.
 ///
@@ -82,7 +82,8 @@ pub enum Fault {
         /// The one-way links to degrade.
         links: BTreeSet<Link>,
         /// The conditions to apply to the links.
-        weather: LinkConditions,
+        #[serde(rename = "weather")]
+        conditions: LinkConditions,
     },
     /// The clocks of these nodes are wrong. Reveals nodes that rely on clocks to decide whether a lease has
     /// expired.
@@ -186,7 +187,7 @@ impl Fault {
             Fault::Partition { .. } => Kind::Partition,
             Fault::Packets { .. } => Kind::Packets,
             Fault::Membership { .. } => Kind::Membership,
-            _ => self.harm().expect("every other fault harms nodes").0.kind(),
+            _ => self.node_fault().expect("every other fault harms nodes").0.kind(),
         }
     }
 
@@ -214,7 +215,7 @@ impl Fault {
     pub fn victim(&self) -> Option<NodeId> {
         let nodes = match self {
             Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => blocks.first()?.clone(),
-            _ if self.harm()?.0.kind().only_stops_nodes() => self.nodes(),
+            _ if self.node_fault()?.0.kind().only_stops_nodes() => self.nodes(),
             _ => return None,
         };
         if nodes.len() == 1 { nodes.first().copied() } else { None }
@@ -226,7 +227,7 @@ impl Fault {
             Fault::Partition { grudge, .. } => grudge.nodes(),
             Fault::Packets { links, .. } => links.iter().flat_map(|link| [link.from, link.to]).collect(),
             Fault::Membership { node } => [*node].into(),
-            _ => self.harm().map_or_default(|(_, nodes)| nodes.clone()),
+            _ => self.node_fault().map_or_default(|(_, nodes)| nodes.clone()),
         }
     }
 
@@ -235,18 +236,18 @@ impl Fault {
     pub fn inject(&self, target: &mut dyn Target) -> io::Result<Evidence> {
         let mut found = Evidence::default();
         match self {
-            Fault::Partition { grudge, sever } => target.sever(&grudge.links(), *sever)?,
-            Fault::Packets { links, weather } => target.weather(links, *weather)?,
+            Fault::Partition { grudge, sever } => target.partition(&grudge.links(), *sever)?,
+            Fault::Packets { links, conditions } => target.degrade(links, *conditions)?,
             Fault::Kill { nodes } => found.deaths = target.kill(nodes)?,
             Fault::Pause { nodes } => found.states = target.pause(nodes)?,
             Fault::Power { nodes } => (found.deaths, found.lost) = target.cut_power(nodes)?,
             Fault::Clock { nodes, skew } => found.clocks = target.skew(nodes, *skew)?,
-            Fault::SlowDisk { nodes, pace } => target.trouble(nodes, Trouble::Slow(*pace))?,
-            Fault::FullDisk { nodes } => target.trouble(nodes, Trouble::Full)?,
-            Fault::FailedSync { nodes } => target.trouble(nodes, Trouble::FailedSync)?,
+            Fault::SlowDisk { nodes, pace } => target.fail_disk(nodes, DiskFault::Slow(*pace))?,
+            Fault::FullDisk { nodes } => target.fail_disk(nodes, DiskFault::Full)?,
+            Fault::FailedSync { nodes } => target.fail_disk(nodes, DiskFault::FailedSync)?,
             Fault::BitFlip { nodes } => {
                 found.deaths = target.kill(nodes)?;
-                found.rotten = target.rot(nodes)?;
+                found.flipped_bits = target.flip_bit(nodes)?;
             }
             Fault::Wipe { nodes } => {
                 found.deaths = target.kill(nodes)?;
@@ -270,19 +271,21 @@ impl Fault {
     pub fn heal(&self, target: &mut dyn Target) -> io::Result<Evidence> {
         let mut found = Evidence::default();
         match self {
-            Fault::Partition { grudge, .. } => found.links = target.mend(&grudge.links())?,
+            Fault::Partition { grudge, .. } => found.links = target.heal_partition(&grudge.links())?,
             Fault::Packets { links, .. } => {
-                found.packets = target.clear_up(links)?;
+                found.packets = target.restore_links(links)?;
                 found.connections = target.disturbed(links)?;
             }
             Fault::Pause { nodes } => {
                 found.found = target.states(nodes)?; // Record whether the nodes stayed paused.
                 found.states = target.resume(nodes)?;
             }
-            Fault::Clock { nodes, .. } => found.clocks = target.set_right(nodes)?,
-            Fault::SlowDisk { nodes, pace } => found.disks = target.relieve(nodes, Trouble::Slow(*pace))?,
-            Fault::FullDisk { nodes } => found.disks = target.relieve(nodes, Trouble::Full)?,
-            Fault::FailedSync { nodes } => found.disks = target.relieve(nodes, Trouble::FailedSync)?,
+            Fault::Clock { nodes, .. } => found.clocks = target.reset_clock(nodes)?,
+            Fault::SlowDisk { nodes, pace } => {
+                found.disks = target.restore_disk(nodes, DiskFault::Slow(*pace))?;
+            }
+            Fault::FullDisk { nodes } => found.disks = target.restore_disk(nodes, DiskFault::Full)?,
+            Fault::FailedSync { nodes } => found.disks = target.restore_disk(nodes, DiskFault::FailedSync)?,
             Fault::Membership { node } => {
                 let (joining, births) = target.join(*node)?;
                 found.joinings = joining.map(|joining| (*node, joining)).into_iter().collect();
@@ -298,7 +301,7 @@ impl Fault {
             found.refusals = target.refusals(&nodes)?;
         }
         if let Fault::BitFlip { nodes } = self {
-            found.rotten = target.rot_read(nodes)?;
+            found.flipped_bits = target.flipped_bits_read(nodes)?;
         }
         Ok(found)
     }
@@ -310,9 +313,11 @@ impl fmt::Display for Fault {
         let name = self.name();
         match self {
             Fault::Partition { grudge, sever } => write!(f, "{name} {grudge} ({sever})"),
-            Fault::Packets { links, weather } => write!(f, "{name} {} ({weather})", list(links)),
+            Fault::Packets { links, conditions } => write!(f, "{name} {} ({conditions})", list(links)),
             Fault::Membership { node } => write!(f, "{name} {node}"),
-            _ => self.harm().map_or(Ok(()), |(harm, nodes)| write!(f, "{name} {}{harm}", list(nodes))),
+            _ => self
+                .node_fault()
+                .map_or(Ok(()), |(node_fault, nodes)| write!(f, "{name} {}{node_fault}", list(nodes))),
         }
     }
 }

@@ -38,13 +38,13 @@ pub use fault::at_request::RequestFault;
 pub use fault::conditions::LinkConditions;
 pub use fault::effect::{Effect, Met, effect_of};
 pub use fault::evidence::{
-    ClockReading, ConnectionCounts, DiskCounts, Evidence, Joining, LinkCounts, Loss, Offsets, PacketCounts,
-    ProcessExit, ProcessStart, ProcessState, Refusal, Removal, Rot,
+    ClockReading, ConnectionCounts, DiskCounts, Evidence, FlippedBit, Joining, LinkCounts, Loss, Offsets,
+    PacketCounts, ProcessExit, ProcessStart, ProcessState, Refusal, Removal,
 };
 pub use fault::kind::Kind;
 pub use fault::names::UnknownFault;
 pub use fault::properties::Capability;
-pub use fault::{Fault, Grudge, Harm, Pace, Sever, Skew, Target, Trouble};
+pub use fault::{DiskFault, Fault, Grudge, NodeFault, Pace, Sever, Skew, Target};
 pub use ids::{Link, NodeId, Nodes, Time, cluster};
 pub use request::{BadFaults, FaultEntry, FaultList, Faults};
 pub use roles::{BadTarget, CallGraph, LinkTraffic, Role, Roles};

@@ -103,7 +103,7 @@ impl Faults {
             let name = item.name.as_str();
             let target = item.target.as_deref();
             if let Some(fault) = roles.definition(name) {
-                let targets = if fault.harm.kind() == Kind::Maintenance
+                let targets = if fault.node_fault.kind() == Kind::Maintenance
                     && target.is_none_or(|target| target == Roles::ALL)
                 {
                     // Call `aimed_at` only for its validation, which fails if no role has maintenance
@@ -111,7 +111,7 @@ impl Faults {
                     fault.aimed_at(&fault.role, roles)?;
                     roles.maintained().map(|role| Some(role.name())).collect()
                 } else {
-                    turns(target, fault.harm.kind(), roles)
+                    turns(target, fault.node_fault.kind(), roles)
                 };
                 aims.push(fault.default_aim());
                 for target in targets {
@@ -134,7 +134,8 @@ impl Faults {
         if list.is_all() {
             for fault in &roles.own {
                 aims.push(fault.default_aim());
-                entries.push(Entry { name: fault.harm.name().to_owned(), target: Some(fault.target()) });
+                entries
+                    .push(Entry { name: fault.node_fault.name().to_owned(), target: Some(fault.target()) });
             }
         }
 

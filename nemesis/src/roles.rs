@@ -165,8 +165,8 @@ impl Roles {
                 let grudge = self.partition(&role, *shape, isolated, leader, rng)?;
                 Ok(Fault::Partition { grudge, sever: *sever })
             }
-            Aim::Packets { route, weather } if self.all.len() > 1 => {
-                Ok(Fault::Packets { links: self.links(&role, *route, leader, rng)?, weather: *weather })
+            Aim::Packets { route, conditions } if self.all.len() > 1 => {
+                Ok(Fault::Packets { links: self.links(&role, *route, leader, rng)?, conditions: *conditions })
             }
             _ => aim.resolve(&role.nodes, leader, rng),
         }

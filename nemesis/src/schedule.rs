@@ -203,7 +203,9 @@ impl Schedule {
     /// Returns the link conditions of the explicit steps.
     pub fn link_conditions(&self) -> impl Iterator<Item = &LinkConditions> {
         self.steps.iter().filter_map(|step| match &step.aim {
-            Aim::Packets { weather, .. } | Aim::Exactly(Fault::Packets { weather, .. }) => Some(weather),
+            Aim::Packets { conditions, .. } | Aim::Exactly(Fault::Packets { conditions, .. }) => {
+                Some(conditions)
+            }
             _ => None,
         })
     }

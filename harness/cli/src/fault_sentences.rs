@@ -182,7 +182,7 @@ fn hits_one_node(step: &Step) -> bool {
     match &step.aim {
         _ if step.hits_previous => true,
         Aim::Exactly(fault) => fault.nodes().len() == 1,
-        Aim::Harm { who, .. } => match who {
+        Aim::NodeFault { who, .. } => match who {
             Who::Leader | Who::One => true,
             Who::These(nodes) => nodes.len() == 1,
             Who::Minority | Who::Majority | Who::All => false,
@@ -208,8 +208,8 @@ fn target_of_step(step: &Step, roles: &Roles) -> String {
     };
     match &step.aim {
         Aim::Exactly(fault) => target_of_fault(fault, roles),
-        Aim::Harm { harm, .. } if step.hits_previous => format!("{PREVIOUS_NODE}{harm}"),
-        Aim::Harm { who, harm } => format!("{}{harm}", nodes(who)),
+        Aim::NodeFault { node_fault, .. } if step.hits_previous => format!("{PREVIOUS_NODE}{node_fault}"),
+        Aim::NodeFault { who, node_fault } => format!("{}{node_fault}", nodes(who)),
         Aim::Membership { who } => nodes(who),
         Aim::Partition { .. } if has_role && let Some(who) = isolated => {
             format!("{} off from the others", nodes(who))
@@ -226,14 +226,14 @@ fn target_of_step(step: &Step, roles: &Roles) -> String {
             };
             if has_role { format!("{sides}, choosing from the role {role}") } else { sides.to_owned() }
         }
-        Aim::Packets { route, weather } => {
+        Aim::Packets { route, conditions } => {
             let links = match route {
                 Route::All => "all links",
                 Route::Leader => "the links of the leader",
                 Route::OneNode => "the links of one node",
                 Route::OneLink => "one link",
             };
-            format!("{links}{in_role} ({weather})")
+            format!("{links}{in_role} ({conditions})")
         }
     }
 }
@@ -245,13 +245,13 @@ fn target_of_fault(fault: &Fault, roles: &Roles) -> String {
     match fault {
         Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => sides(blocks, roles),
         Fault::Partition { grudge: Grudge::Links(cut), .. } => links(cut.iter().map(arrow).collect()),
-        Fault::Packets { links: slow, weather } => {
-            format!("{} ({weather})", links(slow.iter().map(arrow).collect()))
+        Fault::Packets { links: slow, conditions } => {
+            format!("{} ({conditions})", links(slow.iter().map(arrow).collect()))
         }
         Fault::Membership { node } => node.to_string(),
         _ => {
-            let (harm, victims) = fault.harm().expect("every other fault harms nodes");
-            format!("{}{harm}", labels(victims, roles))
+            let (node_fault, victims) = fault.node_fault().expect("every other fault harms nodes");
+            format!("{}{node_fault}", labels(victims, roles))
         }
     }
 }
@@ -278,7 +278,7 @@ fn labels(nodes: &Nodes, roles: &Roles) -> String {
 
 #[cfg(test)]
 mod tests {
-    use nemesis::{Harm, Role, cluster};
+    use nemesis::{NodeFault, Role, cluster};
 
     use super::*;
 
@@ -292,7 +292,7 @@ mod tests {
 
     #[test]
     fn observed_times_replace_the_planned_ones() {
-        let step = from_one_to_two_seconds(Aim::Harm { who: Who::All, harm: Harm::Kill });
+        let step = from_one_to_two_seconds(Aim::NodeFault { who: Who::All, node_fault: NodeFault::Kill });
         let observed = (Time(1_100_000_000), Time(1_242_000_000));
         assert_eq!(
             instruction(&step, &one_role(), Some(observed), 1),
@@ -327,7 +327,7 @@ mod tests {
         let mut moment = Moment::random(&mut rand::rng());
         moment.activity = Activity::Sync;
         moment.nth = 3;
-        let mut step = from_one_to_two_seconds(Aim::Harm { who: Who::All, harm: Harm::Kill });
+        let mut step = from_one_to_two_seconds(Aim::NodeFault { who: Who::All, node_fault: NodeFault::Kill });
         step.moment = Some(moment);
         step.end = End::Lasting("183ms".parse().unwrap());
 
@@ -340,7 +340,7 @@ mod tests {
 
     #[test]
     fn wait_for_a_call_is_not_part_of_the_duration() {
-        let mut step = from_one_to_two_seconds(Aim::Harm { who: Who::All, harm: Harm::Kill });
+        let mut step = from_one_to_two_seconds(Aim::NodeFault { who: Who::All, node_fault: NodeFault::Kill });
         step.moment = Some(Moment::random(&mut rand::rng()));
 
         let text = instruction(&step, &one_role(), None, 1);
@@ -365,7 +365,7 @@ mod tests {
             "At 1 s, kill api (n1) and db (n2). Restart them 1.0 s later."
         );
         assert_eq!(
-            describe(Aim::Harm { who: Who::Leader, harm: Harm::Kill }),
+            describe(Aim::NodeFault { who: Who::Leader, node_fault: NodeFault::Kill }),
             "At 1 s, kill the only node in the role db. Restart it 1.0 s later."
         );
     }

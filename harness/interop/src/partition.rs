@@ -43,8 +43,8 @@ impl Divisible {
             Cluster::start_on(&ours("EVENT_STORE", "event-store"), ports, |number, client, peer| {
                 let from_here = links().filter(|link| usize::from(link.from.0) == number);
                 let dial = from_here.map(|link| {
-                    let entrance = network.entrance(link).expect("each link has a proxy");
-                    ("peer-dial", format!("{}=http://{entrance}", link.to))
+                    let local_addr = network.local_addr(link).expect("each link has a proxy");
+                    ("peer-dial", format!("{}=http://{local_addr}", link.to))
                 });
                 let metrics = ("listen-metrics-urls", url(&metrics[number - 1]));
                 port_flag(client, peer).into_iter().chain([metrics]).chain(dial).collect()
@@ -90,6 +90,6 @@ impl Divisible {
         let others = (1..=3).map(NodeId).filter(|other| *other != cut);
         let links: BTreeSet<Link> =
             others.flat_map(|other| [Link::new(cut, other), Link::new(other, cut)]).collect();
-        self.network.sever(&links, Sever::Hold).expect("all links have proxies");
+        self.network.partition(&links, Sever::Hold).expect("all links have proxies");
     }
 }

@@ -45,7 +45,7 @@ pub enum Error {
     },
     /// A user-defined system failed to start.
     #[error(transparent)]
-    OwnSystem(Box<Error>),
+    UserSystem(Box<Error>),
     /// The nodes run, but do not serve clients.
     #[error("not ready within {seconds} s: {missing}")]
     NotReady {
@@ -148,7 +148,7 @@ impl Error {
             Error::Plan(_)
             | Error::Client(_)
             | Error::Toxiproxy(_)
-            | Error::OwnSystem(_)
+            | Error::UserSystem(_)
             | Error::Setup { .. }
             | Error::Launch(LaunchError::Program { .. })
             | Error::Out { .. } => true,
@@ -160,7 +160,7 @@ impl Error {
     /// Applies `redact` to each part of the message that can quote a server or a user's program.
     pub(crate) fn redacted(mut self, redact: &dyn Fn(&str) -> String) -> Error {
         match self {
-            Error::OwnSystem(error) => return Error::OwnSystem(Box::new(error.redacted(redact))),
+            Error::UserSystem(error) => return Error::UserSystem(Box::new(error.redacted(redact))),
             Error::Plan(ref mut text)
             | Error::Client(ref mut text)
             | Error::NotReady { missing: ref mut text, .. } => {

@@ -192,7 +192,7 @@ fn leave_machine(
         let is_of_system = obstacle.is_some() || !matches!(error, Error::Plan(_));
         let gaps = if is_of_system { &*gaps } else { "" };
         let explained = Error::Plan(obstacle.unwrap_or_else(|| error.to_string().replace(&old, &new) + gaps));
-        if is_of_system { Error::OwnSystem(Box::new(explained)) } else { explained }
+        if is_of_system { Error::UserSystem(Box::new(explained)) } else { explained }
     };
     Ok((outcome.map_err(explain)?, lasting))
 }

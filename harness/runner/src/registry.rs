@@ -47,7 +47,7 @@ pub(crate) fn http_client(service: HttpService, primary: NodeId, options: Option
     Box::new(Http { service: Arc::new(service), primary, options })
 }
 
-/// Creates a client that runs a user's program. `has_own_ops` is true if the system file defines custom
+/// Creates a client that runs a user's program. `has_custom_ops` is true if the system file defines custom
 /// operations. The program is then assumed to support only those operations.
 pub(crate) fn program_client(
     launch: LaunchClient,
@@ -55,9 +55,9 @@ pub(crate) fn program_client(
     secrets: Arc<Secrets>,
     primary: NodeId,
     start_timeout: Duration,
-    has_own_ops: bool,
+    has_custom_ops: bool,
 ) -> Box<dyn Protocol> {
-    Box::new(Command::new(launch, programs, secrets, primary, start_timeout, has_own_ops))
+    Box::new(Command::new(launch, programs, secrets, primary, start_timeout, has_custom_ops))
 }
 
 /// Returns the built-in servers. Third-party systems are in [`crate::systems::catalogue`].

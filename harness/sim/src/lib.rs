@@ -46,7 +46,7 @@ pub use clients::Counts;
 pub use clients::cache::CacheSettings;
 pub use clients::event_store::EventStoreSettings;
 pub use cluster::network::LinkDelay;
-pub use cluster::{disk, rot};
+pub use cluster::{bit_flips, disk};
 pub use run::options::RunOptions;
 pub use run::plan::Plan;
 pub use run::settings::{Limits, OperatorRequest, Settings};

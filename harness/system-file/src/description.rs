@@ -32,7 +32,7 @@ pub struct Description {
     /// The custom ops and invariants.
     pub application: Application,
     /// The custom faults, by name.
-    pub own_faults: BTreeMap<String, FaultSpec>,
+    pub custom_faults: BTreeMap<String, FaultSpec>,
     /// True if the nodes must be hidden from other local users: by the private network, or else by a password
     /// that the harness generates.
     pub random_password: bool,

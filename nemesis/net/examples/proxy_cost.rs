@@ -69,7 +69,7 @@ fn median(mut values: Vec<f64>) -> f64 {
 async fn main() {
     let server = echo().await;
     let network = Network::open([(LINK, server)]).await.unwrap();
-    let proxy = network.entrance(LINK).unwrap();
+    let proxy = network.local_addr(LINK).unwrap();
     for (clients, size) in [(1, 64), (16, 64), (4, 65_536)] {
         let (mut direct, mut proxied) = (Vec::new(), Vec::new());
         for _ in 0..ROUNDS {

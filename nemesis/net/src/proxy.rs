@@ -17,9 +17,9 @@
 //! [`Network`] decides which links are open, and applies the conditions of links as [toxics](toxic) to their
 //! connections. The [`engine`] moves the bytes and knows no nodes.
 //!
-//! **Guarantees.** When [`Network::sever`] returns, it has taken effect: the engine writes only while it
-//! holds the read lock of the link's state, and severing takes the write lock. [`Network::mend`] releases
-//! held bytes immediately and in order. No retransmission timer delays the heal.
+//! **Guarantees.** When [`Network::partition`] returns, it has taken effect: the engine writes only while it
+//! holds the read lock of the link's state, and cutting takes the write lock. [`Network::heal_partition`]
+//! releases held bytes immediately and in order. No retransmission timer delays the heal.
 //!
 //! **Limits.** A proxy can't drop individual packets or make a connection attempt fail with `ECONNREFUSED`. A
 //! cut link accepts connections and immediately resets them.
@@ -71,18 +71,18 @@ pub struct LinkUse {
 #[derive(Debug)]
 pub struct Network {
     gates: BTreeMap<Link, LinkGate>,
-    entrances: BTreeMap<Link, SocketAddr>,
+    local_addrs: BTreeMap<Link, SocketAddr>,
     owners: Owners,
-    /// For each node, a gate for incoming connections from unknown processes. These gates are never severed.
+    /// For each node, a gate for incoming connections from unknown processes. These gates are never cut.
     strangers: BTreeMap<NodeId, LinkGate>,
-    /// For each node, a gate for its connections to itself. These gates are never severed, and their traffic
+    /// For each node, a gate for its connections to itself. These gates are never cut, and their traffic
     /// isn't reported.
     selves: BTreeMap<NodeId, LinkGate>,
     /// For each node, the dispatcher that assigns connections at its shared proxy address to links.
     dispatchers: BTreeMap<NodeId, Dispatcher>,
-    /// For each severed link, the number of connections from unknown processes to the target node that had
-    /// already closed when the link was severed. `mend` uses it to count the connections that may have
-    /// bypassed the partition.
+    /// For each cut link, the number of connections from unknown processes to the target node that had
+    /// already closed when the link was cut. `heal_partition` uses it to count the connections that may
+    /// have bypassed the partition.
     ended_strangers: Mutex<BTreeMap<Link, u64>>,
     /// A snapshot of each link's counters when `disturb` was called, so that `calm` can report the
     /// difference.
@@ -98,7 +98,7 @@ impl Network {
         for (link, upstream) in links {
             let gate = LinkGate::open();
             let listener = open_listener(&link, upstream, Routing::One(gate.entry())).await?;
-            network.entrances.insert(link, listener.entrance());
+            network.local_addrs.insert(link, listener.local_addr());
             network.gates.insert(link, gate);
             network.listeners.push(listener);
         }
@@ -126,7 +126,7 @@ impl Network {
             network.selves.insert(*to, own);
             network.dispatchers.insert(*to, dispatcher.clone());
             let listener = open_listener(to, *upstream, Routing::ByClient(dispatcher)).await?;
-            network.entrances.extend(links.into_iter().map(|link| (link, listener.entrance())));
+            network.local_addrs.extend(links.into_iter().map(|link| (link, listener.local_addr())));
             network.listeners.push(listener);
         }
         Ok(network)
@@ -139,7 +139,7 @@ impl Network {
         &mut self,
         nodes: &BTreeMap<NodeId, SocketAddr>,
     ) -> Result<BTreeMap<NodeId, SocketAddr>, NetworkError> {
-        let mut entrances = BTreeMap::new();
+        let mut local_addrs = BTreeMap::new();
         for (to, upstream) in nodes {
             let dispatcher = self.dispatchers.get(to).cloned();
             let dispatcher = dispatcher.ok_or_else(|| NetworkError {
@@ -147,16 +147,16 @@ impl Network {
                 source: io::Error::new(io::ErrorKind::NotFound, "it has no shared proxy address"),
             })?;
             let listener = open_listener(to, *upstream, Routing::ByClient(dispatcher)).await?;
-            entrances.insert(*to, listener.entrance());
+            local_addrs.insert(*to, listener.local_addr());
             self.listeners.push(listener);
         }
-        Ok(entrances)
+        Ok(local_addrs)
     }
 
     fn empty() -> Network {
         Network {
             gates: BTreeMap::new(),
-            entrances: BTreeMap::new(),
+            local_addrs: BTreeMap::new(),
             owners: Owners::default(),
             strangers: BTreeMap::new(),
             selves: BTreeMap::new(),
@@ -168,8 +168,8 @@ impl Network {
     }
 
     /// The proxy address to which `link.from` must connect to reach `link.to`.
-    pub fn entrance(&self, link: Link) -> Option<SocketAddr> {
-        self.entrances.get(&link).copied()
+    pub fn local_addr(&self, link: Link) -> Option<SocketAddr> {
+        self.local_addrs.get(&link).copied()
     }
 
     /// Registers a node's process, so that the connections that it opens are assigned to the node's links.
@@ -185,25 +185,25 @@ impl Network {
     }
 
     /// Severs these links. When this returns, no further byte passes.
-    pub fn sever(&self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
+    pub fn partition(&self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
         let found = links.iter().map(|link| Ok((*link, self.gate(*link)?)));
         for (link, gate) in found.collect::<io::Result<Vec<(Link, &LinkGate)>>>()? {
-            gate.sever(how);
+            gate.partition(how);
             let (entered, alive) = self.strangers(link);
             self.ended_strangers().insert(link, entered - alive);
         }
         Ok(())
     }
 
-    /// Heals these links immediately, and returns the traffic that each blocked while it was severed.
-    pub fn mend(&self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
-        let mend = |link: &Link| {
-            let counts = self.gate(*link)?.mend();
+    /// Heals these links immediately, and returns the traffic that each blocked while it was cut.
+    pub fn heal_partition(&self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+        let heal_partition = |link: &Link| {
+            let counts = self.gate(*link)?.heal_partition();
             let (entered, _) = self.strangers(*link);
             let ended_strangers = self.ended_strangers().remove(link).unwrap_or(entered);
             Ok((*link, LinkCounts { strangers: entered - ended_strangers, ..counts }))
         };
-        links.iter().map(mend).collect()
+        links.iter().map(heal_partition).collect()
     }
 
     /// Applies `conditions` to both new and existing connections on these links.

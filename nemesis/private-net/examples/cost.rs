@@ -57,7 +57,7 @@ fn main() -> ExitCode {
     // Give the proxy two worker threads, as in a real run.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let proxies = runtime.block_on(nemesis_net::Network::open([(LINK, echo(Ipv4Addr::LOCALHOST))])).unwrap();
-    let proxied = TcpStream::connect(proxies.entrance(LINK).unwrap()).unwrap();
+    let proxied = TcpStream::connect(proxies.local_addr(LINK).unwrap()).unwrap();
     for size in [64, 1024, 16_384] {
         let mut turns = [(); 31].map(|()| (round_trip(&switched, size), round_trip(&proxied, size)));
         turns.sort_by(|a, b| a.0.div_duration_f64(a.1).total_cmp(&b.0.div_duration_f64(b.1)));

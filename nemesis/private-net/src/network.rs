@@ -126,13 +126,13 @@ impl Network {
     }
 
     /// Cuts these links. When this returns, no further IP packet from a host passes. ARP isn't affected.
-    pub fn sever(&self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
-        self.on_each(links, |switch, _, link| switch.wire(link).sever(how)).map(drop)
+    pub fn partition(&self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
+        self.on_each(links, |switch, _, link| switch.wire(link).partition(how)).map(drop)
     }
 
     /// Heals these links, and returns the traffic that each blocked. Connections resume immediately.
-    pub fn mend(&self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
-        self.on_each(links, Switch::mend)
+    pub fn heal_partition(&self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+        self.on_each(links, Switch::heal_partition)
     }
 
     /// Applies these conditions to the packets on these links. `conditions.connections` is the percentage of

@@ -132,9 +132,9 @@ impl Switch {
     }
 
     /// Heals a partitioned link, and returns counts of the traffic that it blocked.
-    pub(crate) fn mend(&mut self, now: Duration, link: Link) -> LinkCounts {
+    pub(crate) fn heal_partition(&mut self, now: Duration, link: Link) -> LinkCounts {
         self.deliver_lost(now, link);
-        self.wire(link).mend()
+        self.wire(link).heal_partition()
     }
 
     /// Removes a link's conditions, including their extra delay for frames in flight.

@@ -113,11 +113,11 @@ impl Wire {
         Some(LinkTraffic::new(self.is_call, now.saturating_sub(self.last_used?)))
     }
 
-    pub(crate) fn sever(&mut self, how: Sever) {
+    pub(crate) fn partition(&mut self, how: Sever) {
         self.cut = Some(Cut { how, connections: BTreeSet::new(), bytes: 0 });
     }
 
-    pub(crate) fn mend(&mut self) -> LinkCounts {
+    pub(crate) fn heal_partition(&mut self) -> LinkCounts {
         let Some(Cut { how, connections, bytes }) = self.cut.take() else { return LinkCounts::default() };
         let counts = LinkCounts { bytes, ..LinkCounts::default() };
         match how {

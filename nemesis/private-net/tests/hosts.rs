@@ -110,11 +110,11 @@ fn stream_is_intact_under_all_conditions(network: &Network, _: &Path) {
 
 fn heal_delivers_what_the_sender_does_not_repeat(network: &Network, _: &Path) {
     let (mut near, mut far, _) = connection(network);
-    network.sever(&both_ways(), Sever::Hold).unwrap();
+    network.partition(&both_ways(), Sever::Hold).unwrap();
     socket2::SockRef::from(&near).set_tcp_user_timeout(Some(Duration::from_millis(500))).unwrap();
     near.write_all(b"x").unwrap();
     assert_eq!(near.read(&mut [0]).unwrap_err().kind(), ErrorKind::TimedOut);
-    assert_eq!(network.mend(&[Link::new(N1, N2)].into()).unwrap()[&Link::new(N1, N2)].held, 1);
+    assert_eq!(network.heal_partition(&[Link::new(N1, N2)].into()).unwrap()[&Link::new(N1, N2)].held, 1);
     assert_eq!(far.read(&mut [0; 2]).unwrap(), 1);
 }
 
@@ -124,10 +124,10 @@ fn cut_resets_open_connections_and_rejects_new_ones(network: &Network, _: &Path)
         stream.set_read_timeout(DEADLINE).and_then(|()| stream.write_all(b"x")).unwrap();
         stream.read(&mut [0]).unwrap_err().kind()
     };
-    network.sever(&both_ways(), Sever::Cut).unwrap();
+    network.partition(&both_ways(), Sever::Cut).unwrap();
     assert_eq!(error(open), ErrorKind::ConnectionReset);
     assert_eq!(connect(network).unwrap_err().kind(), ErrorKind::ConnectionRefused);
-    assert!(network.mend(&both_ways()).unwrap()[&Link::new(N1, N2)].refused > 0);
+    assert!(network.heal_partition(&both_ways()).unwrap()[&Link::new(N1, N2)].refused > 0);
     network
         .disturb(&both_ways(), &LinkConditions { reset: Some(Span(0)), ..LinkConditions::default() })
         .unwrap();

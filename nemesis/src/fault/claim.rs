@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::fault::{Fault, Harm};
+use crate::fault::{Fault, NodeFault};
 use crate::ids::{Link, NodeId};
 
 /// A resource that only one fault at a time may act on.
@@ -20,7 +20,7 @@ pub(crate) enum Claim {
     /// The connectivity of a link.
     Link(Link),
     /// The delay, loss and other conditions that a `packets` fault applies to a link.
-    Weather(Link),
+    Conditions(Link),
     /// The right to run the system file's commands on a node. They could change anything, so a node can have
     /// only one custom or `maintenance` fault at a time.
     Commands(NodeId),
@@ -31,12 +31,14 @@ impl Fault {
     pub(crate) fn claims(&self) -> BTreeSet<Claim> {
         match self {
             Fault::Partition { grudge, .. } => grudge.links().into_iter().map(Claim::Link).collect(),
-            Fault::Packets { links, .. } => links.iter().copied().map(Claim::Weather).collect(),
+            Fault::Packets { links, .. } => links.iter().copied().map(Claim::Conditions).collect(),
             Fault::Membership { node } => [Claim::Life(*node)].into(),
             Fault::Request { .. } => BTreeSet::new(),
             _ => {
-                let harmed = self.harm().into_iter();
-                harmed.flat_map(|(harm, nodes)| nodes.iter().map(move |node| harm.claim(*node))).collect()
+                let harmed = self.node_fault().into_iter();
+                harmed
+                    .flat_map(|(node_fault, nodes)| nodes.iter().map(move |node| node_fault.claim(*node)))
+                    .collect()
             }
         }
     }
@@ -47,13 +49,13 @@ impl Fault {
     }
 }
 
-impl Harm {
+impl NodeFault {
     fn claim(&self, node: NodeId) -> Claim {
         match self {
-            Harm::Clock(_) => Claim::Clocks(node),
-            Harm::Transfer => Claim::Leadership(node),
-            Harm::SlowDisk(_) => Claim::Pace(node),
-            Harm::Maintenance(_) | Harm::Custom(_) => Claim::Commands(node),
+            NodeFault::Clock(_) => Claim::Clocks(node),
+            NodeFault::Transfer => Claim::Leadership(node),
+            NodeFault::SlowDisk(_) => Claim::Pace(node),
+            NodeFault::Maintenance(_) | NodeFault::Custom(_) => Claim::Commands(node),
             _ => Claim::Life(node),
         }
     }
@@ -68,19 +70,26 @@ mod tests {
     #[test]
     fn only_one_fault_stops_a_node_at_a_time() {
         let n1 = || Nodes::from([NodeId(1)]);
-        let down = [Harm::Kill, Harm::Pause, Harm::Power, Harm::FullDisk, Harm::BitFlip, Harm::Restart];
+        let down = [
+            NodeFault::Kill,
+            NodeFault::Pause,
+            NodeFault::Power,
+            NodeFault::FullDisk,
+            NodeFault::BitFlip,
+            NodeFault::Restart,
+        ];
         for (one, other) in itertools::iproduct!(&down, &down) {
             assert!(one.on(n1()).clashes_with(&other.on(n1())), "{one:?} and {other:?}");
             assert!(!one.on(n1()).clashes_with(&other.on([NodeId(2)].into())));
         }
         let replaced = Fault::Membership { node: NodeId(1) };
         assert!(
-            down.into_iter().all(|harm| harm.on(n1()).clashes_with(&replaced)),
+            down.into_iter().all(|node_fault| node_fault.on(n1()).clashes_with(&replaced)),
             "a member is not killed while it is replaced"
         );
         assert!(!replaced.clashes_with(&Fault::Membership { node: NodeId(2) }));
-        let slow = Harm::SlowDisk(Pace::Stuck).on(n1());
-        assert!(!slow.clashes_with(&Harm::Power.on(n1())));
+        let slow = NodeFault::SlowDisk(Pace::Stuck).on(n1());
+        assert!(!slow.clashes_with(&NodeFault::Power.on(n1())));
         assert!(slow.clashes_with(&slow));
     }
 
@@ -90,9 +99,11 @@ mod tests {
             |node| Fault::Partition { grudge: Grudge::apart(NodeId(node), &cluster(3)), sever: Sever::Hold };
         assert!(cut(1).clashes_with(&cut(2)), "both cut n1→n2");
         let links = [Link::new(NodeId(1), NodeId(2))].into();
-        let weather =
-            Fault::Packets { links, weather: crate::fault::LinkConditions { loss: 5, ..Default::default() } };
-        assert!(!weather.clashes_with(&cut(1)));
-        assert!(weather.clashes_with(&weather));
+        let conditions = Fault::Packets {
+            links,
+            conditions: crate::fault::LinkConditions { loss: 5, ..Default::default() },
+        };
+        assert!(!conditions.clashes_with(&cut(1)));
+        assert!(conditions.clashes_with(&conditions));
     }
 }

@@ -270,12 +270,15 @@ pub(super) fn bit_flip(&Observation { injected, healed, .. }: &Observation<'_>) 
     if let Err(missed) = killed_process(injected, healed) {
         return missed;
     }
-    if injected.rotten.is_empty() {
+    if injected.flipped_bits.is_empty() {
         return Effect::NotObserved("no disk held any data to corrupt".to_owned());
     }
     let found = |node: &NodeId| refusal(healed, *node).is_some();
-    let met = injected.rotten.iter().filter(|(node, _)| found(node) || healed.rotten.contains_key(node));
-    let Some((node, rot)) = met.max_by_key(|(node, _)| found(node)) else {
+    let met = injected
+        .flipped_bits
+        .iter()
+        .filter(|(node, _)| found(node) || healed.flipped_bits.contains_key(node));
+    let Some((node, flipped_bit)) = met.max_by_key(|(node, _)| found(node)) else {
         return Effect::NotObserved("no flipped bit was read".to_owned());
     };
     let after = match refusal(healed, *node) {
@@ -284,7 +287,7 @@ pub(super) fn bit_flip(&Observation { injected, healed, .. }: &Observation<'_>) 
     };
     Effect::Observed(format!(
         "bit {} of byte {} of `{}` on {node} was flipped; {after}",
-        rot.bit, rot.byte, rot.file
+        flipped_bit.bit, flipped_bit.byte, flipped_bit.file
     ))
 }
 

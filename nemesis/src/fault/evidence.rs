@@ -141,7 +141,7 @@ pub struct Loss {
 /// A flipped bit on a disk.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Rot {
+pub struct FlippedBit {
     /// The file.
     pub file: String,
     /// The position of the byte, from 0.
@@ -266,8 +266,8 @@ pub struct Evidence {
     pub lost: BTreeMap<NodeId, Loss>,
     /// The flipped bit on each node. In the evidence of a heal, this only includes the bits that were read
     /// after the flip.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub rotten: BTreeMap<NodeId, Rot>,
+    #[serde(rename = "rotten", skip_serializing_if = "BTreeMap::is_empty")]
+    pub flipped_bits: BTreeMap<NodeId, FlippedBit>,
     /// The affected messages, by link.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub packets: BTreeMap<Link, PacketCounts>,

@@ -15,7 +15,7 @@ use super::properties::Capability::{
     Admin, Clocks, DiskErrors, Disks, Erasure, Links, Processes, TrafficShaping,
 };
 use super::properties::{Outage, Properties};
-use super::{Harm, Pace, Skew};
+use super::{NodeFault, Pace, Skew};
 use crate::span::Shift;
 
 /// A kind of fault, as named on the command line and in schedules.
@@ -71,7 +71,7 @@ const DEFAULTS: Properties = Properties {
     may_need_repair: false,
     min_nodes: 1,
     outage: Outage::None,
-    harm: None,
+    node_fault: None,
     millis: (300, 3_000),
     evidence: |_| Effect::NotObserved("this kind of fault collects no evidence".to_owned()),
     noun: ["", ""],
@@ -106,7 +106,7 @@ impl Kind {
                 description: "processes are killed (SIGKILL), and restarted with their data",
                 needs: &[Processes],
                 search_weight: 6,
-                harm: Some(Harm::Kill),
+                node_fault: Some(NodeFault::Kill),
                 evidence: effect::kill,
                 noun: ["kill", "kills"],
                 inject: ["kill {target}", "killed {target}"],
@@ -118,7 +118,7 @@ impl Kind {
                 needs: &[Processes],
                 search_weight: 2,
                 outage: Outage::Suspended,
-                harm: Some(Harm::Pause),
+                node_fault: Some(NodeFault::Pause),
                 millis: (120, 3_000),
                 evidence: effect::pause,
                 noun: ["pause", "pauses"],
@@ -131,7 +131,7 @@ impl Kind {
                 description: "nodes lose power, and with it all unsynced data",
                 needs: &[Processes, Disks],
                 search_weight: 4,
-                harm: Some(Harm::Power),
+                node_fault: Some(NodeFault::Power),
                 evidence: effect::power,
                 noun: ["power failure", "power failures"],
                 inject: ["cut the power to {target}", "cut the power to {target}"],
@@ -153,7 +153,7 @@ impl Kind {
             Kind::Clock => Properties {
                 description: "clocks jump, drift, or jump back and forth",
                 needs: &[Clocks],
-                harm: Some(Harm::Clock(Skew::Jump { by: Shift::millis(10_000) })),
+                node_fault: Some(NodeFault::Clock(Skew::Jump { by: Shift::millis(10_000) })),
                 millis: (500, 8_000),
                 evidence: effect::clock,
                 noun: ["wrong clock", "wrong clocks"],
@@ -165,7 +165,7 @@ impl Kind {
             Kind::SlowDisk => Properties {
                 description: "disk syncs are slow, or hang",
                 needs: &[Disks, DiskErrors],
-                harm: Some(Harm::SlowDisk(Pace::Stuck)),
+                node_fault: Some(NodeFault::SlowDisk(Pace::Stuck)),
                 millis: (200, 5_000),
                 evidence: effect::slow_disk,
                 noun: ["slow disk", "slow disks"],
@@ -179,7 +179,7 @@ impl Kind {
                 needs: &[Disks, DiskErrors],
                 may_need_repair: true,
                 outage: Outage::MayExit,
-                harm: Some(Harm::FullDisk),
+                node_fault: Some(NodeFault::FullDisk),
                 evidence: effect::full_disk,
                 noun: ["full disk", "full disks"],
                 inject: ["fill the disk of {target}", "filled the disk of {target}"],
@@ -192,7 +192,7 @@ impl Kind {
                 needs: &[Disks, DiskErrors],
                 may_need_repair: true,
                 outage: Outage::MayExit,
-                harm: Some(Harm::FailedSync),
+                node_fault: Some(NodeFault::FailedSync),
                 evidence: effect::failed_sync,
                 noun: ["failed sync", "failed syncs"],
                 inject: ["make fsync fail on {target}", "made fsync fail on {target}"],
@@ -207,7 +207,7 @@ impl Kind {
                 search_weight: 3,
                 may_need_repair: true,
                 min_nodes: 3,
-                harm: Some(Harm::BitFlip),
+                node_fault: Some(NodeFault::BitFlip),
                 evidence: effect::bit_flip,
                 noun: ["flipped bit", "flipped bits"],
                 inject: ["flip a bit on the disk of {target}", "flipped a bit on the disk of {target}"],
@@ -220,7 +220,7 @@ impl Kind {
                               so `all` omits it",
                 needs: &[Processes, Erasure],
                 may_need_repair: true,
-                harm: Some(Harm::Wipe),
+                node_fault: Some(NodeFault::Wipe),
                 evidence: effect::wipe,
                 noun: ["wiped disk", "wiped disks"],
                 inject: ["wipe the disk of {target}", "wiped the disk of {target}"],
@@ -231,7 +231,7 @@ impl Kind {
             Kind::Restart => Properties {
                 description: "processes are shut down gracefully (SIGTERM), and restarted",
                 needs: &[Processes],
-                harm: Some(Harm::Restart),
+                node_fault: Some(NodeFault::Restart),
                 evidence: effect::restart,
                 noun: ["orderly restart", "orderly restarts"],
                 inject: ["stop {target} cleanly", "stopped {target} cleanly"],
@@ -255,7 +255,7 @@ impl Kind {
                 description: "the leader is asked to transfer leadership to another member",
                 needs: &[Admin],
                 min_nodes: 2,
-                harm: Some(Harm::Transfer),
+                node_fault: Some(NodeFault::Transfer),
                 evidence: effect::transfer,
                 noun: ["leadership transfer", "leadership transfers"],
                 inject: [
@@ -270,7 +270,7 @@ impl Kind {
                               `all` omits it",
                 needs: &[Admin],
                 search_weight: 4,
-                harm: Some(Harm::Maintenance(None)),
+                node_fault: Some(NodeFault::Maintenance(None)),
                 noun: ["maintenance command", "maintenance commands"],
                 inject: ["run maintenance on {target}", "ran maintenance on {target}"],
                 diagnosis: Some("maintenance began on {target} at {began}"),
@@ -280,7 +280,7 @@ impl Kind {
                 description: "a request to another role is executed, but its response is lost; \
                               `all` omits it",
                 needs: &[Links],
-                harm: Some(Harm::Request(RequestFault::LoseResponse)),
+                node_fault: Some(NodeFault::Request(RequestFault::LoseResponse)),
                 noun: ["lost response", "lost responses"],
                 inject: ["lose the response to {target}", "lost a response to {target}"],
                 ..DEFAULTS
@@ -288,7 +288,7 @@ impl Kind {
             Kind::LoseRequest => Properties {
                 description: "a request to another role is lost; `all` omits it",
                 needs: &[Links],
-                harm: Some(Harm::Request(RequestFault::LoseRequest)),
+                node_fault: Some(NodeFault::Request(RequestFault::LoseRequest)),
                 noun: ["lost request", "lost requests"],
                 inject: ["lose the request from {target}", "lost a request from {target}"],
                 ..DEFAULTS
@@ -296,7 +296,7 @@ impl Kind {
             Kind::DelayRequest => Properties {
                 description: "a request to another role arrives late; `all` omits it",
                 needs: &[Links],
-                harm: Some(Harm::Request(RequestFault::DelayRequest)),
+                node_fault: Some(NodeFault::Request(RequestFault::DelayRequest)),
                 noun: ["delayed request", "delayed requests"],
                 inject: ["delay the request from {target}", "delayed a request from {target}"],
                 heal: Some("Deliver it"),
@@ -325,7 +325,7 @@ mod tests {
             assert!(![row.description, row.noun[0], row.noun[1]].contains(&""), "{kind}");
             assert!(row.inject.iter().all(|words| words.contains("{target}")), "{kind}");
             assert!(!row.needs.is_empty() || kind == Kind::Custom, "{kind}");
-            assert!(row.harm.is_none_or(|harm| harm.kind() == kind), "{kind}");
+            assert!(row.node_fault.is_none_or(|node_fault| node_fault.kind() == kind), "{kind}");
         }
     }
 }

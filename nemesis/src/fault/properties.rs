@@ -2,7 +2,7 @@
 
 use strum::VariantArray as _;
 
-use super::Harm;
+use super::NodeFault;
 use super::effect::{Effect, Observation};
 use super::kind::Kind;
 
@@ -54,8 +54,8 @@ pub(crate) struct Properties {
     pub(crate) may_need_repair: bool,
     pub(crate) min_nodes: usize,
     pub(crate) outage: Outage,
-    /// The fault with its default parameters, if it is a built-in [node fault](Harm).
-    pub(crate) harm: Option<Harm>,
+    /// The fault with its default parameters, if it is a built-in [node fault](NodeFault).
+    pub(crate) node_fault: Option<NodeFault>,
     /// The range of durations in random schedules, in milliseconds: long enough to have an effect, but short
     /// enough to leave time for other faults.
     pub(crate) millis: (u64, u64),

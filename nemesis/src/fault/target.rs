@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use crate::fault::evidence::{
-    ClockReading, ConnectionCounts, DiskCounts, Joining, LinkCounts, Loss, PacketCounts, ProcessExit,
-    ProcessStart, ProcessState, Refusal, Removal, Rot,
+    ClockReading, ConnectionCounts, DiskCounts, FlippedBit, Joining, LinkCounts, Loss, PacketCounts,
+    ProcessExit, ProcessStart, ProcessState, Refusal, Removal,
 };
 use crate::fault::{LinkConditions, Pace, Sever, Skew};
 use crate::ids::{Link, NodeId, Nodes};
 
 /// A disk fault that stays in place until it is healed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Trouble {
+pub enum DiskFault {
     /// The disk is slow.
     Slow(Pace),
     /// The disk is full, so writes that need space fail.
@@ -29,9 +29,9 @@ pub enum Trouble {
 /// rejects such faults before the run.
 pub trait Target {
     /// Cuts these links. The caller guarantees that none of them is already cut.
-    fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()>;
+    fn partition(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()>;
     /// Restores these links, and returns the amount of traffic that was blocked on each.
-    fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>>;
+    fn heal_partition(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>>;
     /// Kills all of these nodes, and then waits for them to exit. A node that had already exited is reported
     /// with its original exit status.
     fn kill(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessExit>>;
@@ -79,11 +79,11 @@ pub trait Target {
         unsupported("power")
     }
     /// Flips one bit on the disk of each of these nodes, which are not running. Empty disks are skipped.
-    fn rot(&mut self, _nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
+    fn flip_bit(&mut self, _nodes: &Nodes) -> io::Result<BTreeMap<NodeId, FlippedBit>> {
         unsupported("bit-flip")
     }
     /// Returns the flipped bits that these nodes have read since the flip.
-    fn rot_read(&mut self, _nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
+    fn flipped_bits_read(&mut self, _nodes: &Nodes) -> io::Result<BTreeMap<NodeId, FlippedBit>> {
         unsupported("bit-flip")
     }
     /// Empties the disks of these nodes, which are not running.
@@ -92,15 +92,15 @@ pub trait Target {
     }
     /// Applies the conditions to these links. The caller guarantees that no other conditions are active on
     /// them.
-    fn weather(&mut self, _links: &BTreeSet<Link>, _weather: LinkConditions) -> io::Result<()> {
+    fn degrade(&mut self, _links: &BTreeSet<Link>, _conditions: LinkConditions) -> io::Result<()> {
         unsupported("packets")
     }
     /// Restores normal link conditions, and returns counts of the messages that the fault affected.
-    fn clear_up(&mut self, _links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
+    fn restore_links(&mut self, _links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
         unsupported("packets")
     }
     /// Returns how a `packets` fault affected the TCP connections on these links, if the target uses TCP.
-    /// Called immediately after [`clear_up`](Target::clear_up).
+    /// Called immediately after [`restore_links`](Target::restore_links).
     fn disturbed(&mut self, _links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, ConnectionCounts>> {
         Ok(BTreeMap::new())
     }
@@ -111,16 +111,20 @@ pub trait Target {
     }
     /// Corrects the wall clocks of these nodes, makes all their clocks run at normal speed, and reads them
     /// before and after. A monotonic clock keeps its offset, since it never jumps.
-    fn set_right(&mut self, _nodes: &Nodes) -> io::Result<BTreeMap<NodeId, ClockReading>> {
+    fn reset_clock(&mut self, _nodes: &Nodes) -> io::Result<BTreeMap<NodeId, ClockReading>> {
         unsupported("clock")
     }
     /// Injects a disk fault into these nodes. The fault survives a process restart. A disk can have several
     /// concurrent faults, but only one of each kind.
-    fn trouble(&mut self, _nodes: &Nodes, _trouble: Trouble) -> io::Result<()> {
+    fn fail_disk(&mut self, _nodes: &Nodes, _disk_fault: DiskFault) -> io::Result<()> {
         unsupported("disk faults")
     }
     /// Heals this disk fault, and returns counts of the disk operations that it affected on each node.
-    fn relieve(&mut self, _nodes: &Nodes, _trouble: Trouble) -> io::Result<BTreeMap<NodeId, DiskCounts>> {
+    fn restore_disk(
+        &mut self,
+        _nodes: &Nodes,
+        _disk_fault: DiskFault,
+    ) -> io::Result<BTreeMap<NodeId, DiskCounts>> {
         unsupported("disk faults")
     }
 }

@@ -9,7 +9,7 @@ use std::hash::Hash;
 
 use itertools::Itertools as _;
 
-use crate::fault::{Fault, Grudge, Harm, LinkConditions, Pace, Skew};
+use crate::fault::{Fault, Grudge, LinkConditions, NodeFault, Pace, Skew};
 use crate::ids::Nodes;
 use crate::span::{Shift, Span};
 
@@ -24,23 +24,26 @@ impl Fault {
             Fault::Partition { grudge, sever } => {
                 grudge.weaker().into_iter().map(|grudge| Fault::Partition { grudge, sever: *sever }).collect()
             }
-            Fault::Packets { links, weather } => {
-                let fewer = fewer(links).into_iter().map(|links| Fault::Packets { links, weather: *weather });
+            Fault::Packets { links, conditions } => {
+                let fewer =
+                    fewer(links).into_iter().map(|links| Fault::Packets { links, conditions: *conditions });
                 let links = || links.clone();
-                let milder = weather.milder().into_iter();
-                fewer.chain(milder.map(|weather| Fault::Packets { links: links(), weather })).collect()
+                let milder = conditions.milder().into_iter();
+                fewer.chain(milder.map(|conditions| Fault::Packets { links: links(), conditions })).collect()
             }
             // Weaken a member replacement to a kill, which also stops the process but keeps the membership
             // unchanged.
             Fault::Membership { node } => vec![Fault::Kill { nodes: [*node].into() }],
-            _ => self.harm().map_or_default(|(harm, nodes)| weaker_harm(&harm, nodes)),
+            _ => {
+                self.node_fault().map_or_default(|(node_fault, nodes)| weaker_node_fault(&node_fault, nodes))
+            }
         }
     }
 }
 
-fn weaker_harm(harm: &Harm, nodes: &Nodes) -> Vec<Fault> {
-    let fewer = fewer(nodes).into_iter().map(|nodes| harm.on(nodes));
-    fewer.chain(harm.milder().into_iter().map(|milder| milder.on(nodes.clone()))).collect()
+fn weaker_node_fault(node_fault: &NodeFault, nodes: &Nodes) -> Vec<Fault> {
+    let fewer = fewer(nodes).into_iter().map(|nodes| node_fault.on(nodes));
+    fewer.chain(node_fault.milder().into_iter().map(|milder| milder.on(nodes.clone()))).collect()
 }
 
 /// Returns both halves of the set and every subset with one element removed, smallest first. Returns nothing
@@ -122,21 +125,21 @@ impl LinkConditions {
             LinkConditions { reorder: self.reorder.div_ceil(2), ..*self },
         ];
         let all = alone.into_iter().chain(without).chain(half);
-        all.filter(|weather| weather != self && !weather.is_fine()).unique().collect()
+        all.filter(|conditions| conditions != self && !conditions.is_fine()).unique().collect()
     }
 }
 
-impl Harm {
+impl NodeFault {
     /// Returns variants with a smaller effect. For example, a power failure becomes a kill.
-    fn milder(&self) -> Vec<Harm> {
+    fn milder(&self) -> Vec<NodeFault> {
         match *self {
-            Harm::Power | Harm::BitFlip => vec![Harm::Kill],
-            Harm::Wipe => vec![Harm::Kill, Harm::Power],
-            Harm::SlowDisk(Pace::Stuck) => vec![Harm::SlowDisk(Pace::Sync(Span::seconds(1)))],
-            Harm::SlowDisk(Pace::Sync(span)) => {
-                halved(span).map(|span| Harm::SlowDisk(Pace::Sync(span))).into_iter().collect()
+            NodeFault::Power | NodeFault::BitFlip => vec![NodeFault::Kill],
+            NodeFault::Wipe => vec![NodeFault::Kill, NodeFault::Power],
+            NodeFault::SlowDisk(Pace::Stuck) => vec![NodeFault::SlowDisk(Pace::Sync(Span::seconds(1)))],
+            NodeFault::SlowDisk(Pace::Sync(span)) => {
+                halved(span).map(|span| NodeFault::SlowDisk(Pace::Sync(span))).into_iter().collect()
             }
-            Harm::Clock(skew) => skew.milder().into_iter().map(Harm::Clock).collect(),
+            NodeFault::Clock(skew) => skew.milder().into_iter().map(NodeFault::Clock).collect(),
             _ => Vec::new(),
         }
     }
@@ -204,14 +207,14 @@ mod tests {
     #[test]
     fn conditions_are_separated_before_they_are_halved() {
         let links = [Link::new(NodeId(1), NodeId(2))].into();
-        let weather = LinkConditions { delay: Span::millis(40), loss: 5, ..LinkConditions::default() };
+        let conditions = LinkConditions { delay: Span::millis(40), loss: 5, ..LinkConditions::default() };
         let expected = [
             "packets n1→n2 (delay 40ms)",
             "packets n1→n2 (loss 5%)",
             "packets n1→n2 (delay 20ms, loss 5%)",
             "packets n1→n2 (delay 40ms, loss 3%)",
         ];
-        assert_eq!(weaker_variants(&Fault::Packets { links, weather }), expected);
+        assert_eq!(weaker_variants(&Fault::Packets { links, conditions }), expected);
     }
 
     /// Repeated weakening terminates, and never produces a fault that breaks nothing.

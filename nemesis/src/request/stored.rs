@@ -7,7 +7,7 @@ use itertools::Itertools as _;
 
 use super::Faults;
 use crate::aim::Aim;
-use crate::fault::Harm;
+use crate::fault::NodeFault;
 use crate::roles::Scope;
 use crate::schedule::{Schedule, Step};
 
@@ -36,8 +36,8 @@ impl Faults {
 fn plain_step(step: &Step) -> Step {
     let aim = match step.aim.clone() {
         aim if aim.kind().is_generic() => aim,
-        Aim::Harm { who, .. } => Aim::Harm { who, harm: Harm::Transfer },
-        aim => aim.exact_fault().map_or(aim, |fault| Aim::Exactly(Harm::Transfer.on(fault.nodes()))),
+        Aim::NodeFault { who, .. } => Aim::NodeFault { who, node_fault: NodeFault::Transfer },
+        aim => aim.exact_fault().map_or(aim, |fault| Aim::Exactly(NodeFault::Transfer.on(fault.nodes()))),
     };
     Step { every: step.every, ..Step::once(step.start, step.end, aim) }
 }
@@ -61,7 +61,7 @@ mod tests {
         let step =
             |fault: &str| format!("[[step]]\nat = '1s'\nuntil = '2s'\nfault = '{fault}'\nnodes = 'leader'\n");
         let mut roles = Roles::new(vec![Role::new("db", cluster(3), &[Kind::Kill], true)], 0);
-        roles.add_own_fault("drain", None).unwrap();
+        roles.add_custom_fault("drain", None).unwrap();
 
         let listed = Faults::parse("kill:db.all", &roles, &Kind::GENERIC).unwrap();
         assert_eq!(listed.fingerprint(), "kill:db.all");

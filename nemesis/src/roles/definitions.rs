@@ -6,13 +6,13 @@
 use super::targets::{Target, nodes_of_role};
 use super::{BadTarget, Roles};
 use crate::aim::{Aim, Who};
-use crate::fault::Harm;
+use crate::fault::NodeFault;
 use crate::fault::kind::Kind;
 
 /// The meaning of a fault's name in one system, and the fault's default target.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Definition {
-    pub(crate) harm: Harm,
+    pub(crate) node_fault: NodeFault,
     pub(crate) role: String,
     pub(crate) who: Who,
 }
@@ -20,7 +20,7 @@ pub(crate) struct Definition {
 impl Definition {
     /// Returns the aim of a new step. [`Target::apply`] then sets its nodes.
     pub(crate) fn default_aim(&self) -> Aim {
-        Aim::Harm { who: Who::Leader, harm: self.harm.clone() }
+        Aim::NodeFault { who: Who::Leader, node_fault: self.node_fault.clone() }
     }
 
     pub(crate) fn target(&self) -> Target {
@@ -32,31 +32,31 @@ impl Definition {
     pub(crate) fn aimed_at(&self, text: &str, roles: &Roles) -> Result<Definition, BadTarget> {
         let is_bare = Who::ROLES.iter().any(|who| who.to_string() == text);
         let text = if is_bare { format!("{}.{text}", self.role) } else { text.to_owned() };
-        let (role, who) = nodes_of_role(&text, self.harm.kind(), roles)?;
-        if self.harm.kind() == Kind::Maintenance {
+        let (role, who) = nodes_of_role(&text, self.node_fault.kind(), roles)?;
+        if self.node_fault.kind() == Kind::Maintenance {
             roles.check_maintenance(&role.nodes, None)?;
         }
         // For a single-node role, select all nodes, so that the fault doesn't have to wait for a leader to be
         // detected.
         let who = if role.nodes.len() == 1 { Who::All } else { who.unwrap_or(self.who.clone()) };
-        Ok(Definition { harm: self.harm.clone(), role: role.name.clone(), who })
+        Ok(Definition { node_fault: self.node_fault.clone(), role: role.name.clone(), who })
     }
 }
 
 impl Roles {
     /// Adds a user-defined fault. It targets `nodes`, such as `db.one`, or the leader by default.
-    pub fn add_own_fault(&mut self, name: &str, nodes: Option<&str>) -> Result<(), BadTarget> {
-        let at_leader = self.at_leader(Harm::Custom(name.to_owned()));
+    pub fn add_custom_fault(&mut self, name: &str, nodes: Option<&str>) -> Result<(), BadTarget> {
+        let at_leader = self.at_leader(NodeFault::Custom(name.to_owned()));
         self.own.push(at_leader.aimed_at(nodes.unwrap_or(&at_leader.role), self)?);
         Ok(())
     }
 
     /// Returns the names of the faults that the system file defines: the user-defined faults, plus
     /// `maintenance` if any role has maintenance commands.
-    pub fn own_faults(&self) -> impl Iterator<Item = &str> {
+    pub fn custom_faults(&self) -> impl Iterator<Item = &str> {
         let maintenance: &str = Kind::Maintenance.name();
         let has_maintenance = !self.maintenance.is_empty() && !self.is_user_defined(maintenance);
-        self.own.iter().map(|fault| fault.harm.name()).chain(has_maintenance.then_some(maintenance))
+        self.own.iter().map(|fault| fault.node_fault.name()).chain(has_maintenance.then_some(maintenance))
     }
 
     /// True if the system file defines any custom fault.
@@ -65,26 +65,26 @@ impl Roles {
     }
 
     pub(crate) fn is_user_defined(&self, name: &str) -> bool {
-        self.own.iter().any(|fault| fault.harm.name() == name)
+        self.own.iter().any(|fault| fault.node_fault.name() == name)
     }
 
     /// Looks up a fault by name. Returns `None` if the fault is generic or unknown.
     pub(crate) fn definition(&self, name: &str) -> Option<Definition> {
-        if let Some(fault) = self.own.iter().find(|fault| fault.harm.name() == name) {
+        if let Some(fault) = self.own.iter().find(|fault| fault.node_fault.name() == name) {
             return Some(fault.clone());
         }
         let kind = Kind::find(name).filter(|kind| !kind.is_generic())?;
-        let harm = Harm::default_for(kind);
+        let node_fault = NodeFault::default_for(kind);
         let default = self.default_role();
         if kind == Kind::Maintenance {
             let role = self.maintained().max_by_key(|role| *role == default).unwrap_or(default);
-            return Some(Definition { harm, role: role.name.clone(), who: Who::One });
+            return Some(Definition { node_fault, role: role.name.clone(), who: Who::One });
         }
-        self.at_leader(harm).aimed_at(default.name(), self).ok()
+        self.at_leader(node_fault).aimed_at(default.name(), self).ok()
     }
 
-    fn at_leader(&self, harm: Harm) -> Definition {
-        Definition { harm, role: self.default_role().name.clone(), who: Who::Leader }
+    fn at_leader(&self, node_fault: NodeFault) -> Definition {
+        Definition { node_fault, role: self.default_role().name.clone(), who: Who::Leader }
     }
 }
 
@@ -100,8 +100,8 @@ mod tests {
         let db = Role::new("db", cluster(3), &[Kind::Kill], true);
         let app = Role::new("app", [NodeId(4)].into(), &[], false);
         let mut roles = Roles::new(vec![db, app], 0);
-        roles.add_own_fault("isolate", None).unwrap();
-        roles.add_own_fault("drain", Some("app")).unwrap();
+        roles.add_custom_fault("isolate", None).unwrap();
+        roles.add_custom_fault("drain", Some("app")).unwrap();
         roles
     }
 
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn own_faults_take_turns_and_are_repeated_by_name() {
+    fn custom_faults_take_turns_and_are_repeated_by_name() {
         let faults = Faults::parse("isolate,kill,drain,isolate:all", &roles(), &Kind::REAL).unwrap();
         assert_eq!((faults.to_string().as_str(), faults.rounds()), ("isolate,drain,kill", 2));
         assert_eq!(faults.kinds(), [Kind::Custom, Kind::Kill]);
@@ -155,12 +155,12 @@ mod tests {
     }
 
     #[test]
-    fn all_includes_own_faults() {
+    fn all_includes_custom_faults() {
         assert_eq!(Faults::parse("all", &roles(), &[Kind::Kill]).unwrap().to_string(), "isolate,drain,kill");
     }
 
     #[test]
-    fn errors_in_schedules_name_own_faults() {
+    fn errors_in_schedules_name_custom_faults() {
         let error = |step: &str| {
             let text = format!("[[step]]\nat = '1s'\nlasting = '1s'\n{step}");
             Schedule::parse(&text, &roles()).unwrap_err().problem

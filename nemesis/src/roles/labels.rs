@@ -27,7 +27,7 @@ impl Roles {
         match aim {
             _ if self.all.len() == 1 => aim.to_string(),
             Aim::Exactly(fault) => self.describe(fault),
-            Aim::Harm { who: Who::These(nodes), .. } | Aim::Membership { who: Who::These(nodes) } => {
+            Aim::NodeFault { who: Who::These(nodes), .. } | Aim::Membership { who: Who::These(nodes) } => {
                 format!("{} {}", aim.name(), self.label(nodes))
             }
             _ if self.get(&role).is_some() => format!("{aim} in the role {role}"),
@@ -54,9 +54,9 @@ impl Roles {
             Fault::Partition { grudge: Grudge::Links(links), sever } => {
                 format!("{} ({sever})", arrows(links))
             }
-            Fault::Packets { links, weather } => format!("{} ({weather})", arrows(links)),
+            Fault::Packets { links, conditions } => format!("{} ({conditions})", arrows(links)),
             _ => {
-                let details = fault.harm().map_or_default(|(harm, _)| harm.to_string());
+                let details = fault.node_fault().map_or_default(|(node_fault, _)| node_fault.to_string());
                 self.label(&fault.nodes()) + &details
             }
         };

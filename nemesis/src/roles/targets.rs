@@ -87,7 +87,7 @@ impl Target {
                     _ => Route::All,
                 };
             }
-            (Aim::Harm { who, .. } | Aim::Membership { who }, Some(chosen)) => *who = chosen,
+            (Aim::NodeFault { who, .. } | Aim::Membership { who }, Some(chosen)) => *who = chosen,
             _ => {}
         }
         step.scope = Some(Scope { role, isolated });
@@ -104,7 +104,7 @@ fn aim_at_links(aim: &mut Aim, links: BTreeSet<Link>) {
         Aim::Partition { sever, .. } => {
             *aim = Aim::Exactly(Fault::Partition { grudge: Grudge::Links(links), sever });
         }
-        Aim::Packets { weather, .. } => *aim = Aim::Exactly(Fault::Packets { links, weather }),
+        Aim::Packets { conditions, .. } => *aim = Aim::Exactly(Fault::Packets { links, conditions }),
         _ => {}
     }
 }

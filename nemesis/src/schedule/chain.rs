@@ -26,7 +26,7 @@ use crate::aim::random::magnitude;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
-use crate::fault::{Harm, Pace, Sever};
+use crate::fault::{NodeFault, Pace, Sever};
 use crate::request::Faults;
 use crate::roles::Roles;
 use crate::schedule::{Schedule, Step};
@@ -85,7 +85,7 @@ impl Faults {
             && earlier.iter().any(|step| step.aim.kind() == Kind::Power)
             && earlier.iter().any(|step| step.aim.name() == last.aim.name())
         {
-            last.aim = Aim::Harm { who: Who::All, harm: Harm::Power };
+            last.aim = Aim::NodeFault { who: Who::All, node_fault: NodeFault::Power };
         }
         let long_step = self.style.long_fault.and_then(|_| steps.iter().position(can_last_long));
         if let Some(step) = long_step.map(|index| &mut steps[index]) {
@@ -121,11 +121,11 @@ impl Faults {
             previous = Some(step);
         }
         let can_steer = self.style.steers_elections && self.may_hit_any_node(Kind::Partition, roles);
-        let mut crashes = vec![Harm::Power, Harm::Kill];
-        crashes.retain(|harm| self.may_hit_any_node(harm.kind(), roles));
+        let mut crashes = vec![NodeFault::Power, NodeFault::Kill];
+        crashes.retain(|node_fault| self.may_hit_any_node(node_fault.kind(), roles));
         // A node that returns from a fault can be helped to win the next election or be crashed again, but
         // not both. If power failures are allowed, choose the crashes three times out of four.
-        let prefers_crashes = crashes.contains(&Harm::Power) && rng.random_ratio(3, 4);
+        let prefers_crashes = crashes.contains(&NodeFault::Power) && rng.random_ratio(3, 4);
         if can_steer
             && !prefers_crashes
             && let Some(limit) = failover
@@ -156,7 +156,9 @@ fn disables_one_node(step: &Step) -> bool {
     is_in_default_role
         && match &step.aim {
             Aim::Partition { shape, .. } => matches!(shape, Shape::IsolateLeader | Shape::One),
-            Aim::Harm { who: Who::Leader | Who::One, harm } => harm.kind().only_stops_nodes(),
+            Aim::NodeFault { who: Who::Leader | Who::One, node_fault } => {
+                node_fault.kind().only_stops_nodes()
+            }
             _ => false,
         }
 }
@@ -170,7 +172,7 @@ impl Probabilities {
         let ends_all = matches!(kind, Kind::Kill | Kind::Power) && rng.random_ratio(self.blackout, 100);
         let is_at_leader = rng.random_ratio(self.leader, 100);
         match Aim::telling(kind) {
-            Aim::Harm { harm, .. } if ends_all => Aim::Harm { who: Who::All, harm },
+            Aim::NodeFault { node_fault, .. } if ends_all => Aim::NodeFault { who: Who::All, node_fault },
             Aim::Packets { .. } => Aim::random_on_connections(rng),
             Aim::Partition { shape, .. } if is_at_leader => {
                 // Sometimes isolate the leader only partly. A leader that keeps a follower, or still receives
@@ -207,8 +209,8 @@ fn set_end(step: &mut Step, failover: Option<Duration>, style: ChainStyle, rng: 
     }
     let is_background = is_background(&step.aim);
     let is_replacement = step.aim.kind() == Kind::Membership;
-    let is_blackout =
-        step.aim.kind().is_generic() && matches!(step.aim, Aim::Harm { who: Who::All | Who::Majority, .. });
+    let is_blackout = step.aim.kind().is_generic()
+        && matches!(step.aim, Aim::NodeFault { who: Who::All | Who::Majority, .. });
     let takes_leader_away = step.aim.follows_leader() && !is_background && !is_replacement;
 
     // One time in six, don't wait for the failover, so that the old leader can also return in the middle of
@@ -238,7 +240,8 @@ fn set_end(step: &mut Step, failover: Option<Duration>, style: ChainStyle, rng: 
 fn is_background(aim: &Aim) -> bool {
     matches!(
         aim,
-        Aim::Packets { .. } | Aim::Harm { harm: Harm::Clock(_) | Harm::SlowDisk(Pace::Sync(_)), .. }
+        Aim::Packets { .. }
+            | Aim::NodeFault { node_fault: NodeFault::Clock(_) | NodeFault::SlowDisk(Pace::Sync(_)), .. }
     )
 }
 

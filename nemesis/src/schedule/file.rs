@@ -79,8 +79,8 @@
 mod by_role;
 mod cue;
 mod entry;
-mod harm;
 mod moment;
+mod node_fault;
 mod reader;
 mod request;
 mod write;
@@ -269,7 +269,7 @@ impl Reader<'_> {
             known.insert(kind, *weight);
         }
         let wait = |field: &Option<Spanned<String>>| field.as_ref().map(|field| self.wait(field)).transpose();
-        Ok(RandomFaults { kinds, weights: known, day: wait(calm)?, night: wait(faulty)? })
+        Ok(RandomFaults { kinds, weights: known, calm: wait(calm)?, faulty: wait(faulty)? })
     }
 
     fn wait(&self, field: &Spanned<String>) -> Result<Wait, BadSchedule> {
@@ -389,7 +389,7 @@ impl Reader<'_> {
     /// Parses a single fault kind. `all` and `none` are valid only in lists.
     fn kind(&self, field: &Spanned<String>) -> Result<Kind, BadSchedule> {
         let name = field.get_ref();
-        name.parse().map_err(|_| self.error(&field.span(), unknown_fault(name, self.roles.own_faults())))
+        name.parse().map_err(|_| self.error(&field.span(), unknown_fault(name, self.roles.custom_faults())))
     }
 
     fn aim(&self, entry: &Spanned<Entry>, kind: Kind) -> Result<Aim, BadSchedule> {
@@ -398,7 +398,7 @@ impl Reader<'_> {
             Kind::Partition => self.partition(entry),
             Kind::Packets => self.packets(entry),
             Kind::Membership => self.membership(entry),
-            _ => self.harm(entry, kind),
+            _ => self.node_fault(entry, kind),
         }
     }
 }

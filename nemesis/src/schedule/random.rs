@@ -34,7 +34,7 @@ use crate::aim::route::Route;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
-use crate::fault::{Harm, LinkConditions, Pace};
+use crate::fault::{LinkConditions, NodeFault, Pace};
 use crate::ids::Time;
 use crate::schedule::{Start, Step};
 use crate::span::{Span, Wait};
@@ -50,9 +50,9 @@ pub struct RandomFaults {
     /// Fixed weights; a kind with weight 0 does not occur.
     pub weights: Weights,
     /// The duration of the fault-free phases. If `None`, each schedule picks a random mean.
-    pub day: Option<Wait>,
+    pub calm: Option<Wait>,
     /// The duration of the phases with faults. If `None`, each schedule picks a random mean.
-    pub night: Option<Wait>,
+    pub faulty: Option<Wait>,
 }
 
 /// The minimum duration of a fault, in milliseconds.
@@ -103,8 +103,8 @@ impl Generator {
         }
         let about =
             |least, most, rng: &mut ChaCha8Rng| Wait::About(Span::millis(magnitude(least, most, rng)));
-        let calm = random.day.unwrap_or_else(|| about(1_000, 6_000, &mut self.rng));
-        let faulty = random.night.unwrap_or_else(|| about(4_000, 16_000, &mut self.rng));
+        let calm = random.calm.unwrap_or_else(|| about(1_000, 6_000, &mut self.rng));
+        let faulty = random.faulty.unwrap_or_else(|| about(4_000, 16_000, &mut self.rng));
         let gap = about(100, 1_000, &mut self.rng);
         // Use each kind once before sampling by weight, so that short schedules include all of their kinds.
         let mut pending: Vec<Kind> = weights.iter().map(|(kind, _)| *kind).collect();
@@ -154,8 +154,8 @@ impl Generator {
         if until > phase_end || self.rng.random_ratio(1, 8) {
             return now;
         }
-        let harm = Harm::SlowDisk(Pace::Sync(sync));
-        self.steps.push(Step::at(now, until, Aim::Harm { who: Who::All, harm }));
+        let node_fault = NodeFault::SlowDisk(Pace::Sync(sync));
+        self.steps.push(Step::at(now, until, Aim::NodeFault { who: Who::All, node_fault }));
         now.after(wait.duration())
     }
 
@@ -208,17 +208,20 @@ impl Generator {
         }
         let free = if is_permanent { Time(u64::MAX) } else { until.after(RECOVERY.duration()) };
         self.outages.push(Outage { from: at, until: free, count });
-        if let Aim::Harm { who: Who::Leader, harm: harm @ (Harm::Kill | Harm::Power) } = &aim
+        if let Aim::NodeFault {
+            who: Who::Leader,
+            node_fault: node_fault @ (NodeFault::Kill | NodeFault::Power),
+        } = &aim
             && self.rng.random_ratio(1, 4)
         {
-            self.kill_successors(harm, at, phase_end);
+            self.kill_successors(node_fault, at, phase_end);
         }
         self.steps.push(Step::at(at, until, aim));
     }
 
     /// Adds steps that kill the next few leaders. They can share a start time, because each waits until a
     /// leader is known.
-    fn kill_successors(&mut self, harm: &Harm, at: Time, phase_end: Time) {
+    fn kill_successors(&mut self, node_fault: &NodeFault, at: Time, phase_end: Time) {
         let at = at.after(Span::millis(1).duration());
         for _ in 0..self.rng.random_range(1..=3) {
             let length = self.rng.random_range(SUCCESSOR_KILL.0..=SUCCESSOR_KILL.1);
@@ -227,7 +230,11 @@ impl Generator {
                 return;
             }
             self.outages.push(Outage { from: at, until: until.after(RECOVERY.duration()), count: 1 });
-            self.steps.push(Step::at(at, until, Aim::Harm { who: Who::Leader, harm: harm.clone() }));
+            self.steps.push(Step::at(
+                at,
+                until,
+                Aim::NodeFault { who: Who::Leader, node_fault: node_fault.clone() },
+            ));
         }
     }
 
@@ -246,16 +253,18 @@ impl Generator {
             Aim::Partition { sever, .. } if to_leader && self.nodes > 1 => {
                 Aim::Partition { shape: Shape::IsolateLeader, sever }
             }
-            Aim::Packets { weather, route } => {
-                Aim::Packets { route: if to_leader { Route::Leader } else { route }, weather }
+            Aim::Packets { conditions, route } => {
+                Aim::Packets { route: if to_leader { Route::Leader } else { route }, conditions }
             }
             // A leadership transfer always targets the leader.
-            Aim::Harm { harm: Harm::Transfer, .. } => Aim::Harm { who: Who::Leader, harm: Harm::Transfer },
-            Aim::Harm { harm, .. } if to_leader => Aim::Harm { who: Who::Leader, harm },
-            Aim::Harm { harm, .. } => {
+            Aim::NodeFault { node_fault: NodeFault::Transfer, .. } => {
+                Aim::NodeFault { who: Who::Leader, node_fault: NodeFault::Transfer }
+            }
+            Aim::NodeFault { node_fault, .. } if to_leader => Aim::NodeFault { who: Who::Leader, node_fault },
+            Aim::NodeFault { node_fault, .. } => {
                 let several = rng.random_ratio(1, 4);
                 let who = if several { [Who::Minority, Who::Majority, Who::All].choose(rng) } else { None };
-                Aim::Harm { who: who.cloned().unwrap_or(Who::One), harm }
+                Aim::NodeFault { who: who.cloned().unwrap_or(Who::One), node_fault }
             }
             Aim::Membership { .. } if to_leader => Aim::Membership { who: Who::Leader },
             aim => aim,
@@ -272,15 +281,20 @@ fn unavailable_by(aim: &Aim, nodes: usize) -> usize {
             Shape::Majority => minority,
             Shape::Halves => nodes / 2,
         },
-        Aim::Packets { route, weather } if looks_like_a_failure(weather) => match route {
+        Aim::Packets { route, conditions } if looks_like_a_failure(conditions) => match route {
             Route::All => nodes,
             Route::Leader | Route::OneNode => 1,
             Route::OneLink => 0,
         },
-        Aim::Harm { harm: Harm::Clock(_) | Harm::Transfer, .. } | Aim::Packets { .. } => 0,
-        Aim::Harm { harm: Harm::SlowDisk(Pace::Sync(span)), .. } if *span < Span::millis(100) => 0,
+        Aim::NodeFault { node_fault: NodeFault::Clock(_) | NodeFault::Transfer, .. }
+        | Aim::Packets { .. } => 0,
+        Aim::NodeFault { node_fault: NodeFault::SlowDisk(Pace::Sync(span)), .. }
+            if *span < Span::millis(100) =>
+        {
+            0
+        }
         Aim::Membership { .. } => 1,
-        Aim::Harm { who, .. } => match who {
+        Aim::NodeFault { who, .. } => match who {
             Who::Leader | Who::One => 1,
             Who::Minority => minority.max(1),
             Who::Majority => minority + 1,
@@ -292,6 +306,6 @@ fn unavailable_by(aim: &Aim, nodes: usize) -> usize {
 }
 
 /// True if these conditions can lose or delay enough heartbeats to make a node appear dead.
-fn looks_like_a_failure(weather: &LinkConditions) -> bool {
-    weather.loss > 25 || weather.delay.0.saturating_add(weather.jitter.0) > Span::millis(150).0
+fn looks_like_a_failure(conditions: &LinkConditions) -> bool {
+    conditions.loss > 25 || conditions.delay.0.saturating_add(conditions.jitter.0) > Span::millis(150).0
 }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use nemesis::{
-    ClockReading, DiskCounts, Effect, Evidence, Fault, Grudge, Joining, Link, LinkConditions, LinkCounts,
-    Loss, Met, NodeId, Nodes, Offsets, Pace, PacketCounts, ProcessExit, ProcessStart, ProcessState, Refusal,
-    Removal, Rot, Sever, Shift, Skew, Span, cluster, effect_of,
+    ClockReading, DiskCounts, Effect, Evidence, Fault, FlippedBit, Grudge, Joining, Link, LinkConditions,
+    LinkCounts, Loss, Met, NodeId, Nodes, Offsets, Pace, PacketCounts, ProcessExit, ProcessStart,
+    ProcessState, Refusal, Removal, Sever, Shift, Skew, Span, cluster, effect_of,
 };
 
 fn partition() -> Fault {
@@ -226,25 +226,25 @@ fn wipe_needs_data_to_lose() {
 #[test]
 fn bit_flip_needs_a_read_or_a_startup_failure() {
     let flip = Fault::BitFlip { nodes: n1() };
-    let rot = Rot { file: "000001.wal".to_owned(), byte: 77, bit: 3 };
-    let rotten = || Evidence { rotten: [(NodeId(1), rot.clone())].into(), ..died() };
-    let message = bit(&flip, &rotten(), &refused());
+    let flipped_bit = FlippedBit { file: "000001.wal".to_owned(), byte: 77, bit: 3 };
+    let flipped_bits = || Evidence { flipped_bits: [(NodeId(1), flipped_bit.clone())].into(), ..died() };
+    let message = bit(&flip, &flipped_bits(), &refused());
     assert!(
         message.starts_with("bit 3 of byte 77 of `000001.wal` on n1 was flipped; the node detected it"),
         "{message}"
     );
-    let read = Evidence { rotten: rotten().rotten, ..born() };
-    assert!(bit(&flip, &rotten(), &read).ends_with("the node read it and kept running"));
-    assert_eq!(missed(&flip, &rotten(), &born()), "no flipped bit was read");
+    let read = Evidence { flipped_bits: flipped_bits().flipped_bits, ..born() };
+    assert!(bit(&flip, &flipped_bits(), &read).ends_with("the node read it and kept running"));
+    assert_eq!(missed(&flip, &flipped_bits(), &born()), "no flipped bit was read");
     assert_eq!(missed(&flip, &died(), &born()), "no disk held any data to corrupt");
-    missed(&flip, &rotten(), &Evidence::default());
+    missed(&flip, &flipped_bits(), &Evidence::default());
 }
 
 #[test]
 fn packets_needs_an_affected_message() {
     let link = Link::new(NodeId(1), NodeId(2));
-    let weather = LinkConditions { loss: 5, ..LinkConditions::default() };
-    let packets = Fault::Packets { links: [link].into(), weather };
+    let conditions = LinkConditions { loss: 5, ..LinkConditions::default() };
+    let packets = Fault::Packets { links: [link].into(), conditions };
     let none = Evidence::default();
     let met = |counts| Evidence { packets: [(link, counts)].into(), ..Evidence::default() };
     let some = PacketCounts { lost: 3, overtaken: 1, ..PacketCounts::default() };

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use nemesis::{
-    ClockReading, DiskCounts, Fault, Grudge, Joining, Kind, Link, LinkConditions, LinkCounts, Loss, NodeId,
-    Nodes, Pace, PacketCounts, ProcessExit, ProcessStart, ProcessState, Refusal, Removal, RequestFault, Rot,
-    Sever, Shift, Skew, Span, Target, Trouble, cluster,
+    ClockReading, DiskCounts, DiskFault, Fault, FlippedBit, Grudge, Joining, Kind, Link, LinkConditions,
+    LinkCounts, Loss, NodeId, Nodes, Pace, PacketCounts, ProcessExit, ProcessStart, ProcessState, Refusal,
+    Removal, RequestFault, Sever, Shift, Skew, Span, Target, cluster,
 };
 
 /// The part of the model cluster's state that healing a fault must restore. Disk damage is permanent, so it
@@ -18,15 +18,15 @@ struct State {
     still: Nodes,
     empty: Nodes,
     stepped_down: Nodes,
-    weather: BTreeMap<Link, LinkConditions>,
+    conditions: BTreeMap<Link, LinkConditions>,
     skewed: BTreeMap<NodeId, Skew>,
-    troubled: BTreeSet<(NodeId, String)>,
+    disk_faults: BTreeSet<(NodeId, String)>,
 }
 
 /// The state of the disks. A node with a flipped bit fails to restart.
 #[derive(Default)]
 struct Disks {
-    rotten: Nodes,
+    flipped_bits: Nodes,
     wiped: Nodes,
     dark: Nodes,
 }
@@ -39,11 +39,11 @@ struct Model {
 }
 
 impl Target for Model {
-    fn sever(&mut self, links: &BTreeSet<Link>, _how: Sever) -> io::Result<()> {
+    fn partition(&mut self, links: &BTreeSet<Link>, _how: Sever) -> io::Result<()> {
         self.state.cut.extend(links);
         Ok(())
     }
-    fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+    fn heal_partition(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
         self.state.cut.retain(|link| !links.contains(link));
         Ok(links.iter().map(|link| (*link, LinkCounts::default())).collect())
     }
@@ -57,11 +57,14 @@ impl Target for Model {
     fn restart(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessStart>> {
         self.calls.push("restart");
         self.state.dead.retain(|node| !nodes.contains(node));
-        Ok(nodes.difference(&self.disks.rotten).map(|node| ProcessStart { node: *node, pid: 2 }).collect())
+        Ok(nodes
+            .difference(&self.disks.flipped_bits)
+            .map(|node| ProcessStart { node: *node, pid: 2 })
+            .collect())
     }
     fn refusals(&mut self, nodes: &Nodes) -> io::Result<Vec<Refusal>> {
         let refusal = |node: &NodeId| Refusal { node: *node, words: "a checksum does not match".to_owned() };
-        Ok(nodes.intersection(&self.disks.rotten).map(refusal).collect())
+        Ok(nodes.intersection(&self.disks.flipped_bits).map(refusal).collect())
     }
     fn stop(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessExit>> {
         self.calls.push("stop");
@@ -107,45 +110,49 @@ impl Target for Model {
         let lost = nodes.iter().map(|node| (*node, Loss { bytes: 7, names: 0 })).collect();
         Ok((self.kill(nodes)?, lost))
     }
-    fn rot(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
+    fn flip_bit(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, FlippedBit>> {
         self.calls.push("rot");
-        self.disks.rotten.extend(nodes);
-        let rot = Rot { file: "wal".to_owned(), byte: 3, bit: 1 };
-        Ok(nodes.iter().map(|node| (*node, rot.clone())).collect())
+        self.disks.flipped_bits.extend(nodes);
+        let flipped_bit = FlippedBit { file: "wal".to_owned(), byte: 3, bit: 1 };
+        Ok(nodes.iter().map(|node| (*node, flipped_bit.clone())).collect())
     }
-    fn rot_read(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
-        let rot = Rot { file: "wal".to_owned(), byte: 3, bit: 1 };
-        Ok(nodes.intersection(&self.disks.rotten).map(|node| (*node, rot.clone())).collect())
+    fn flipped_bits_read(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, FlippedBit>> {
+        let flipped_bit = FlippedBit { file: "wal".to_owned(), byte: 3, bit: 1 };
+        Ok(nodes.intersection(&self.disks.flipped_bits).map(|node| (*node, flipped_bit.clone())).collect())
     }
     fn wipe(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Loss>> {
         self.calls.push("wipe");
         self.disks.wiped.extend(nodes);
         Ok(nodes.iter().map(|node| (*node, Loss { bytes: 7, names: 1 })).collect())
     }
-    fn weather(&mut self, links: &BTreeSet<Link>, weather: LinkConditions) -> io::Result<()> {
-        self.state.weather.extend(links.iter().map(|link| (*link, weather)));
+    fn degrade(&mut self, links: &BTreeSet<Link>, conditions: LinkConditions) -> io::Result<()> {
+        self.state.conditions.extend(links.iter().map(|link| (*link, conditions)));
         Ok(())
     }
-    fn clear_up(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
-        self.state.weather.retain(|link, _| !links.contains(link));
+    fn restore_links(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
+        self.state.conditions.retain(|link, _| !links.contains(link));
         Ok(links.iter().map(|link| (*link, PacketCounts { lost: 1, ..PacketCounts::default() })).collect())
     }
     fn skew(&mut self, nodes: &Nodes, skew: Skew) -> io::Result<BTreeMap<NodeId, ClockReading>> {
         self.state.skewed.extend(nodes.iter().map(|node| (*node, skew)));
         Ok(nodes.iter().map(|node| (*node, ClockReading::default())).collect())
     }
-    fn set_right(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, ClockReading>> {
+    fn reset_clock(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, ClockReading>> {
         self.state.skewed.retain(|node, _| !nodes.contains(node));
         Ok(nodes.iter().map(|node| (*node, ClockReading { jumps: 2, ..ClockReading::default() })).collect())
     }
-    fn trouble(&mut self, nodes: &Nodes, trouble: Trouble) -> io::Result<()> {
-        self.state.troubled.extend(nodes.iter().map(|node| (*node, format!("{trouble:?}"))));
+    fn fail_disk(&mut self, nodes: &Nodes, disk_fault: DiskFault) -> io::Result<()> {
+        self.state.disk_faults.extend(nodes.iter().map(|node| (*node, format!("{disk_fault:?}"))));
         Ok(())
     }
-    fn relieve(&mut self, nodes: &Nodes, trouble: Trouble) -> io::Result<BTreeMap<NodeId, DiskCounts>> {
+    fn restore_disk(
+        &mut self,
+        nodes: &Nodes,
+        disk_fault: DiskFault,
+    ) -> io::Result<BTreeMap<NodeId, DiskCounts>> {
         self.calls.push("relieve");
-        let trouble = format!("{trouble:?}");
-        self.state.troubled.retain(|(node, other)| !nodes.contains(node) || *other != trouble);
+        let disk_fault = format!("{disk_fault:?}");
+        self.state.disk_faults.retain(|(node, other)| !nodes.contains(node) || *other != disk_fault);
         Ok(nodes.iter().map(|node| (*node, DiskCounts { errors: 1, ..DiskCounts::default() })).collect())
     }
 }
@@ -161,7 +168,7 @@ fn links() -> BTreeSet<Link> {
 /// Returns sample faults of each kind, each with the JSON that a history records for it.
 fn faults() -> Vec<(Fault, &'static str)> {
     let bridge = Grudge::Blocks(vec![[NodeId(1), NodeId(2)].into(), [NodeId(4), NodeId(5)].into()]);
-    let weather = LinkConditions { delay: Span::millis(40), loss: 5, ..LinkConditions::default() };
+    let conditions = LinkConditions { delay: Span::millis(40), loss: 5, ..LinkConditions::default() };
     let strobe = Skew::Strobe { by: Shift::millis(-200), every: Span::millis(20) };
     vec![
         (
@@ -176,7 +183,7 @@ fn faults() -> Vec<(Fault, &'static str)> {
         (Fault::Pause { nodes: n(3) }, r#"{"fault":"pause","nodes":["n3"]}"#),
         (Fault::Power { nodes: n(1) }, r#"{"fault":"power","nodes":["n1"]}"#),
         (
-            Fault::Packets { links: links(), weather },
+            Fault::Packets { links: links(), conditions },
             r#"{"fault":"packets","links":["n1→n2"],"weather":{"delay":"40ms","loss":5}}"#,
         ),
         (
@@ -289,7 +296,7 @@ fn startup_failure_is_evidence() {
     let flip = Fault::BitFlip { nodes: cluster(2) };
     let injected = flip.inject(&mut model).unwrap();
     let healed = flip.heal(&mut model).unwrap();
-    assert_eq!(injected.rotten.len(), 2);
+    assert_eq!(injected.flipped_bits.len(), 2);
     assert!(healed.births.is_empty());
     assert_eq!(healed.refusals[0].words, "a checksum does not match");
     let json = serde_json::to_value(&healed).unwrap();
@@ -336,10 +343,10 @@ fn pause_reads_states_before_it_resumes() {
 struct Bare;
 
 impl Target for Bare {
-    fn sever(&mut self, _links: &BTreeSet<Link>, _how: Sever) -> io::Result<()> {
+    fn partition(&mut self, _links: &BTreeSet<Link>, _how: Sever) -> io::Result<()> {
         Ok(())
     }
-    fn mend(&mut self, _links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+    fn heal_partition(&mut self, _links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
         Ok(BTreeMap::new())
     }
     fn kill(&mut self, _nodes: &Nodes) -> io::Result<Vec<ProcessExit>> {

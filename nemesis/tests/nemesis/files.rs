@@ -1,8 +1,8 @@
 //! Tests that schedule files round-trip through TOML, and that parse errors give the line and the problem.
 
 use nemesis::{
-    AppliedFault, Fault, Harm, Kind, Nemesis, NodeId, RandomFaults, Rhythm, Roles, Schedule, Seen, Start,
-    Step, Time, Turn, Wait, Weights, cluster,
+    AppliedFault, Fault, Kind, Nemesis, NodeFault, NodeId, RandomFaults, Rhythm, Roles, Schedule, Seen,
+    Start, Step, Time, Turn, Wait, Weights, cluster,
 };
 use proptest::prelude::*;
 
@@ -76,7 +76,7 @@ proptest! {
             step.end = nemesis::End::Lasting(every);
         }
         let weights: Weights = [(Kind::Clock, weight)].into();
-        let random = RandomFaults { weights, day: known.then_some(every), ..RandomFaults::of(vec![Kind::Clock, Kind::Wipe]) };
+        let random = RandomFaults { weights, calm: known.then_some(every), ..RandomFaults::of(vec![Kind::Clock, Kind::Wipe]) };
         let until = known.then_some(Time(seed));
         reads_as_written(&Schedule { steps, random: Some(random), until }, 3)?;
     }
@@ -108,7 +108,7 @@ fn examples_in_the_module_documentation_are_valid() {
     let schedule = Schedule::parse_simulated(&examples[1], &cluster(3)).unwrap();
     assert_eq!(schedule.kinds(), [Kind::Kill, Kind::Partition]);
     let random = schedule.random.unwrap();
-    assert_eq!((random.weights[&Kind::Kill], random.night.unwrap().to_string()), (3, "~5s".to_owned()));
+    assert_eq!((random.weights[&Kind::Kill], random.faulty.unwrap().to_string()), (3, "~5s".to_owned()));
 }
 
 #[test]
@@ -446,6 +446,10 @@ fn recorded_schedule_can_be_shrunk() {
         Schedule::parse_simulated("[random]\nkinds = \"kill\"", &cluster(3)).unwrap().exact_faults(),
         None
     );
-    let role = Step::at(Time(1), Time(2), nemesis::Aim::Harm { who: nemesis::Who::One, harm: Harm::Kill });
+    let role = Step::at(
+        Time(1),
+        Time(2),
+        nemesis::Aim::NodeFault { who: nemesis::Who::One, node_fault: NodeFault::Kill },
+    );
     assert_eq!(Schedule::from(vec![role]).exact_faults(), None, "a role is not resolved");
 }

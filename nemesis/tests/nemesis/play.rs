@@ -1,8 +1,8 @@
 //! Tests when `Nemesis` injects, heals and skips faults, by playing schedules in virtual time.
 
 use nemesis::{
-    Aim, AppliedFault, End, Fault, Happening, Harm, Kind, Nemesis, NodeId, Nodes, Pace, RandomFaults, Rhythm,
-    Roles, Schedule, Seen, Skew, Span, Start, Step, Time, Turn, Wait, Who, cluster,
+    Aim, AppliedFault, End, Fault, Happening, Kind, Nemesis, NodeFault, NodeId, Nodes, Pace, RandomFaults,
+    Rhythm, Roles, Schedule, Seen, Skew, Span, Start, Step, Time, Turn, Wait, Who, cluster,
 };
 use proptest::prelude::*;
 
@@ -80,7 +80,11 @@ fn record_repeats_the_run() {
 fn replay_aims_at_the_current_leader() {
     let steps = vec![
         Step::at(Time::seconds(2), Time::seconds(3), Aim::telling(Kind::Kill)),
-        Step::at(Time::seconds(4), Time::seconds(5), Aim::Harm { who: Who::One, harm: Harm::Pause }),
+        Step::at(
+            Time::seconds(4),
+            Time::seconds(5),
+            Aim::NodeFault { who: Who::One, node_fault: NodeFault::Pause },
+        ),
     ];
     let mut first = nemesis(steps);
     let paused = injected(&play(&mut first, led_by(2)))[1].clone();
@@ -95,8 +99,8 @@ fn replay_aims_at_the_current_leader() {
 #[test]
 fn replay_reselects_nodes_for_faults_that_overlap_a_leader_fault() {
     let drift = |who, percent| {
-        let harm = Harm::Clock(Skew::Drift { percent });
-        Step::at(Time::seconds(2), Time::seconds(3), Aim::Harm { who, harm })
+        let node_fault = NodeFault::Clock(Skew::Drift { percent });
+        Step::at(Time::seconds(2), Time::seconds(3), Aim::NodeFault { who, node_fault })
     };
     let mut first = nemesis(vec![drift(Who::Leader, -50), drift(Who::Majority, 50)]);
     let done = injected(&play(&mut first, led_by(2)));
@@ -201,7 +205,7 @@ fn step_repeats_until_the_end() {
 #[test]
 fn fault_waits_for_another_one_on_the_same_node() {
     let long = lasting(Start::At(Time::seconds(1)), 3_000, kill(1));
-    let pause = Aim::Harm { who: Who::These([NodeId(1)].into()), harm: Harm::Pause };
+    let pause = Aim::NodeFault { who: Who::These([NodeId(1)].into()), node_fault: NodeFault::Pause };
     let step = Step::at(Time::seconds(2), Time::seconds(9), pause.clone());
     let done = play(&mut nemesis(vec![long.clone(), step]), led_by(2));
     assert_eq!(injected(&done), [(1_000, "kill n1".to_owned()), (4_000, "pause n1".to_owned())]);
@@ -215,7 +219,7 @@ fn fault_waits_for_another_one_on_the_same_node() {
 
 #[test]
 fn role_is_resolved_to_a_free_node() {
-    let one = Aim::Harm { who: Who::One, harm: Harm::Kill };
+    let one = Aim::NodeFault { who: Who::One, node_fault: NodeFault::Kill };
     let steps: Vec<Step> =
         (1..=3).map(|at| Step::at(Time::seconds(at), Time::seconds(9), one.clone())).collect();
     let done = play(&mut nemesis(steps), led_by(1));
@@ -231,8 +235,8 @@ fn role_is_resolved_to_a_free_node() {
 
 #[test]
 fn faults_with_different_claims_share_a_node() {
-    let slow = Aim::Harm { who: Who::Leader, harm: Harm::SlowDisk(Pace::Stuck) };
-    let power = Aim::Harm { who: Who::Leader, harm: Harm::Power };
+    let slow = Aim::NodeFault { who: Who::Leader, node_fault: NodeFault::SlowDisk(Pace::Stuck) };
+    let power = Aim::NodeFault { who: Who::Leader, node_fault: NodeFault::Power };
     let steps: Vec<Step> = [slow, power].map(|aim| Step::at(Time::seconds(1), Time::seconds(3), aim)).into();
     let done = play(&mut nemesis(steps), led_by(1));
     assert_eq!(injected(&done), [(1_000, "slow-disk n1 (stuck)".into()), (1_000, "power n1".into())]);

@@ -99,7 +99,9 @@ fn able(nodes: &Nodes, faults: &[&Fault]) -> bool {
     for fault in faults {
         match fault {
             Fault::Partition { grudge, .. } => cut.extend(grudge.links()),
-            Fault::Packets { links, weather } if weather.loss > 25 || weather.delay > Span::millis(150) => {
+            Fault::Packets { links, conditions }
+                if conditions.loss > 25 || conditions.delay > Span::millis(150) =>
+            {
                 cut.extend(links);
             }
             Fault::SlowDisk { pace: Pace::Sync(span), .. } if *span < Span::millis(100) => {}
@@ -122,13 +124,13 @@ fn majority_works_most_of_the_time() {
         for seed in 0..100 {
             let applied = play(seed, &all(), nodes);
             let is_permanent = |done: &&AppliedFault| done.fault.kind() == Kind::BitFlip;
-            let rotten: Vec<(Time, Nodes)> =
+            let corrupted: Vec<(Time, Nodes)> =
                 applied.iter().filter(is_permanent).map(|done| (done.at, done.fault.nodes())).collect();
             for moment in (0..600).map(|tenth| Time(tenth * 100_000_000)) {
                 let lasts = |done: &&AppliedFault| done.at <= moment && moment < done.until;
                 let mut faults: Vec<&Fault> = applied.iter().filter(lasts).map(|done| &done.fault).collect();
                 faulty += u32::from(!faults.is_empty());
-                let down: Vec<Fault> = rotten
+                let down: Vec<Fault> = corrupted
                     .iter()
                     .filter(|(at, _)| *at <= moment)
                     .map(|(_, nodes)| Fault::BitFlip { nodes: nodes.clone() })
@@ -175,11 +177,11 @@ fn kinds_overlap_and_calm_phases_exist() {
 fn leaders_are_hit_more_often_than_others() {
     let steps = (0..50).flat_map(|seed| Schedule::overlapping(seed, &all(), 5, MINUTE).steps);
     // Ignore slow disks, because those that precede a power failure always target all nodes.
-    let harm = steps.filter_map(|step| match step.aim {
-        Aim::Harm { who, harm } if harm.kind() != Kind::SlowDisk => Some(who),
+    let node_fault = steps.filter_map(|step| match step.aim {
+        Aim::NodeFault { who, node_fault } if node_fault.kind() != Kind::SlowDisk => Some(who),
         _ => None,
     });
-    let whose: Vec<Who> = harm.collect();
+    let whose: Vec<Who> = node_fault.collect();
     let leaders = whose.iter().filter(|who| **who == Who::Leader).count();
     assert!(2 * leaders > whose.len() && leaders < whose.len() * 9 / 10, "{leaders} of {}", whose.len());
 }
@@ -198,7 +200,7 @@ fn weights_decide_how_often_a_kind_occurs() {
 #[test]
 fn phases_have_the_given_length() {
     let known = |millis| Some(Wait::Exactly(Span::millis(millis)));
-    let random = RandomFaults { day: known(4_000), night: known(6_000), ..RandomFaults::of(all()) };
+    let random = RandomFaults { calm: known(4_000), faulty: known(6_000), ..RandomFaults::of(all()) };
     for seed in 0..20 {
         for step in random.draw(seed, 3, MINUTE) {
             let (Start::At(at), Some(until)) = (step.start, step.until()) else { panic!("{step:?}") };
@@ -236,11 +238,11 @@ fn flipped_bits_come_late_and_on_few_nodes() {
     for (seed, nodes) in (0..200).flat_map(|seed| [(seed, 3_u16), (seed, 5)]) {
         let flips = play(seed, &[Kind::BitFlip, Kind::Kill], nodes);
         let flips = flips.iter().filter(|done| done.fault.kind() == Kind::BitFlip);
-        let mut rotten = Nodes::new();
+        let mut corrupted = Nodes::new();
         for done in flips {
             assert!(done.at.0 >= MINUTE.0 / 2);
-            rotten.extend(done.fault.nodes());
+            corrupted.extend(done.fault.nodes());
         }
-        assert!(rotten.len() <= usize::from(nodes - 1) / 2, "seed {seed}: {rotten:?} of {nodes}");
+        assert!(corrupted.len() <= usize::from(nodes - 1) / 2, "seed {seed}: {corrupted:?} of {nodes}");
     }
 }

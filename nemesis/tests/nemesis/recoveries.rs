@@ -164,7 +164,7 @@ fn maintenance_without_a_matching_command_is_rejected() {
 #[test]
 fn user_defined_fault_named_maintenance_keeps_its_meaning() {
     let mut roles = with_maintenance();
-    roles.add_own_fault("maintenance", Some("db")).unwrap();
+    roles.add_custom_fault("maintenance", Some("db")).unwrap();
     let (commands, saved) = commands(MAINTENANCE, &roles, 1);
     assert!(commands.is_empty() && saved.contains("maintenance"), "{saved}");
 }

@@ -5,7 +5,7 @@
 //! microsecond. Beyond that, time passes only when the caller [advances](Scheduler::advance_to) it.
 //!
 //! A thread that spins on a clock or an empty input would make a million calls per virtual second. The
-//! scheduler therefore forces it to sleep (a *nap*), with exponential backoff, until it gets input or blocks.
+//! scheduler therefore forces it to sleep, with exponential backoff, until it gets input or blocks.
 //! A real kernel can deschedule any thread too, so a correct program must tolerate this.
 //!
 //! Naps don't slow down threads that keep waking each other, or that are CPU-bound. So all work adds to a
@@ -41,7 +41,7 @@ const SPIN_WEIGHT: u32 = 2_000;
 const EMPTY_POLL_WEIGHT: u32 = 250;
 /// After a forced sleep, a thread's weight is at least this far below `SPIN_WEIGHT`. The gap is small because
 /// the thread will probably keep spinning.
-const NAP_WEIGHT: u32 = 100;
+const FORCED_SLEEP_WEIGHT: u32 = 100;
 const MIN_BACKOFF: Time = 20_000;
 const MAX_BACKOFF: Time = 4_000_000;
 
@@ -89,7 +89,7 @@ struct Thread {
     id: ThreadId,
     state: State,
     weight: u32,
-    next_nap: Time,
+    next_sleep: Time,
     /// True while the thread's process is stopped by SIGSTOP.
     is_suspended: bool,
     is_in_futex_queue: bool,
@@ -170,7 +170,7 @@ impl Scheduler {
             id,
             state,
             weight: 0,
-            next_nap: MIN_BACKOFF,
+            next_sleep: MIN_BACKOFF,
             is_suspended: false,
             is_in_futex_queue: false,
         });
@@ -244,7 +244,7 @@ impl Scheduler {
         if self.thread(id).weight < SPIN_WEIGHT {
             return self.calls_left == 0 || self.thread(id).is_suspended;
         }
-        self.nap(id, 0);
+        self.force_sleep(id, 0);
         true
     }
 
@@ -259,16 +259,16 @@ impl Scheduler {
     pub(crate) fn got_input(&mut self, id: ThreadId) {
         let thread = self.thread(id);
         thread.weight = 0;
-        thread.next_nap = MIN_BACKOFF;
+        thread.next_sleep = MIN_BACKOFF;
     }
 
     /// Puts a spinning or yielding thread to sleep for `at_least` or longer, unless it is woken.
-    pub(crate) fn nap(&mut self, id: ThreadId, at_least: Time) {
+    pub(crate) fn force_sleep(&mut self, id: ThreadId, at_least: Time) {
         let now = self.now;
         let thread = self.thread(id);
-        let deadline = now + thread.next_nap.max(at_least);
-        thread.next_nap = MAX_BACKOFF.min(2 * thread.next_nap);
-        thread.weight = thread.weight.min(SPIN_WEIGHT - NAP_WEIGHT);
+        let deadline = now + thread.next_sleep.max(at_least);
+        thread.next_sleep = MAX_BACKOFF.min(2 * thread.next_sleep);
+        thread.weight = thread.weight.min(SPIN_WEIGHT - FORCED_SLEEP_WEIGHT);
         self.set_state(self.position(id), State::Waiting { deadline: Some(deadline) });
     }
 

@@ -368,7 +368,7 @@ impl Server {
                 self.release_messages(None);
             }
             self.write_woken();
-            self.relieve_starved();
+            self.resume_starved();
             self.update_figures();
             // Send invalidations for the keys that expired in this pass.
             for place in self.invalidate() {
@@ -416,7 +416,7 @@ impl Server {
 
     /// Resumes the connections that are waiting for backlog memory. If none is free, disconnects the client
     /// with the largest backlog among those that have stopped reading replies.
-    fn relieve_starved(&mut self) {
+    fn resume_starved(&mut self) {
         self.starved.retain(|place| self.connections[*place].as_ref().is_some_and(Connection::needs_backlog));
         if self.starved.is_empty() {
             return;

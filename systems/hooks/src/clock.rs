@@ -117,7 +117,7 @@ impl WrongClocks {
 
     /// Resets the wall clock and stops the drift at `now`. The monotonic clock keeps its offset.
     #[must_use]
-    pub fn set_right(&self, now: u64) -> WrongClocks {
+    pub fn reset(&self, now: u64) -> WrongClocks {
         let mono = self.offsets(now).mono;
         WrongClocks { since: now, offsets: Both { mono, wall: 0 }, ..WrongClocks::default() }
     }
@@ -294,9 +294,9 @@ mod tests {
     }
 
     #[test]
-    fn set_right_leaves_the_offset_of_the_monotonic_clock() {
+    fn reset_leaves_the_offset_of_the_monotonic_clock() {
         let wrong = WrongClocks::default().jump(0, 7).drift(0, 10);
-        let right = wrong.set_right(10 * SECOND);
+        let right = wrong.reset(10 * SECOND);
         for later in [10 * SECOND, 20 * SECOND] {
             assert_eq!((right.offsets(later), right.jumps(later)), (Both { mono: SIGNED, wall: 0 }, 0));
         }

@@ -1,8 +1,8 @@
 //! Disk fault injection, which makes a node's disk slow, stuck or full, or makes its syncs fail.
 //!
-//! The testbed writes the active [faults](Troubles) to the file `disk`. The node [checks](FaultyDisk::admit)
-//! them before each change to its disk, and records their [effects](Counts) in `disk-counts` before acting on
-//! the result. The counts are therefore complete even if the node crashes.
+//! The testbed writes the active [faults](DiskFaults) to the file `disk`. The node
+//! [checks](FaultyDisk::admit) them before each change to its disk, and records their [effects](Counts) in
+//! `disk-counts` before acting on the result. The counts are therefore complete even if the node crashes.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +21,7 @@ const EIO: i32 = 5;
 
 /// The faults injected into a disk. The default has no faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Troubles {
+pub struct DiskFaults {
     /// Each sync takes this much longer.
     pub sync_delay: Duration,
     /// No request completes.
@@ -80,7 +80,7 @@ pub enum Request {
 /// The testbed's handle for injecting disk faults and reading their effects.
 #[derive(Debug)]
 pub struct Control {
-    troubles: Record<4>,
+    faults: Record<4>,
     counts: Record<5>,
 }
 
@@ -88,22 +88,22 @@ impl Control {
     /// Opens a node's fault files in a directory, creating them if necessary.
     pub fn open(directory: &Path) -> io::Result<Control> {
         fs::create_dir_all(directory)?;
-        let [troubles, counts] = ["disk", "disk-counts"].map(|name| directory.join(name));
-        Ok(Control { troubles: Record::open(&troubles)?, counts: Record::open(&counts)? })
+        let [faults, counts] = ["disk", "disk-counts"].map(|name| directory.join(name));
+        Ok(Control { faults: Record::open(&faults)?, counts: Record::open(&counts)? })
     }
 
     /// Reads the active faults.
-    pub fn troubles(&self) -> io::Result<Troubles> {
-        let [sync_delay, is_stuck, is_full, failing_syncs] = self.troubles.read()?.unwrap_or_default();
+    pub fn faults(&self) -> io::Result<DiskFaults> {
+        let [sync_delay, is_stuck, is_full, failing_syncs] = self.faults.read()?.unwrap_or_default();
         let sync_delay = Duration::from_nanos(sync_delay);
-        Ok(Troubles { sync_delay, is_stuck: is_stuck > 0, is_full: is_full > 0, failing_syncs })
+        Ok(DiskFaults { sync_delay, is_stuck: is_stuck > 0, is_full: is_full > 0, failing_syncs })
     }
 
     /// Sets the active faults. They also apply to requests that are already waiting.
-    pub fn set(&self, troubles: Troubles) -> io::Result<()> {
-        let Troubles { sync_delay, is_stuck, is_full, failing_syncs } = troubles;
+    pub fn set(&self, faults: DiskFaults) -> io::Result<()> {
+        let DiskFaults { sync_delay, is_stuck, is_full, failing_syncs } = faults;
         let sync_delay = u64::try_from(sync_delay.as_nanos()).unwrap_or(u64::MAX);
-        self.troubles.write([sync_delay, is_stuck.into(), is_full.into(), failing_syncs])
+        self.faults.write([sync_delay, is_stuck.into(), is_full.into(), failing_syncs])
     }
 
     /// Reads the effects of the faults so far.
@@ -136,16 +136,16 @@ impl FaultyDisk {
     /// # Errors
     /// A fault makes the request fail, with the error that a real disk would return.
     pub fn admit(&self, request: Request, is_draft: bool) -> io::Result<()> {
-        let troubles = self.wait(request)?;
+        let faults = self.wait(request)?;
         match request {
-            Request::Write if troubles.is_full => {
+            Request::Write if faults.is_full => {
                 self.count(|counts| {
                     counts.refused_writes += 1;
                     counts.fatal += u64::from(!is_draft);
                 })?;
                 Err(io::Error::from_raw_os_error(ENOSPC))
             }
-            Request::Sync { at_risk } if self.counts().failed_syncs < troubles.failing_syncs => {
+            Request::Sync { at_risk } if self.counts().failed_syncs < faults.failing_syncs => {
                 self.count(|counts| {
                     counts.failed_syncs += 1;
                     counts.fatal += u64::from(!is_draft);
@@ -163,21 +163,21 @@ impl FaultyDisk {
     }
 
     /// Blocks while a fault delays this request, and then returns the active faults.
-    fn wait(&self, request: Request) -> io::Result<Troubles> {
+    fn wait(&self, request: Request) -> io::Result<DiskFaults> {
         let mut began = None;
         loop {
-            let troubles = self.control.troubles()?;
+            let faults = self.control.faults()?;
             let is_sync = matches!(request, Request::Sync { .. });
-            if !troubles.is_stuck && (!is_sync || troubles.sync_delay.is_zero()) {
-                return Ok(troubles);
+            if !faults.is_stuck && (!is_sync || faults.sync_delay.is_zero()) {
+                return Ok(faults);
             }
             if began.is_none() {
                 self.count(|counts| counts.slowed += 1)?;
             }
             let waited = began.get_or_insert_with(Instant::now).elapsed();
-            let rest = if troubles.is_stuck { POLL } else { troubles.sync_delay.saturating_sub(waited) };
+            let rest = if faults.is_stuck { POLL } else { faults.sync_delay.saturating_sub(waited) };
             if rest.is_zero() {
-                return Ok(troubles);
+                return Ok(faults);
             }
             if self.given_up.load(Ordering::Relaxed) {
                 return Err(io::Error::other(
@@ -227,21 +227,21 @@ mod tests {
     #[test]
     fn full_disk_rejects_only_writes() {
         let (_directory, control, disk) = disk();
-        control.set(Troubles { is_full: true, ..Troubles::default() }).unwrap();
+        control.set(DiskFaults { is_full: true, ..DiskFaults::default() }).unwrap();
         assert_eq!(disk.admit(Request::Write, false).unwrap_err().kind(), io::ErrorKind::StorageFull);
         assert_eq!(disk.admit(Request::Write, true).unwrap_err().kind(), io::ErrorKind::StorageFull);
         disk.admit(SYNC, false).unwrap();
         disk.admit(Request::Other, false).unwrap();
         let counts = Counts { refused_writes: 2, fatal: 1, ..Counts::default() };
         assert_eq!(control.counts().unwrap(), counts);
-        control.set(Troubles::default()).unwrap();
+        control.set(DiskFaults::default()).unwrap();
         disk.admit(Request::Write, false).unwrap();
     }
 
     #[test]
     fn sync_fails_once_also_across_processes() {
         let (directory, control, disk) = disk();
-        control.set(Troubles { failing_syncs: 1, ..Troubles::default() }).unwrap();
+        control.set(DiskFaults { failing_syncs: 1, ..DiskFaults::default() }).unwrap();
         disk.admit(Request::Write, false).unwrap();
         assert_eq!(disk.admit(SYNC, false).unwrap_err().raw_os_error(), Some(EIO));
         disk.admit(SYNC, false).unwrap();
@@ -255,7 +255,7 @@ mod tests {
     fn slow_disk_delays_syncs_only() {
         let (_directory, control, disk) = disk();
         let sync_delay = Duration::from_millis(12);
-        control.set(Troubles { sync_delay, ..Troubles::default() }).unwrap();
+        control.set(DiskFaults { sync_delay, ..DiskFaults::default() }).unwrap();
         disk.admit(Request::Write, false).unwrap();
         assert_eq!(control.counts().unwrap().slowed, 0);
         let began = Instant::now();
@@ -267,7 +267,7 @@ mod tests {
     #[test]
     fn stuck_disk_completes_requests_after_the_heal() {
         let (_directory, control, disk) = disk();
-        control.set(Troubles { is_stuck: true, ..Troubles::default() }).unwrap();
+        control.set(DiskFaults { is_stuck: true, ..DiskFaults::default() }).unwrap();
         let (done, result) = channel();
         thread::scope(|scope| {
             scope.spawn(|| done.send(disk.admit(Request::Write, false)).unwrap());
@@ -275,7 +275,7 @@ mod tests {
                 thread::sleep(POLL);
             }
             assert!(matches!(result.try_recv(), Err(TryRecvError::Empty)));
-            control.set(Troubles::default()).unwrap();
+            control.set(DiskFaults::default()).unwrap();
             result.recv().unwrap().unwrap();
         });
     }
@@ -283,7 +283,7 @@ mod tests {
     #[test]
     fn stuck_request_fails_after_give_up() {
         let (_directory, control, disk) = disk();
-        control.set(Troubles { is_stuck: true, ..Troubles::default() }).unwrap();
+        control.set(DiskFaults { is_stuck: true, ..DiskFaults::default() }).unwrap();
         disk.give_up();
         disk.admit(Request::Write, false).unwrap_err();
     }

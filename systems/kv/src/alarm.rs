@@ -7,7 +7,7 @@ use crate::store::Store;
 
 /// The cause of an alarm.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Trouble {
+pub enum AlarmCause {
     /// The store has reached its quota. Commands that [add data](Command::grows) are rejected.
     NoSpace,
     /// The data cannot be trusted. Keys are neither read nor written.
@@ -20,7 +20,7 @@ pub struct Alarm {
     /// The client-visible ID of the member for which the alarm was raised.
     pub member: u64,
     /// The cause of the alarm.
-    pub trouble: Trouble,
+    pub cause: AlarmCause,
 }
 
 impl Store {
@@ -38,11 +38,11 @@ impl Store {
 
     /// Checks that no alarm blocks the command. Pass `None` to check a read of keys.
     pub(crate) fn check_alarms(&self, command: Option<&Command>) -> Result<(), Refusal> {
-        self.alarms.iter().try_for_each(|alarm| match (alarm.trouble, command) {
+        self.alarms.iter().try_for_each(|alarm| match (alarm.cause, command) {
             (_, Some(Command::Alarm { .. } | Command::Lease(LeaseCommand::Renew(_)))) => Ok(()),
-            (Trouble::Corrupt, _) => Err(Refusal::Corrupt),
-            (Trouble::NoSpace, Some(command)) if command.grows() => Err(Refusal::NoSpace),
-            (Trouble::NoSpace, _) => Ok(()),
+            (AlarmCause::Corrupt, _) => Err(Refusal::Corrupt),
+            (AlarmCause::NoSpace, Some(command)) if command.grows() => Err(Refusal::NoSpace),
+            (AlarmCause::NoSpace, _) => Ok(()),
         })
     }
 }

@@ -7,7 +7,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use raft::Term;
 
-use crate::alarm::{Alarm, Trouble};
+use crate::alarm::{Alarm, AlarmCause};
 use crate::command::{
     Command, Comparison, Condition, DeleteRange, Keys, LeaseId, Operand, Order, Put, Range, Revision, Sort,
     SortBy, Step, Txn,
@@ -152,12 +152,12 @@ fn put_lease_command(command: &LeaseCommand, out: &mut Vec<u8>) {
 
 pub(crate) fn put_alarm(alarm: &Alarm, out: &mut Vec<u8>) {
     out.put_u64_le(alarm.member);
-    put_bool(alarm.trouble == Trouble::Corrupt, out);
+    put_bool(alarm.cause == AlarmCause::Corrupt, out);
 }
 
 pub(crate) fn get_alarm(from: &mut Bytes) -> Result<Alarm, Malformed> {
     let member = get_u64(from)?;
-    Ok(Alarm { member, trouble: if get_bool(from)? { Trouble::Corrupt } else { Trouble::NoSpace } })
+    Ok(Alarm { member, cause: if get_bool(from)? { AlarmCause::Corrupt } else { AlarmCause::NoSpace } })
 }
 
 fn put_put(put: &Put, out: &mut Vec<u8>) {

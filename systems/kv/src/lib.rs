@@ -49,7 +49,7 @@ mod store;
 mod txn;
 pub mod watch;
 
-pub use alarm::{Alarm, Trouble};
+pub use alarm::{Alarm, AlarmCause};
 pub use command::{
     Command, Comparison, Condition, DeleteRange, Keys, LeaseId, Operand, Order, Put, Query, Range, ReadOnly,
     Revision, Sort, SortBy, Step, Txn,

@@ -153,10 +153,10 @@ pub enum Refusal {
     /// The lease's TTL exceeds `LONGEST_LEASE`.
     #[error("etcdserver: too large lease TTL")]
     LeaseTooLong,
-    /// There is an alarm for [`NoSpace`](crate::Trouble::NoSpace).
+    /// There is an alarm for [`NoSpace`](crate::AlarmCause::NoSpace).
     #[error("etcdserver: mvcc: database space exceeded")]
     NoSpace,
-    /// There is an alarm for [`Corrupt`](crate::Trouble::Corrupt).
+    /// There is an alarm for [`Corrupt`](crate::AlarmCause::Corrupt).
     #[error("etcdserver: corrupt cluster")]
     Corrupt,
     /// An entry of the log is not a valid command. All replicas skip it.

@@ -158,7 +158,7 @@ impl Store {
         }
         for alarm in &self.alarms {
             digest.number(alarm.member);
-            digest.number(alarm.trouble as u64);
+            digest.number(alarm.cause as u64);
         }
         digest.0
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv::auth::{Access, AuthError, AuthReply, AuthStore, Caller, encode_command};
-use kv::{Alarm, Answer, Command, Query, ReadOnly, Revision, Trouble, check};
+use kv::{Alarm, AlarmCause, Answer, Command, Query, ReadOnly, Revision, check};
 use node::operators::{Ids, Operators};
 use raft::{NodeId, RequestId};
 use replica::Outcome;
@@ -201,7 +201,7 @@ impl Api {
         if let Some(Err(error)) = self.handle.inspect(move |state| state.authorize(&caller, &command)).await {
             return auth_error(error);
         }
-        let alarm = Alarm { member: self.member_id, trouble: Trouble::NoSpace };
+        let alarm = Alarm { member: self.member_id, cause: AlarmCause::NoSpace };
         let known = self.read(&Caller::System, Query::Alarms, true).await;
         if !matches!(known, Ok(Done { answer: Answer::Alarms(alarms), .. }) if alarms.contains(&alarm)) {
             tracing::warn!(

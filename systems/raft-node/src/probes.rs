@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 use http::{StatusCode, Uri};
 use kv::auth::Caller;
-use kv::{Answer, Query, Trouble};
+use kv::{AlarmCause, Answer, Query};
 use serde_json::json;
 
 use crate::api::Api;
@@ -44,7 +44,7 @@ impl Check {
         match self {
             Check::SerializableRead => active_alarms(api, true).await.map(drop),
             Check::LinearizableRead => active_alarms(api, false).await.map(drop),
-            Check::DataCorruption if active_alarms(api, true).await?.contains(&Trouble::Corrupt) => {
+            Check::DataCorruption if active_alarms(api, true).await?.contains(&AlarmCause::Corrupt) => {
                 Err("alarm activated: CORRUPT".to_owned())
             }
             Check::NonLearner if node.known_members().learners().contains(&node.status().replica.id) => {
@@ -56,12 +56,12 @@ impl Check {
 }
 
 /// Reads the kinds of the active alarms.
-async fn active_alarms(api: &Api, stale_allowed: bool) -> Result<Vec<Trouble>, String> {
+async fn active_alarms(api: &Api, stale_allowed: bool) -> Result<Vec<AlarmCause>, String> {
     // As in etcd, probes need no credentials.
     let done = api.read(&Caller::System, Query::Alarms, stale_allowed).await;
     let done = done.map_err(|error| error.message().to_owned())?;
     let Answer::Alarms(alarms) = &done.answer else { return Err(done.mismatch().message().to_owned()) };
-    Ok(alarms.iter().map(|alarm| alarm.trouble).collect())
+    Ok(alarms.iter().map(|alarm| alarm.cause).collect())
 }
 
 /// Returns all values of the query parameter `name`. A parameter without `=` has an empty value.
@@ -113,8 +113,8 @@ async fn run_all(api: &Api, checks: &[Check], uri: &Uri) -> Page {
 /// Serves `/health`. `exclude` lists alarms to ignore. With `serializable=true`, the node needs no leader.
 async fn health(api: &Api, uri: &Uri) -> Page {
     let excluded = values(uri, "exclude");
-    let counts = |trouble: &Trouble| {
-        !excluded.contains(&if *trouble == Trouble::NoSpace { "NOSPACE" } else { "CORRUPT" })
+    let counts = |cause: &AlarmCause| {
+        !excluded.contains(&if *cause == AlarmCause::NoSpace { "NOSPACE" } else { "CORRUPT" })
     };
     let unhealthy_reason = match active_alarms(api, true).await {
         Ok(active_alarms) if active_alarms.iter().any(counts) => api.latest().alarm_notice(),

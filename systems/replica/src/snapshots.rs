@@ -189,7 +189,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     /// Begins to take a snapshot if one is due.
     pub(crate) fn take_snapshot(&mut self) {
         let entries = self.applied.0.saturating_sub(self.snapshots.since.0);
-        let damaged = self.wal.snapshot_rotten();
+        let damaged = self.wal.is_snapshot_damaged();
         let rule = self.config.snapshots;
         let last = self.wal.snapshot_size();
         let (has_attached, attached) = self.snapshots.attached;

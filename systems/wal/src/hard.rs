@@ -212,9 +212,9 @@ mod tests {
         assert!(twice(marked(4, 2, 500), marked(5, 2, 600)), "the older mark is less precise, but true");
         assert!(!twice(marked(4, 2, 500), marked(5, 3, 500)), "the older term must not be used again");
         assert!(!twice(marked(4, 2, 500), marked(5, 2, 400)), "the older mark is wrong");
-        let mut rotten = file(&marked(4, 2, 500), &marked(5, 2, 500));
-        rotten[20] ^= 1;
-        assert!(!Hard::is_held_twice(&rotten));
+        let mut corrupted = file(&marked(4, 2, 500), &marked(5, 2, 500));
+        corrupted[20] ^= 1;
+        assert!(!Hard::is_held_twice(&corrupted));
     }
 
     #[test]

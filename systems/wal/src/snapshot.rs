@@ -265,7 +265,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Whether the latest snapshot was found to be damaged, and must be replaced.
-    pub fn snapshot_rotten(&self) -> bool {
+    pub fn is_snapshot_damaged(&self) -> bool {
         self.snapshots.last().is_some_and(|stored| stored.damaged)
     }
 
@@ -397,7 +397,7 @@ impl<D: Disk> Wal<D> {
 
     /// Reads up to `length` bytes of a snapshot's file, and returns them with the length of the file. `None`
     /// if the snapshot does not exist (any more), or was found to be damaged; see
-    /// [`snapshot_rotten`](Wal::snapshot_rotten).
+    /// [`is_snapshot_damaged`](Wal::is_snapshot_damaged).
     ///
     /// # Errors
     /// The file cannot be read.

@@ -91,7 +91,7 @@ fn faults(
         supported.retain(|kind| place.supports(*kind));
     }
     let mut faults = Faults::resolve(list, layout.roles(), &supported).map_err(|error| {
-        let own = layout.roles().own_faults().join(", ");
+        let own = layout.roles().custom_faults().join(", ");
         let lists_names = matches!(error, BadFaults::Fault(_)) && !own.is_empty();
         let own = if lists_names { format!(" (the system file adds {own})") } else { String::new() };
         Refusal::wrong(format_args!("--nemesis: {error}{own}"))

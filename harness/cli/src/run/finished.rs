@@ -107,7 +107,7 @@ impl Failure {
 
     pub(super) fn from_error(error: &Error) -> Failure {
         Failure {
-            is_of_system: matches!(error, Error::OwnSystem(_)),
+            is_of_system: matches!(error, Error::UserSystem(_)),
             is_rejected_setting: error.is_rejected_setting(),
             ..Failure::new(error, error.is_users())
         }

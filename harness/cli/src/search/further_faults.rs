@@ -87,8 +87,8 @@ fn remainder(step: &Step, roles: &Roles, run: &RealRun, known: &[&SavedFinding])
     if rest != all && fault.kind().is_generic() {
         let narrowed = match fault {
             Fault::Partition { sever, .. } => Fault::Partition { grudge: Grudge::Links(rest.links), sever },
-            Fault::Packets { weather, .. } => Fault::Packets { links: rest.links, weather },
-            _ => fault.harm()?.0.on(rest.nodes),
+            Fault::Packets { conditions, .. } => Fault::Packets { links: rest.links, conditions },
+            _ => fault.node_fault()?.0.on(rest.nodes),
         };
         step.aim = Aim::Exactly(narrowed);
         step.favorite = None;

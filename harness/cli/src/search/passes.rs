@@ -149,9 +149,11 @@ pub(super) fn aimed_at_leader(step: &Step, layout: &Layout) -> Option<Aim> {
     if is_application || step.request_fault().is_some() || fault.nodes().is_disjoint(candidates) {
         return None;
     }
-    Some(match fault.harm() {
-        Some((harm, nodes)) if nodes.is_superset(candidates) => Aim::Harm { who: Who::All, harm },
-        Some((harm, _)) => Aim::Harm { who: Who::Leader, harm },
+    Some(match fault.node_fault() {
+        Some((node_fault, nodes)) if nodes.is_superset(candidates) => {
+            Aim::NodeFault { who: Who::All, node_fault }
+        }
+        Some((node_fault, _)) => Aim::NodeFault { who: Who::Leader, node_fault },
         None => Aim::telling(fault.kind()),
     })
 }

@@ -98,7 +98,7 @@ fn verdict_does_not_depend_on_the_number_of_parts() {
 }
 
 #[test]
-fn hint_blames_a_failed_command_only_for_its_own_fault() {
+fn hint_blames_a_failed_command_only_if_it_is_the_cause() {
     let mut totals = Totals::default();
     let note = serde_json::json!({ "runs": 1, "seed": 0, "sentence": "exit 1" });
     totals.notes.insert("maintenance:compact".to_owned(), serde_json::from_value(note).unwrap());

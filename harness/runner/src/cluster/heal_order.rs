@@ -30,7 +30,7 @@ impl Cluster {
         // Restore all links together unless each pair of nodes has its own proxies. With shared proxies, a
         // link may carry traffic in both directions, so the order can't be controlled.
         if self.system.spec().links != Links::PerPair {
-            return self.place.mend(links);
+            return self.place.heal_partition(links);
         }
         let ends = links
             .iter()
@@ -41,10 +41,10 @@ impl Cluster {
         let running = running.map(|process| process.node).collect();
         let statuses = self.wait_for(self.probes.statuses_within(running, STATUS_TIMEOUT));
         let (first, last) = in_order(links, &statuses);
-        let mut counts = self.place.mend(&first)?;
+        let mut counts = self.place.heal_partition(&first)?;
         if !last.is_empty() {
             sleep(FOLLOWERS_FIRST);
-            counts.extend(self.place.mend(&last)?);
+            counts.extend(self.place.heal_partition(&last)?);
         }
         Ok(counts)
     }

@@ -6,6 +6,7 @@ pub(crate) mod addresses;
 pub(crate) mod claims;
 pub(crate) mod cleanup;
 pub(crate) mod clocks;
+pub(crate) mod custom_faults;
 mod deadline;
 pub(crate) mod disks;
 pub(crate) mod failures;
@@ -17,7 +18,6 @@ pub(crate) mod membership;
 pub(crate) mod node_slots;
 mod one_cluster;
 pub(crate) mod outside;
-pub(crate) mod own_faults;
 pub(crate) mod places;
 pub(crate) mod plan;
 pub mod probe;
@@ -51,6 +51,7 @@ use crate::cluster::addresses::Endpoints;
 use crate::cluster::cleanup::Cleanup;
 use crate::cluster::clocks::foreign_clock::ForeignClock;
 use crate::cluster::clocks::{Clocks, Folders};
+use crate::cluster::custom_faults::CustomFault;
 use crate::cluster::deadline::Deadline;
 use crate::cluster::disks::cooperative::Disks;
 use crate::cluster::disks::mounted::{MountedDisks, NodeDisk};
@@ -60,7 +61,6 @@ use crate::cluster::interface::client_entry::IdentityCheck;
 use crate::cluster::interface::invariant::Invariant;
 use crate::cluster::interface::system::System;
 use crate::cluster::node_slots::NodeSlots;
-use crate::cluster::own_faults::OwnFault;
 use crate::cluster::places::{NodeProcess, Obstacle, Place};
 use crate::cluster::probe::Probes;
 use crate::cluster::programs::Programs;
@@ -88,7 +88,7 @@ pub struct Cluster {
     pub(crate) invariants: Vec<Invariant>,
     /// The maintenance commands, by node and name.
     maintenance: BTreeMap<(NodeId, String), Launch>,
-    own_faults: BTreeMap<String, OwnFault>,
+    custom_faults: BTreeMap<String, CustomFault>,
     /// Records active custom faults, if they could outlive the nodes.
     cleanup: Option<Cleanup>,
     /// The tables or keys that clients create in an external cluster.

@@ -81,7 +81,7 @@ impl Cluster {
     pub(crate) async fn record_changes(
         &self,
         cleanup: &Cleanup,
-        has_own_faults: bool,
+        has_custom_faults: bool,
     ) -> Result<Changes, Error> {
         let mut changes = Changes { announcements: self.place.announcements(), ..Changes::default() };
         if let Some(data) = &self.foreign_data {
@@ -90,7 +90,7 @@ impl Cluster {
             cleanup.add_data(data).await?;
             changes.announcements.push(format!("this run creates {data}, and removes them when it ends"));
         }
-        if self.foreign_data.is_some() || (has_own_faults && self.records_own_faults()) {
+        if self.foreign_data.is_some() || (has_custom_faults && self.records_custom_faults()) {
             changes.announcements.push(format!("if it is killed, clean up with: {}", cleanup.command()));
         }
         Ok(changes)

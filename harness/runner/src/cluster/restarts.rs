@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use nemesis::{Evidence, Fault, NodeId, Nodes, ProcessStart, Target as _, Trouble};
+use nemesis::{DiskFault, Evidence, Fault, NodeId, Nodes, ProcessStart, Target as _};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Cluster, POLL, RESTART};
@@ -42,8 +42,8 @@ impl Cluster {
     /// for them.
     pub(crate) fn begin_heal(&mut self, fault: &Fault) -> io::Result<Evidence> {
         let disks = match fault {
-            Fault::FullDisk { nodes } => self.relieve(nodes, Trouble::Full)?,
-            Fault::FailedSync { nodes } => self.relieve(nodes, Trouble::FailedSync)?,
+            Fault::FullDisk { nodes } => self.restore_disk(nodes, DiskFault::Full)?,
+            Fault::FailedSync { nodes } => self.restore_disk(nodes, DiskFault::FailedSync)?,
             _ => [].into(),
         };
         Ok(Evidence { disks, births: self.begin_restart(&fault.nodes())?, ..Evidence::default() })
@@ -53,7 +53,7 @@ impl Cluster {
     pub(crate) fn finish_heal(&mut self, fault: &Fault, evidence: &mut Evidence) -> io::Result<()> {
         evidence.refusals = self.refusals(&fault.nodes())?;
         if let Fault::BitFlip { nodes } = fault {
-            evidence.rotten = self.rot_read(nodes)?;
+            evidence.flipped_bits = self.flipped_bits_read(nodes)?;
         }
         Ok(())
     }

@@ -131,7 +131,7 @@ impl Cluster {
             agree,
             version,
             invariants,
-            own_faults,
+            custom_faults,
             maintenance,
             foreign_data,
             identity_check,
@@ -157,7 +157,7 @@ impl Cluster {
             version: version.map(|launch| with_output(launch, folder.file("version"))),
             programs: Programs::new(layout.output.clone()),
             invariants,
-            own_faults,
+            custom_faults,
             maintenance,
             cleanup: None,
             foreign_data,
@@ -183,7 +183,7 @@ impl Cluster {
     async fn run_startup(mut self, stages: Vec<Stage>, folder: &Folder) -> Result<Cluster, Error> {
         match self.start_stages(stages, folder).await {
             Ok(()) => Ok(self),
-            Err(error) if self.system.spec().is_user_defined() => Err(Error::OwnSystem(Box::new(error))),
+            Err(error) if self.system.spec().is_user_defined() => Err(Error::UserSystem(Box::new(error))),
             Err(error) => Err(error),
         }
     }

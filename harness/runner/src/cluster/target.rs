@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use faulty_disk::Disk;
 use nemesis::{
-    ClockReading, ConnectionCounts, DiskCounts, Joining, Link, LinkConditions, LinkCounts, Loss, NodeId,
-    Nodes, PacketCounts, ProcessExit, ProcessStart, ProcessState, Refusal, Removal, Rot, Sever, Skew, Target,
-    Trouble,
+    ClockReading, ConnectionCounts, DiskCounts, DiskFault, FlippedBit, Joining, Link, LinkConditions,
+    LinkCounts, Loss, NodeId, Nodes, PacketCounts, ProcessExit, ProcessStart, ProcessState, Refusal, Removal,
+    Sever, Skew, Target,
 };
 use nemesis_net::process::{Ending, describe};
 
@@ -30,21 +30,21 @@ impl Cluster {
 
 /// These calls block, so they must not come from a thread of the async runtime.
 impl Target for Cluster {
-    fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
+    fn partition(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
         self.cut_from_clients.extend(links.iter().filter(|link| link.has_clients()));
-        self.place.sever(links, how)
+        self.place.partition(links, how)
     }
 
-    fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+    fn heal_partition(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
         self.cut_from_clients.retain(|link| !links.contains(link));
         self.restore_in_order(links)
     }
 
-    fn weather(&mut self, links: &BTreeSet<Link>, conditions: LinkConditions) -> io::Result<()> {
+    fn degrade(&mut self, links: &BTreeSet<Link>, conditions: LinkConditions) -> io::Result<()> {
         self.place.disturb(links, &conditions)
     }
 
-    fn clear_up(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
+    fn restore_links(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
         self.place.packets(links)
     }
 
@@ -127,11 +127,11 @@ impl Target for Cluster {
         self.fail_power(nodes)
     }
 
-    fn rot(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
+    fn flip_bit(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, FlippedBit>> {
         Ok(self.mounted.flip_bits(nodes))
     }
 
-    fn rot_read(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
+    fn flipped_bits_read(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, FlippedBit>> {
         self.end_bit_flips(nodes)
     }
 
@@ -173,12 +173,16 @@ impl Target for Cluster {
         self.ask(nodes, |process| process.resume())
     }
 
-    fn trouble(&mut self, nodes: &Nodes, trouble: Trouble) -> io::Result<()> {
-        self.begin_trouble(nodes, trouble)
+    fn fail_disk(&mut self, nodes: &Nodes, disk_fault: DiskFault) -> io::Result<()> {
+        self.begin_disk_fault(nodes, disk_fault)
     }
 
-    fn relieve(&mut self, nodes: &Nodes, trouble: Trouble) -> io::Result<BTreeMap<NodeId, DiskCounts>> {
-        self.end_trouble(nodes, trouble)
+    fn restore_disk(
+        &mut self,
+        nodes: &Nodes,
+        disk_fault: DiskFault,
+    ) -> io::Result<BTreeMap<NodeId, DiskCounts>> {
+        self.end_disk_fault(nodes, disk_fault)
     }
 
     fn skew(&mut self, nodes: &Nodes, skew: Skew) -> io::Result<BTreeMap<NodeId, ClockReading>> {
@@ -186,8 +190,8 @@ impl Target for Cluster {
         self.clocks.skew(&folders, skew)
     }
 
-    fn set_right(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, ClockReading>> {
+    fn reset_clock(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, ClockReading>> {
         let folders = self.fault_folders(nodes)?;
-        self.clocks.set_right(&folders)
+        self.clocks.reset(&folders)
     }
 }

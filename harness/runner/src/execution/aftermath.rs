@@ -82,7 +82,7 @@ impl Aftermath {
             let read = cluster.flips_that_were_read(&(&flip.nodes - faulty));
             let detections = exits.iter().filter(|exit| read.contains_key(&exit.node));
             flip.healed.refusals.extend(detections.cloned());
-            flip.healed.rotten.extend(read);
+            flip.healed.flipped_bits.extend(read);
             flip.nodes.retain(|node| !exited.contains(node));
             if let Some(injected) = faults.iter_mut().rfind(|injected| injected.began == flip.began) {
                 injected.effect =

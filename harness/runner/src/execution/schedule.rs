@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use nemesis::{
-    Aim, End, Fault, Faults, Harm, Kind, Moment, Nemesis, Nodes, Rhythm, Schedule, Shift, Skew, Start, Step,
-    Time, Who, ids,
+    Aim, End, Fault, Faults, Kind, Moment, Nemesis, NodeFault, Nodes, Rhythm, Schedule, Shift, Skew, Start,
+    Step, Time, Who, ids,
 };
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
@@ -113,7 +113,7 @@ fn with_rolling_restarts(mut schedule: Schedule, nodes: &Nodes) -> Schedule {
 fn with_targeted_power_failures(mut schedule: Schedule) -> Schedule {
     let mut first = [Who::All, Who::Leader, Who::Majority].into_iter();
     for aim in schedule.aims_mut() {
-        if let Aim::Harm { who, harm: Harm::Power } = aim
+        if let Aim::NodeFault { who, node_fault: NodeFault::Power } = aim
             && let Some(telling) = first.next()
         {
             *who = telling;
@@ -124,9 +124,9 @@ fn with_targeted_power_failures(mut schedule: Schedule) -> Schedule {
 
 /// Removes packet duplication and reordering, which aren't visible on a TCP connection.
 fn on_connections(aim: &mut Aim) {
-    if let Aim::Packets { weather, .. } | Aim::Exactly(Fault::Packets { weather, .. }) = aim {
-        weather.duplicate = 0;
-        weather.reorder = 0;
+    if let Aim::Packets { conditions, .. } | Aim::Exactly(Fault::Packets { conditions, .. }) = aim {
+        conditions.duplicate = 0;
+        conditions.reorder = 0;
     }
 }
 
@@ -214,7 +214,7 @@ fn drawn(plan: &Plan, faults: &Faults, nodes: usize, limit: Time) -> Schedule {
 /// Slows down the leader's clock and speeds up a majority's clocks, so that the majority can elect a new
 /// leader before the old leader sees its lease expire.
 fn leader_behind(nodes: usize) -> Vec<Aim> {
-    let drift = |who, percent| Aim::Harm { who, harm: Harm::Clock(Skew::Drift { percent }) };
+    let drift = |who, percent| Aim::NodeFault { who, node_fault: NodeFault::Clock(Skew::Drift { percent }) };
     let slow = drift(Who::Leader, -Skew::MOST_DRIFT);
     // A node can have only one clock fault at a time, so this majority excludes the leader.
     if nodes > 1 { vec![slow, drift(Who::Majority, Skew::MOST_DRIFT)] } else { vec![slow] }
@@ -223,8 +223,8 @@ fn leader_behind(nodes: usize) -> Vec<Aim> {
 /// Restricts each fault that would terminate several nodes to a single node.
 fn one_at_a_time(mut schedule: Schedule) -> Schedule {
     for aim in schedule.aims_mut() {
-        if let Aim::Harm { who: who @ (Who::Minority | Who::Majority | Who::All), harm } = aim
-            && harm.kind().ends_nodes()
+        if let Aim::NodeFault { who: who @ (Who::Minority | Who::Majority | Who::All), node_fault } = aim
+            && node_fault.kind().ends_nodes()
         {
             *who = Who::One;
         }
@@ -252,7 +252,7 @@ fn allowed_drift(plan: &Plan) -> Option<i8> {
 fn within_leases(mut schedule: Schedule, most: Option<i8>) -> Schedule {
     let Some(most) = most else { return schedule };
     for aim in schedule.aims_mut() {
-        if let Aim::Harm { harm: Harm::Clock(skew @ Skew::Drift { .. }), .. } = aim {
+        if let Aim::NodeFault { node_fault: NodeFault::Clock(skew @ Skew::Drift { .. }), .. } = aim {
             *skew = match *skew {
                 Skew::Drift { percent } if most > 0 => Skew::Drift { percent: percent.clamp(-most, most) },
                 _ => Skew::Jump { by: Shift::millis(10_000) },
@@ -279,8 +279,8 @@ mod tests {
         let drawn = Schedule::draw(1, &faults, 5, Rhythm::default(), Time::seconds(2_000));
         let many = |schedule: &Schedule, ends: bool| {
             let meant = |aim: &Aim| match aim {
-                Aim::Harm { who: Who::Minority | Who::Majority | Who::All, harm } => {
-                    harm.kind().ends_nodes() == ends
+                Aim::NodeFault { who: Who::Minority | Who::Majority | Who::All, node_fault } => {
+                    node_fault.kind().ends_nodes() == ends
                 }
                 _ => false,
             };
@@ -338,7 +338,7 @@ mod tests {
         let settings = leases.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         plan.nodes.settings = settings.collect();
         let drift = |aim: &Aim| match aim {
-            Aim::Harm { harm: Harm::Clock(Skew::Drift { percent }), .. } => Some(*percent),
+            Aim::NodeFault { node_fault: NodeFault::Clock(Skew::Drift { percent }), .. } => Some(*percent),
             _ => None,
         };
         schedule_of(&plan, &plan.faults, Time::seconds(5_000)).aims().filter_map(drift).collect()
@@ -364,7 +364,8 @@ mod tests {
 
     #[test]
     fn listed_clock_drifts_as_the_user_says() {
-        let slow = Aim::Harm { who: Who::Leader, harm: Harm::Clock(Skew::Drift { percent: -50 }) };
+        let slow =
+            Aim::NodeFault { who: Who::Leader, node_fault: NodeFault::Clock(Skew::Drift { percent: -50 }) };
         let schedule = Schedule::from(vec![Step::at(Time::seconds(1), Time::seconds(2), slow)]);
         let plan = Plan { faults: schedule.into(), ..raft_plan() };
         assert_eq!(drifts(plan, &[("read-lease", "300")]), [-50]);

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use nemesis::{
-    Aim, End, Fault, Grudge, Harm, Kind, NodeId, Nodes, Shape, Span, Step, Time, Trigger, Wait, Who,
+    Aim, End, Fault, Grudge, Kind, NodeFault, NodeId, Nodes, Shape, Span, Step, Time, Trigger, Wait, Who,
 };
 
 use crate::cluster::plan::Plan;
@@ -46,7 +46,10 @@ pub(super) fn outlast_elections(steps: &mut [Step], timeout: Duration) {
         let hits_only_leader = matches!(
             step.aim,
             Aim::Partition { shape: Shape::IsolateLeader, .. }
-                | Aim::Harm { who: Who::Leader, harm: Harm::Kill | Harm::Pause | Harm::Power }
+                | Aim::NodeFault {
+                    who: Who::Leader,
+                    node_fault: NodeFault::Kill | NodeFault::Pause | NodeFault::Power
+                }
         );
         if hits_only_leader
             && trigger == Some(Trigger::Recovered)
@@ -175,8 +178,8 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(30);
     const LEADER: Option<NodeId> = Some(NodeId(1));
 
-    fn on(node: u16, harm: &Harm) -> Fault {
-        harm.on([NodeId(node)].into())
+    fn on(node: u16, node_fault: &NodeFault) -> Fault {
+        node_fault.on([NodeId(node)].into())
     }
 
     fn at(second: u64) -> Observation {
@@ -187,8 +190,8 @@ mod tests {
     /// is one.
     fn stall(mut watch: ElectionWatch, node: u16, end: Observation) -> Option<String> {
         watch.is_healthy = true;
-        watch.after_injection(&on(node, &Harm::Kill), LEADER, at(1));
-        watch.before_heal(&on(node, &Harm::Kill), end);
+        watch.after_injection(&on(node, &NodeFault::Kill), LEADER, at(1));
+        watch.before_heal(&on(node, &NodeFault::Kill), end);
         watch.stalled.map(|(_, sentence)| sentence)
     }
 
@@ -212,8 +215,8 @@ mod tests {
         let is_doubt = |second, seconds_used| {
             let time_used = Duration::from_secs(seconds_used);
             let mut watch = ElectionWatch { is_healthy: true, ..watch() };
-            watch.after_injection(&on(1, &Harm::Kill), LEADER, at(1));
-            watch.before_heal(&on(1, &Harm::Kill), Observation { time_used, ..at(second) });
+            watch.after_injection(&on(1, &NodeFault::Kill), LEADER, at(1));
+            watch.before_heal(&on(1, &NodeFault::Kill), Observation { time_used, ..at(second) });
             watch.cut_short.is_some()
         };
         assert!(is_doubt(21, 60));
@@ -225,8 +228,8 @@ mod tests {
     fn long_election_that_is_cut_short_gets_a_note() {
         let note = |end| {
             let mut watch = ElectionWatch { is_healthy: true, ..watch() };
-            watch.after_injection(&on(1, &Harm::Kill), LEADER, at(1));
-            watch.before_heal(&on(1, &Harm::Kill), end);
+            watch.after_injection(&on(1, &NodeFault::Kill), LEADER, at(1));
+            watch.before_heal(&on(1, &NodeFault::Kill), end);
             watch.unfinished
         };
         assert_eq!(
@@ -241,17 +244,17 @@ mod tests {
 
     #[test]
     fn cluster_is_not_blamed_if_another_node_may_be_down() {
-        let is_blamed = |harm: &Harm, is_healed| {
+        let is_blamed = |node_fault: &NodeFault, is_healed| {
             let mut watch = watch();
-            watch.after_injection(&on(2, harm), LEADER, at(0));
+            watch.after_injection(&on(2, node_fault), LEADER, at(0));
             if is_healed {
-                watch.before_heal(&on(2, harm), at(1));
+                watch.before_heal(&on(2, node_fault), at(1));
             }
             stall(watch, 1, at(32)).is_some()
         };
-        assert!(is_blamed(&Harm::Pause, true));
-        assert!(!is_blamed(&Harm::Pause, false));
-        assert!(!is_blamed(&Harm::BitFlip, true));
+        assert!(is_blamed(&NodeFault::Pause, true));
+        assert!(!is_blamed(&NodeFault::Pause, false));
+        assert!(!is_blamed(&NodeFault::BitFlip, true));
     }
 
     #[test]

@@ -31,7 +31,7 @@ impl Error {
             return crash.is_signal_or_panic().then_some(finding);
         }
         // A built-in system needs no setup from the user, so report a bug if it never becomes ready. Errors
-        // of user-defined systems are wrapped in `OwnSystem`, and don't match here.
+        // of user-defined systems are wrapped in `UserSystem`, and don't match here.
         let is_stuck = matches!(self, Error::NotReady { .. });
         is_stuck.then(|| Finding::new(Kind::Liveness, "the cluster did not start", self.to_string()))
     }
@@ -45,7 +45,7 @@ impl Error {
     /// Returns the directory of the run, if a node exited during the first startup.
     pub fn run_folder(&self) -> Option<&Path> {
         match self {
-            Error::OwnSystem(error) => error.run_folder(),
+            Error::UserSystem(error) => error.run_folder(),
             // The file is `RUN/nodes/NODE/stderr`.
             Error::Start { stderr, .. } => stderr.ancestors().nth(3),
             _ => None,
@@ -58,7 +58,7 @@ impl Error {
 
     fn startup_exit(&self) -> Option<(NodeId, &Crash)> {
         match self {
-            Error::OwnSystem(error) => error.startup_exit(),
+            Error::UserSystem(error) => error.startup_exit(),
             Error::Start { node, crash, .. } => Some((*node, crash.as_ref())),
             _ => None,
         }
@@ -67,7 +67,7 @@ impl Error {
     /// Updates the file path in this error after the run directory has moved from `from` to `to`.
     pub(crate) fn moved(self, from: &Path, to: &Path) -> Error {
         match self {
-            Error::OwnSystem(error) => Error::OwnSystem(Box::new(error.moved(from, to))),
+            Error::UserSystem(error) => Error::UserSystem(Box::new(error.moved(from, to))),
             Error::Start { node, status, stderr, output, crash } => {
                 let stderr = stderr.strip_prefix(from).map_or_else(|_| stderr.clone(), |rest| to.join(rest));
                 Error::Start { node, status, stderr, output, crash }

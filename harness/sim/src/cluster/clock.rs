@@ -72,7 +72,7 @@ impl Clock {
     }
 
     /// Resets the wall clock to its usual offset.
-    pub(crate) fn set_right(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.offset = self.usual;
         self.jumps = 0;
     }

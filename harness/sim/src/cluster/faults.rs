@@ -10,18 +10,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use nemesis::fault::Trouble;
+use nemesis::fault::DiskFault;
 use nemesis::fault::evidence::{
-    ClockReading, DiskCounts, LinkCounts, Loss, Offsets, PacketCounts, ProcessExit, ProcessStart,
-    ProcessState, Refusal, Rot,
+    ClockReading, DiskCounts, FlippedBit, LinkCounts, Loss, Offsets, PacketCounts, ProcessExit, ProcessStart,
+    ProcessState, Refusal,
 };
 use nemesis::{Link, LinkConditions, NodeId, Nodes, Pace, Sever, Skew, Target};
 use rand::RngExt;
 use wal::attachment;
 
+use crate::cluster::bit_flips;
 use crate::cluster::disk::Failing;
 use crate::cluster::node::{Node, NodeState};
-use crate::cluster::rot;
 use crate::cluster::second_core::{Input, SecondCore as _};
 use crate::cluster::{SimCluster, index_of};
 use crate::system::Machine;
@@ -31,8 +31,8 @@ use crate::system::Machine;
 const MESSAGE: u64 = 64;
 
 /// Splits a bit offset in a file into a byte offset and a bit.
-fn as_rot((file, bit): (String, u64)) -> Rot {
-    Rot { file, byte: bit / 8, bit: u8::try_from(bit % 8).expect("a byte has eight bits") }
+fn to_flipped_bit((file, bit): (String, u64)) -> FlippedBit {
+    FlippedBit { file, byte: bit / 8, bit: u8::try_from(bit % 8).expect("a byte has eight bits") }
 }
 
 impl<M: Machine> SimCluster<M> {
@@ -115,9 +115,9 @@ impl<M: Machine> SimCluster<M> {
 }
 
 impl<M: Machine> Target for SimCluster<M> {
-    fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
-        self.network.sever(links, how);
-        self.second.network.sever(links, how);
+    fn partition(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
+        self.network.partition(links, how);
+        self.second.network.partition(links, how);
         if how == Sever::Cut {
             for link in links {
                 self.break_connections(*link);
@@ -126,12 +126,12 @@ impl<M: Machine> Target for SimCluster<M> {
         Ok(())
     }
 
-    fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+    fn heal_partition(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
         let mut counts = BTreeMap::new();
         for link in links {
-            let (arrivals, cut_counts) = self.network.mend(self.now, *link);
+            let (arrivals, cut_counts) = self.network.heal_partition(self.now, *link);
             self.schedule_arrivals(*link, arrivals);
-            let (frames, of_frames) = self.second.network.mend(self.now, *link);
+            let (frames, of_frames) = self.second.network.heal_partition(self.now, *link);
             self.schedule_frames(*link, frames);
             let bytes = (cut_counts.held + of_frames.held) * MESSAGE;
             let kept = LinkCounts {
@@ -265,28 +265,28 @@ impl<M: Machine> Target for SimCluster<M> {
         Ok((deaths, losses))
     }
 
-    fn rot(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
-        let mut rotten = BTreeMap::new();
+    fn flip_bit(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, FlippedBit>> {
+        let mut flipped_bits = BTreeMap::new();
         for id in nodes {
             if !self.may_damage(*id) || M::Second::EXISTS && self.node(*id).is_alive() {
                 continue;
             }
             let node = self.node(*id);
-            if let Some(rotten_bit) = node.disk.flip_bit(rot::is_protected(&node.disk, node.damaged)) {
+            if let Some(flipped_bit) = node.disk.flip_bit(bit_flips::is_protected(&node.disk, node.damaged)) {
                 // A `damaged` node is allowed to fail on startup. Don't set the flag for one of the event
                 // store's event files, because the node must start even if such a file is corrupt.
-                self.node_mut(*id).damaged |= !rotten_bit.0.ends_with(attachment::SUFFIX);
-                rotten.insert(*id, as_rot(rotten_bit));
+                self.node_mut(*id).damaged |= !flipped_bit.0.ends_with(attachment::SUFFIX);
+                flipped_bits.insert(*id, to_flipped_bit(flipped_bit));
             }
         }
-        Ok(rotten)
+        Ok(flipped_bits)
     }
 
-    fn rot_read(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
+    fn flipped_bits_read(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, FlippedBit>> {
         let mut read = BTreeMap::new();
         for id in nodes {
-            if let Some(rotten_bit) = self.node(*id).disk.rot_read() {
-                read.insert(*id, as_rot(rotten_bit));
+            if let Some(flipped_bit) = self.node(*id).disk.flipped_bits_read() {
+                read.insert(*id, to_flipped_bit(flipped_bit));
             }
         }
         Ok(read)
@@ -304,15 +304,15 @@ impl<M: Machine> Target for SimCluster<M> {
         Ok(losses)
     }
 
-    fn weather(&mut self, links: &BTreeSet<Link>, weather: LinkConditions) -> io::Result<()> {
+    fn degrade(&mut self, links: &BTreeSet<Link>, conditions: LinkConditions) -> io::Result<()> {
         for link in links {
-            self.network.set_conditions(*link, Some(weather));
-            self.second.network.set_conditions(*link, Some(weather));
+            self.network.set_conditions(*link, Some(conditions));
+            self.second.network.set_conditions(*link, Some(conditions));
         }
         Ok(())
     }
 
-    fn clear_up(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
+    fn restore_links(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
         let mut counts = BTreeMap::new();
         for link in links {
             let packets = self.network.set_conditions(*link, None);
@@ -340,60 +340,64 @@ impl<M: Machine> Target for SimCluster<M> {
         }))
     }
 
-    fn set_right(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, ClockReading>> {
+    fn reset_clock(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, ClockReading>> {
         Ok(self.change_clocks(nodes, |cluster, id| {
             let usual = cluster.node(id).clock.usual_drift;
             cluster.drift(index_of(id), usual);
             cluster.end_strobe(index_of(id));
-            cluster.node_mut(id).clock.set_right();
+            cluster.node_mut(id).clock.reset();
         }))
     }
 
-    fn trouble(&mut self, nodes: &Nodes, trouble: Trouble) -> io::Result<()> {
+    fn fail_disk(&mut self, nodes: &Nodes, disk_fault: DiskFault) -> io::Result<()> {
         for id in nodes {
             // Directory operations are rare, so aim only one in three sync failures at the directory, and the
             // rest at files.
-            let folder = trouble == Trouble::FailedSync && self.misc_rng.random_ratio(1, 3);
+            let folder = disk_fault == DiskFault::FailedSync && self.misc_rng.random_ratio(1, 3);
             let failing = if folder { Failing::Folder } else { Failing::File };
-            let ends = matches!(trouble, Trouble::Full | Trouble::FailedSync);
+            let ends = matches!(disk_fault, DiskFault::Full | DiskFault::FailedSync);
             let is_spared = ends && !self.can_end(*id);
             let node = self.node_mut(*id);
             node.disk_counts = (node.disk.slowed(), node.disk.refused());
             if is_spared {
                 continue;
             }
-            node.has_disk_trouble |= ends;
-            match trouble {
-                Trouble::Slow(Pace::Sync(span)) => node.disk.slow(Some(span.duration())),
-                Trouble::Slow(Pace::Stuck) => node.disk.stick(),
-                Trouble::Full => node.disk.fill(true),
-                Trouble::FailedSync => node.disk.fail_next(Some(failing)),
+            node.has_disk_fault |= ends;
+            match disk_fault {
+                DiskFault::Slow(Pace::Sync(span)) => node.disk.slow(Some(span.duration())),
+                DiskFault::Slow(Pace::Stuck) => node.disk.stick(),
+                DiskFault::Full => node.disk.fill(true),
+                DiskFault::FailedSync => node.disk.fail_next(Some(failing)),
             }
         }
         Ok(())
     }
 
-    fn relieve(&mut self, nodes: &Nodes, trouble: Trouble) -> io::Result<BTreeMap<NodeId, DiskCounts>> {
+    fn restore_disk(
+        &mut self,
+        nodes: &Nodes,
+        disk_fault: DiskFault,
+    ) -> io::Result<BTreeMap<NodeId, DiskCounts>> {
         let mut counts = BTreeMap::new();
         for id in nodes {
             let now = self.now;
             let node = self.node_mut(*id);
-            node.has_disk_trouble &= !matches!(trouble, Trouble::Full | Trouble::FailedSync);
-            match trouble {
-                Trouble::Slow(Pace::Sync(_)) => node.disk.slow(None),
-                Trouble::Slow(Pace::Stuck) => {
+            node.has_disk_fault &= !matches!(disk_fault, DiskFault::Full | DiskFault::FailedSync);
+            match disk_fault {
+                DiskFault::Slow(Pace::Sync(_)) => node.disk.slow(None),
+                DiskFault::Slow(Pace::Stuck) => {
                     let done = node.disk.release(now);
                     self.schedule_disk(index_of(*id), done);
                 }
-                Trouble::Full => node.disk.fill(false),
-                Trouble::FailedSync => node.disk.fail_next(None),
+                DiskFault::Full => node.disk.fill(false),
+                DiskFault::FailedSync => node.disk.fail_next(None),
             }
             let node = self.node(*id);
             let slowed = node.disk.slowed() - node.disk_counts.0;
             let refused = node.disk.refused() - node.disk_counts.1;
-            let disk_counts = match trouble {
-                Trouble::Slow(_) => DiskCounts { slowed, ..DiskCounts::default() },
-                Trouble::Full | Trouble::FailedSync => {
+            let disk_counts = match disk_fault {
+                DiskFault::Slow(_) => DiskCounts { slowed, ..DiskCounts::default() },
+                DiskFault::Full | DiskFault::FailedSync => {
                     DiskCounts { errors: refused, ..DiskCounts::default() }
                 }
             };

@@ -13,6 +13,7 @@
 //! The invariants are checked after every step of a node. The first violation ends the run, and so does a
 //! node that reports an impossible state by itself.
 
+pub mod bit_flips;
 pub(crate) mod clock;
 pub mod disk;
 pub(crate) mod event_queue;
@@ -21,7 +22,6 @@ pub(crate) mod network;
 pub(crate) mod node;
 pub(crate) mod operator;
 mod processes;
-pub mod rot;
 pub(crate) mod second_core;
 #[cfg(test)]
 mod tests;

@@ -303,7 +303,7 @@ impl<L: Parcel> Network<L> {
     }
 
     /// Partitions these links. `how` selects whether they hold or drop messages.
-    pub(crate) fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) {
+    pub(crate) fn partition(&mut self, links: &BTreeSet<Link>, how: Sever) {
         for link in links {
             let wire = self.wire(*link);
             wire.cut = Some(how);
@@ -313,7 +313,7 @@ impl<L: Parcel> Network<L> {
 
     /// Heals a partitioned link and resends its held messages in order. Returns their arrivals, and how many
     /// messages the partition held or dropped.
-    pub(crate) fn mend(&mut self, now: u64, link: Link) -> (Vec<Arrival>, CutCounts) {
+    pub(crate) fn heal_partition(&mut self, now: u64, link: Link) -> (Vec<Arrival>, CutCounts) {
         let ordered = self.is_ordered();
         let wire = self.wire(link);
         wire.cut = None;
@@ -580,10 +580,10 @@ mod tests {
                 network.send(0, link(from, 1), message(from, 1, term));
             }
             network.process_ends(NodeId(2));
-            network.sever(&[link(3, 1)].into(), Sever::Hold);
+            network.partition(&[link(3, 1)].into(), Sever::Hold);
             let waited = network.process_starts(100, NodeId(1));
             assert!(waited.iter().all(|(over, arrivals)| *over == link(3, 1) && arrivals.first.is_none()));
-            let (released, cut_counts) = network.mend(200, link(3, 1));
+            let (released, cut_counts) = network.heal_partition(200, link(3, 1));
             assert_eq!(released.len() as u64, cut_counts.held);
             assert_eq!(cut_counts.held, waited.len() as u64);
         }
@@ -594,12 +594,12 @@ mod tests {
         for seed in 0..50 {
             let mut network = network(seed);
             let mut in_flight = send(&mut network, 1, 2, 2);
-            network.sever(&[link(1, 2)].into(), Sever::Hold);
+            network.partition(&[link(1, 2)].into(), Sever::Hold);
             assert_eq!(network.on_arrival(link(1, 2), in_flight[0].number), None, "the cut holds it");
             for term in 2..6 {
                 assert_eq!(network.send(50, link(1, 2), message(1, 2, term)), Arrivals::default());
             }
-            let (released, cut_counts) = network.mend(60, link(1, 2));
+            let (released, cut_counts) = network.heal_partition(60, link(1, 2));
             assert_eq!(cut_counts, CutCounts { held: 5, refused: 0 });
             in_flight.extend(released);
             in_flight.push(network.send(61, link(1, 2), message(1, 2, 6)).first.unwrap());
@@ -613,9 +613,9 @@ mod tests {
         let conditions = LinkConditions { loss: 100, ..LinkConditions::default() };
         network.set_conditions(link(1, 2), Some(conditions));
         network.send(0, link(1, 2), message(1, 2, 0));
-        network.sever(&[link(1, 2)].into(), Sever::Cut);
+        network.partition(&[link(1, 2)].into(), Sever::Cut);
         network.send(0, link(1, 2), message(1, 2, 1));
-        assert_eq!(network.mend(0, link(1, 2)).1, CutCounts { held: 0, refused: 1 });
+        assert_eq!(network.heal_partition(0, link(1, 2)).1, CutCounts { held: 0, refused: 1 });
         assert_eq!(
             network.set_conditions(link(1, 2), None),
             PacketStats { lost: 1, ..PacketStats::default() }

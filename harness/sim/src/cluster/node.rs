@@ -48,7 +48,7 @@ pub(crate) struct Node<M: Machine> {
     /// True if the node was asked to stop, and is still handing over its data.
     pub(crate) is_leaving: bool,
     /// True while a disk fault that can crash the process is active.
-    pub(crate) has_disk_trouble: bool,
+    pub(crate) has_disk_fault: bool,
     /// The counts of slow syncs and failed disk requests when the current disk fault began.
     pub(crate) disk_counts: (u64, u64),
     /// Incremented whenever a clock strobe fault begins or ends, so that leftover strobe events can be
@@ -95,7 +95,7 @@ impl<M: Machine> Node<M> {
             state: NodeState::Down,
             damaged: false,
             is_leaving: false,
-            has_disk_trouble: false,
+            has_disk_fault: false,
             disk_counts: (0, 0),
             strobe_count: 0,
             stamped_entries: 0,

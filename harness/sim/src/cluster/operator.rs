@@ -226,7 +226,7 @@ impl Operator {
                 // fault could crash a node meanwhile.
                 Removal::First(call)
                     if next.decide(&cluster.sound_members())
-                        && cluster.nodes.iter().all(|node| !node.has_disk_trouble) =>
+                        && cluster.nodes.iter().all(|node| !node.has_disk_fault) =>
                 {
                     return Some(Todo::Prepare(call));
                 }

@@ -45,7 +45,7 @@ fn n1() -> Nodes {
 fn wrong_for(cluster: &mut SimCluster<kv::Store>, skew: Skew, time: u64) -> ClockReading {
     cluster.skew(&n1(), skew).unwrap();
     pass(cluster, time);
-    cluster.set_right(&n1()).unwrap()[&nemesis::NodeId(1)]
+    cluster.reset_clock(&n1()).unwrap()[&nemesis::NodeId(1)]
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use nemesis::{Aim, Harm, Kind, Schedule, Skew, Span};
+use nemesis::{Aim, Kind, NodeFault, Schedule, Skew, Span};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
@@ -249,7 +249,9 @@ impl Settings {
         let Some(lease) = self.lease else { return schedule };
         let most = percent(lease);
         for step in &mut schedule.steps {
-            if let Aim::Harm { harm: Harm::Clock(Skew::Drift { percent }), .. } = &mut step.aim {
+            if let Aim::NodeFault { node_fault: NodeFault::Clock(Skew::Drift { percent }), .. } =
+                &mut step.aim
+            {
                 *percent = (*percent).clamp(-most, most);
             }
         }
@@ -318,7 +320,8 @@ mod tests {
 
     #[test]
     fn clock_drift_stays_within_lease_bound() {
-        let aim = |percent| Aim::Harm { who: Who::All, harm: Harm::Clock(Skew::Drift { percent }) };
+        let aim =
+            |percent| Aim::NodeFault { who: Who::All, node_fault: NodeFault::Clock(Skew::Drift { percent }) };
         let at = |percent| Step::at(Time(0), Time(1), aim(percent));
         let schedule = || Schedule::from(vec![at(50), at(-50), at(3)]);
         let leased = Settings { lease: Some(150), ..Settings::plain() };

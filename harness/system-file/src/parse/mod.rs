@@ -282,7 +282,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
         given_login,
         random_password: document.random_password,
         application,
-        own_faults: reader.own_faults(document.fault)?,
+        custom_faults: reader.custom_faults(document.fault)?,
         network,
         unsupported: reader.unsupported(document.unsupported)?,
         connect_to: reader.destinations(document.connect_to.as_ref(), &roles)?,

@@ -108,7 +108,7 @@ impl Reader<'_> {
         resolved.map_err(|why| self.error(span, why))
     }
 
-    pub(super) fn own_faults(
+    pub(super) fn custom_faults(
         &self,
         entries: BTreeMap<Spanned<String>, FaultEntry>,
     ) -> Result<BTreeMap<String, FaultSpec>, ParseError> {

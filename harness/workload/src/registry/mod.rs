@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn workload_knows_only_its_own_ops() {
+    fn workload_knows_only_its_custom_ops() {
         let watch = find("watch").unwrap();
         assert_eq!((watch.has_op("compact"), watch.has_op("acquire")), (true, false));
     }

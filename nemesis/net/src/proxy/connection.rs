@@ -332,13 +332,13 @@ mod tests {
         let connection = connection(&link).await;
         let (mut near, far) = pair().await;
         // Simulate a race in which the link is held after the connection saw it open, but before the write.
-        link.sever(Sever::Hold);
+        link.partition(Sever::Hold);
         assert!(!connection.shut_down_if_open(&near).unwrap());
         assert_eq!(connection.write_if_open(b"bytes", &near.split().1).unwrap(), 0);
         let nothing = far.try_read(&mut [0]).unwrap_err();
         assert_eq!(nothing.kind(), io::ErrorKind::WouldBlock);
 
-        link.mend();
+        link.heal_partition();
         assert!(connection.shut_down_if_open(&near).unwrap());
         far.readable().await.unwrap();
         assert_eq!(far.try_read(&mut [0]).unwrap(), 0);
@@ -349,11 +349,11 @@ mod tests {
         let link = LinkGate::open();
         let mut connection = connection(&link).await;
         let ((near, _dialler), (server, far)) = (pair().await, pair().await);
-        link.sever(Sever::Hold);
+        link.partition(Sever::Hold);
         let resetting = tokio::spawn(async move { connection.reset_both(near, server).await });
         tokio::task::yield_now().await;
         assert_eq!(far.try_read(&mut [0]).unwrap_err().kind(), io::ErrorKind::WouldBlock);
-        link.mend();
+        link.heal_partition();
         resetting.await.unwrap();
         far.readable().await.unwrap();
         assert_eq!(far.try_read(&mut [0]).unwrap_err().kind(), io::ErrorKind::ConnectionReset);

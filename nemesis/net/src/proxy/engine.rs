@@ -53,7 +53,7 @@ impl Routing {
 /// Accepts connections at one address. Dropping it closes the address and all connections.
 #[derive(Debug)]
 pub struct ProxyListener {
-    entrance: SocketAddr,
+    local_addr: SocketAddr,
     _task: AbortOnDropHandle<()>,
 }
 
@@ -69,14 +69,14 @@ impl ProxyListener {
     pub async fn open_at(listen: SocketAddr, upstream: &str, routing: Routing) -> io::Result<ProxyListener> {
         let upstream: Arc<str> = upstream.into();
         let listener = TcpListener::bind(listen).await?;
-        let entrance = listener.local_addr()?;
+        let local_addr = listener.local_addr()?;
         let task = AbortOnDropHandle::new(tokio::spawn(accept(listener, upstream, routing)));
-        Ok(ProxyListener { entrance, _task: task })
+        Ok(ProxyListener { local_addr, _task: task })
     }
 
     /// The address to connect to.
-    pub fn entrance(&self) -> SocketAddr {
-        self.entrance
+    pub fn local_addr(&self) -> SocketAddr {
+        self.local_addr
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) type Toxics = Arc<[(u64, Toxic)]>;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum State {
     Open,
-    Severed(Sever),
+    Partitioned(Sever),
 }
 
 /// The state of a link, and the number of times it has been cut. The count lets a connection detect a cut
@@ -35,7 +35,7 @@ pub(super) struct GateState {
 }
 
 /// A link's traffic counters and shared settings. `refused`, `held` and `bytes` count blocked traffic, and
-/// restart each time the link is severed.
+/// restart each time the link is cut.
 #[derive(Debug, Default)]
 pub(super) struct Counters {
     pub(super) refused: AtomicU64,
@@ -230,7 +230,7 @@ impl LinkGate {
     }
 
     /// Partitions the link. `how` selects whether its traffic is held back or its connections are reset.
-    pub fn sever(&self, how: Sever) {
+    pub fn partition(&self, how: Sever) {
         self.gate.send_modify(|gate| {
             let alive = self.counters.alive.load(Ordering::Relaxed);
             let (refused, held) = match how {
@@ -241,13 +241,13 @@ impl LinkGate {
             self.counters.held.store(held, Ordering::Relaxed);
             self.counters.bytes.store(0, Ordering::Relaxed);
             gate.cuts += u64::from(how == Sever::Cut);
-            gate.state = State::Severed(how);
+            gate.state = State::Partitioned(how);
         });
     }
 
     /// Heals the link, which releases any held bytes. Returns counts of the traffic that was blocked while it
-    /// was severed.
-    pub(crate) fn mend(&self) -> LinkCounts {
+    /// was cut.
+    pub(crate) fn heal_partition(&self) -> LinkCounts {
         let mut counts = LinkCounts::default();
         self.gate.send_modify(|gate| {
             counts = self.counters.read();
@@ -285,8 +285,8 @@ pub struct LinkEntry {
 impl LinkEntry {
     /// Admits a connection. If the link is cut or full, resets it instead.
     pub(super) fn admit(&self, client: &TcpStream) -> Option<(Connection, OpenConnection)> {
-        let gate = self.gate.borrow(); // Holding this read lock blocks `sever` and `mend`.
-        if gate.state == State::Severed(Sever::Cut) {
+        let gate = self.gate.borrow(); // Holding this read lock blocks `partition` and `heal_partition`.
+        if gate.state == State::Partitioned(Sever::Cut) {
             count(&self.counters.refused, 1);
             reset(client);
             return None;
@@ -296,7 +296,7 @@ impl LinkEntry {
             reset(client);
             return None;
         }
-        if gate.state == State::Severed(Sever::Hold) {
+        if gate.state == State::Partitioned(Sever::Hold) {
             count(&self.counters.held, 1);
         }
         let number = self.counters.entered.load(Ordering::Relaxed);

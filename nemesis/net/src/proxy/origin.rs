@@ -100,14 +100,14 @@ impl Dispatcher {
     /// Returns the link that a connection belongs to, or `None` if the client has disconnected or the lookup
     /// fails.
     pub(crate) async fn entry(&self, client: &TcpStream) -> Option<LinkEntry> {
-        let (peer, entrance) = (client.peer_addr().ok()?, client.local_addr().ok()?);
+        let (peer, local_addr) = (client.peer_addr().ok()?, client.local_addr().ok()?);
         let began = Instant::now();
         loop {
             // Read the clock before the table of owners, so that the last attempt sees every process that was
             // registered before the timeout.
             let waited = began.elapsed();
             let owners = self.owners.lock().clone();
-            let look = move || origin(Path::new(PROC), peer, entrance, &owners);
+            let look = move || origin(Path::new(PROC), peer, local_addr, &owners);
             let origin = tokio::task::spawn_blocking(look).await.ok()?;
             let timeout = match origin {
                 Ok(Origin::Node(node)) => {
@@ -128,7 +128,7 @@ impl Dispatcher {
     }
 }
 
-/// Finds the process that owns the socket bound to `peer` and connected to `entrance`. `proc` is the mount
+/// Finds the process that owns the socket bound to `peer` and connected to `local_addr`. `proc` is the mount
 /// point of procfs.
 ///
 /// Fails if no owner is found and some process's open files can't be read, because that process may be the
@@ -136,14 +136,14 @@ impl Dispatcher {
 fn origin(
     proc: &Path,
     peer: SocketAddr,
-    entrance: SocketAddr,
+    local_addr: SocketAddr,
     owners: &BTreeMap<NodeId, u32>,
 ) -> io::Result<Origin> {
-    let mut inode = inode(&fs::read_to_string(proc.join("net/tcp"))?, peer, entrance);
+    let mut inode = inode(&fs::read_to_string(proc.join("net/tcp"))?, peer, local_addr);
     if inode.is_none() {
         // Try the IPv6 table too. It doesn't exist if the kernel has no IPv6 support.
         let sockets = unless_missing(fs::read_to_string(proc.join("net/tcp6")))?.unwrap_or_default();
-        inode = self::inode(&sockets, peer, entrance);
+        inode = self::inode(&sockets, peer, local_addr);
     }
     let Some(inode) = inode else { return Ok(Origin::Gone) };
     let socket = format!("socket:[{inode}]");
@@ -257,13 +257,13 @@ mod tests {
     #[test]
     fn origin_is_known_until_the_connection_closes() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let entrance = listener.local_addr().unwrap();
-        let stream = TcpStream::connect(entrance).unwrap();
+        let local_addr = listener.local_addr().unwrap();
+        let stream = TcpStream::connect(local_addr).unwrap();
         let peer = stream.local_addr().unwrap();
         let (_accepted, _) = listener.accept().unwrap();
         let owners = [(NodeId(2), std::process::id())].into();
         let no_owners = BTreeMap::new();
-        let origin = |owners| origin(Path::new(PROC), peer, entrance, owners).unwrap();
+        let origin = |owners| origin(Path::new(PROC), peer, local_addr, owners).unwrap();
         assert_eq!(origin(&owners), Origin::Node(NodeId(2)));
         assert_eq!(origin(&no_owners), Origin::Stranger);
         drop(stream);

@@ -44,7 +44,7 @@ async fn network() -> Network {
 }
 
 async fn connect(network: &Network, link: Link) -> TcpStream {
-    TcpStream::connect(network.entrance(link).unwrap()).await.unwrap()
+    TcpStream::connect(network.local_addr(link).unwrap()).await.unwrap()
 }
 
 async fn receives(stream: &mut TcpStream, expected: &[u8]) {
@@ -120,16 +120,16 @@ async fn data_in_flight_is_held_or_lost_with_its_link() {
     network.lengthen(LONG);
     let mut stream = connect(&network, N1_TO_N2).await;
     stream.write_all(b"held").await.unwrap();
-    network.sever(&only(N1_TO_N2), Sever::Hold).unwrap();
+    network.partition(&only(N1_TO_N2), Sever::Hold).unwrap();
     let mut other = connect(&network, N2_TO_N1).await;
     echoes(&mut other, b"time passes").await;
     echoes(&mut other, b"more than it takes").await;
     receives_nothing(&stream);
-    network.mend(&only(N1_TO_N2)).unwrap();
+    network.heal_partition(&only(N1_TO_N2)).unwrap();
     receives(&mut stream, b"held").await;
     stream.write_all(b"lost").await.unwrap();
-    network.sever(&only(N1_TO_N2), Sever::Cut).unwrap();
-    network.mend(&only(N1_TO_N2)).unwrap();
+    network.partition(&only(N1_TO_N2), Sever::Cut).unwrap();
+    network.heal_partition(&only(N1_TO_N2)).unwrap();
     is_reset(&mut stream).await;
 }
 
@@ -153,7 +153,7 @@ async fn held_link_delivers_in_order_after_the_heal() {
     let network = network().await;
     let mut old = connect(&network, N1_TO_N2).await;
     echoes(&mut old, b"before").await;
-    network.sever(&only(N1_TO_N2), Sever::Hold).unwrap();
+    network.partition(&only(N1_TO_N2), Sever::Hold).unwrap();
 
     old.write_all(b"first ").await.unwrap();
     let mut new = connect(&network, N1_TO_N2).await;
@@ -168,7 +168,7 @@ async fn held_link_delivers_in_order_after_the_heal() {
     receives_nothing(&new);
 
     old.write_all(b"second").await.unwrap();
-    let kept = network.mend(&only(N1_TO_N2)).unwrap()[&N1_TO_N2];
+    let kept = network.heal_partition(&only(N1_TO_N2)).unwrap()[&N1_TO_N2];
     assert_eq!((kept.refused, kept.held), (0, 2));
     let (read, first_words) = (b"first ".len() as u64, b"elsewhere".len() as u64);
     assert_eq!(kept.bytes, read + first_words, "what comes after the first read waits in the kernel");
@@ -182,10 +182,10 @@ async fn held_end_arrives_after_the_bytes() {
     let network = network().await;
     let mut stream = connect(&network, N1_TO_N2).await;
     echoes(&mut stream, b"before").await;
-    network.sever(&only(N1_TO_N2), Sever::Hold).unwrap();
+    network.partition(&only(N1_TO_N2), Sever::Hold).unwrap();
     stream.write_all(b"last words").await.unwrap();
     stream.shutdown().await.unwrap();
-    network.mend(&only(N1_TO_N2)).unwrap();
+    network.heal_partition(&only(N1_TO_N2)).unwrap();
     let mut received = Vec::new();
     timeout(DEADLINE, stream.read_to_end(&mut received)).await.expect("an end in time").unwrap();
     assert_eq!(received, b"last words");
@@ -197,13 +197,13 @@ async fn cut_link_resets_connections_in_one_direction() {
     let (mut forth, mut back) = (connect(&network, N1_TO_N2).await, connect(&network, N2_TO_N1).await);
     echoes(&mut forth, b"hello").await;
     echoes(&mut back, b"hello").await;
-    network.sever(&only(N1_TO_N2), Sever::Cut).unwrap();
+    network.partition(&only(N1_TO_N2), Sever::Cut).unwrap();
 
     is_reset(&mut forth).await;
     is_reset(&mut connect(&network, N1_TO_N2).await).await;
     echoes(&mut back, b"still here").await;
 
-    let kept = network.mend(&only(N1_TO_N2)).unwrap()[&N1_TO_N2];
+    let kept = network.heal_partition(&only(N1_TO_N2)).unwrap()[&N1_TO_N2];
     assert_eq!((kept.refused, kept.held, kept.bytes), (2, 0, 0));
     let mut again = connect(&network, N1_TO_N2).await;
     echoes(&mut again, b"healed").await;
@@ -214,8 +214,8 @@ async fn short_cut_still_breaks_open_connections() {
     let network = network().await;
     let mut stream = connect(&network, N1_TO_N2).await;
     echoes(&mut stream, b"hello").await;
-    network.sever(&only(N1_TO_N2), Sever::Cut).unwrap();
-    network.mend(&only(N1_TO_N2)).unwrap();
+    network.partition(&only(N1_TO_N2), Sever::Cut).unwrap();
+    network.heal_partition(&only(N1_TO_N2)).unwrap();
     is_reset(&mut stream).await;
 }
 
@@ -224,11 +224,11 @@ async fn counts_restart_with_each_cut() {
     let network = network().await;
     let mut stream = connect(&network, N1_TO_N2).await;
     echoes(&mut stream, b"hello").await;
-    network.sever(&only(N1_TO_N2), Sever::Hold).unwrap();
-    assert_eq!(network.mend(&only(N1_TO_N2)).unwrap()[&N1_TO_N2].held, 1);
+    network.partition(&only(N1_TO_N2), Sever::Hold).unwrap();
+    assert_eq!(network.heal_partition(&only(N1_TO_N2)).unwrap()[&N1_TO_N2].held, 1);
     drop(stream);
-    network.sever(&only(N1_TO_N2), Sever::Cut).unwrap();
-    let kept = network.mend(&only(N1_TO_N2)).unwrap()[&N1_TO_N2];
+    network.partition(&only(N1_TO_N2), Sever::Cut).unwrap();
+    let kept = network.heal_partition(&only(N1_TO_N2)).unwrap()[&N1_TO_N2];
     assert_eq!((kept.held, kept.bytes), (0, 0));
 }
 
@@ -243,7 +243,7 @@ async fn unreachable_target_resets_the_client() {
 async fn unknown_link_is_rejected_and_nothing_is_severed() {
     let network = network().await;
     let stranger = Link::new(NodeId(1), NodeId(9));
-    let message = network.sever(&[N1_TO_N2, stranger].into(), Sever::Cut).unwrap_err().to_string();
+    let message = network.partition(&[N1_TO_N2, stranger].into(), Sever::Cut).unwrap_err().to_string();
     assert_eq!(message, "there is no link n1→n9");
     echoes(&mut connect(&network, N1_TO_N2).await, b"untouched").await;
 }
@@ -267,12 +267,12 @@ async fn shared() -> Network {
 #[tokio::test]
 async fn cut_affects_only_its_link_of_a_shared_address() {
     let network = shared().await;
-    assert_eq!(network.entrance(N1_TO_N2), network.entrance(N3_TO_N2));
-    assert_ne!(network.entrance(N1_TO_N2), network.entrance(N2_TO_N1));
+    assert_eq!(network.local_addr(N1_TO_N2), network.local_addr(N3_TO_N2));
+    assert_ne!(network.local_addr(N1_TO_N2), network.local_addr(N2_TO_N1));
     network.owns(N1_TO_N2.from, std::process::id());
     let mut stream = connect(&network, N1_TO_N2).await;
     echoes(&mut stream, b"hello").await;
-    network.sever(&only(N1_TO_N2), Sever::Cut).unwrap();
+    network.partition(&only(N1_TO_N2), Sever::Cut).unwrap();
     is_reset(&mut stream).await;
     is_reset(&mut connect(&network, N1_TO_N2).await).await;
 
@@ -282,7 +282,7 @@ async fn cut_affects_only_its_link_of_a_shared_address() {
     let mut other = connect(&network, N3_TO_N2).await;
     echoes(&mut other, b"from elsewhere").await;
 
-    let kept = network.mend(&[N1_TO_N2, N3_TO_N2].into()).unwrap();
+    let kept = network.heal_partition(&[N1_TO_N2, N3_TO_N2].into()).unwrap();
     assert_eq!((kept[&N1_TO_N2].refused, kept[&N3_TO_N2].refused), (2, 0));
 }
 
@@ -290,7 +290,7 @@ async fn cut_affects_only_its_link_of_a_shared_address() {
 async fn unannounced_process_cannot_pass_a_cut() {
     loop {
         let network = shared().await;
-        network.sever(&only(N1_TO_N2), Sever::Cut).unwrap();
+        network.partition(&only(N1_TO_N2), Sever::Cut).unwrap();
         let began = Instant::now();
         let mut stream = connect(&network, N1_TO_N2).await;
         stream.write_all(b"too early").await.unwrap();
@@ -301,7 +301,7 @@ async fn unannounced_process_cannot_pass_a_cut() {
         // unrelated to the cluster, and lets it through.
         if began.elapsed() < Duration::from_secs(1) {
             is_reset(&mut stream).await;
-            assert_eq!(network.mend(&only(N1_TO_N2)).unwrap()[&N1_TO_N2].refused, 1);
+            assert_eq!(network.heal_partition(&only(N1_TO_N2)).unwrap()[&N1_TO_N2].refused, 1);
             return;
         }
     }
@@ -313,7 +313,7 @@ async fn strangers_pass_any_cut() {
     for node in nemesis::cluster(3) {
         network.owns(node, NO_PROCESS);
     }
-    network.sever(&[N1_TO_N2, N2_TO_N1, N3_TO_N2].into(), Sever::Cut).unwrap();
+    network.partition(&[N1_TO_N2, N2_TO_N1, N3_TO_N2].into(), Sever::Cut).unwrap();
     echoes(&mut connect(&network, N1_TO_N2).await, b"a person with a tool").await;
 }
 
@@ -329,7 +329,7 @@ async fn only_strangers_during_a_cut_are_counted() {
     before.read_to_end(&mut Vec::new()).await.unwrap();
     drop(before);
     let counted = |links: &BTreeSet<Link>| {
-        let kept = network.mend(links).unwrap();
+        let kept = network.heal_partition(links).unwrap();
         links.iter().map(|link| kept[link].strangers).collect::<Vec<u64>>()
     };
     let both: BTreeSet<Link> = [N1_TO_N2, N2_TO_N1].into();
@@ -337,7 +337,7 @@ async fn only_strangers_during_a_cut_are_counted() {
     // EOF.
     let forgotten = async {
         loop {
-            network.sever(&both, Sever::Hold).unwrap();
+            network.partition(&both, Sever::Hold).unwrap();
             if counted(&both) == [0, 0] {
                 return;
             }
@@ -348,7 +348,7 @@ async fn only_strangers_during_a_cut_are_counted() {
 
     let mut stays = connect(&network, N1_TO_N2).await;
     echoes(&mut stays, b"stays").await;
-    network.sever(&both, Sever::Hold).unwrap();
+    network.partition(&both, Sever::Hold).unwrap();
     echoes(&mut connect(&network, N1_TO_N2).await, b"comes").await;
     assert_eq!(counted(&both), [2, 0], "no stranger connected to n1");
 }
@@ -365,9 +365,9 @@ async fn closed_client_then_stranger() {
         [(N1_TO_N2.from, listener.local_addr().unwrap()), (N1_TO_N2.to, listener.local_addr().unwrap())];
     let network = Network::open_shared(&nodes.into()).await.unwrap();
     network.owns(N1_TO_N2.from, std::process::id());
-    network.sever(&only(N1_TO_N2), Sever::Hold).unwrap();
+    network.partition(&only(N1_TO_N2), Sever::Hold).unwrap();
     // No other task runs between these lines, so the proxy sees the connection after it has closed.
-    let mut gone = std::net::TcpStream::connect(network.entrance(N1_TO_N2).unwrap()).unwrap();
+    let mut gone = std::net::TcpStream::connect(network.local_addr(N1_TO_N2).unwrap()).unwrap();
     std::io::Write::write_all(&mut gone, b"last words").unwrap();
     drop(gone);
     // Now connect as an unknown process. The proxy waits longer before forwarding such a connection, so the
@@ -387,7 +387,7 @@ async fn full_held_link_leaves_room_for_others() {
 
     let network = shared().await;
     network.owns(N1_TO_N2.from, std::process::id());
-    network.sever(&only(N1_TO_N2), Sever::Hold).unwrap();
+    network.partition(&only(N1_TO_N2), Sever::Hold).unwrap();
     let mut waiting = Vec::new();
     for _ in 0..257 {
         waiting.push(connect(&network, N1_TO_N2).await);
@@ -410,7 +410,7 @@ async fn full_held_link_leaves_room_for_others() {
     network.owns(N1_TO_N2.from, NO_PROCESS);
     network.owns(N3_TO_N2.from, std::process::id());
     echoes(&mut connect(&network, N3_TO_N2).await, b"there is room").await;
-    assert_eq!(network.mend(&only(N1_TO_N2)).unwrap()[&N1_TO_N2].held, 256);
+    assert_eq!(network.heal_partition(&only(N1_TO_N2)).unwrap()[&N1_TO_N2].held, 256);
     for stream in &mut waiting {
         echoes(stream, b"let in").await;
     }

@@ -71,13 +71,13 @@ fn rate_passes_its_bytes_and_a_short_backlog() {
 fn cut_stops_broadcasts_and_frames_under_way_but_not_arp() {
     let (mut switch, mut out) = (Switch::new(&HOSTS, Duration::from_millis(5), 1), Vec::new());
     switch.receive(NOW, LINK.from, &frame(mac(LINK.to), IPV4, 1), &mut out);
-    switch.wire(LINK).sever(Sever::Hold);
+    switch.wire(LINK).partition(Sever::Hold);
     switch.receive(NOW, LINK.from, &frame([0xff; 6], IPV4, 2), &mut out);
     switch.receive(NOW, LINK.from, &frame(mac(LINK.to), ARP, 3), &mut out);
     switch.receive(NOW, LINK.to, &frame(mac(LINK.from), IPV4, 4), &mut out);
     switch.advance(LATER, &mut out);
     assert_eq!(out, [(NodeId::CLIENTS, 2), (LINK.to, 3), (LINK.from, 4)]);
-    assert_eq!(switch.mend(LATER, LINK).bytes, 200);
+    assert_eq!(switch.heal_partition(LATER, LINK).bytes, 200);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::aim::random::magnitude;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
-use crate::fault::{Harm, Pace, Sever};
+use crate::fault::{NodeFault, Pace, Sever};
 use crate::schedule::cue::{HealCue, Reaction, StartCue, Trigger};
 use crate::schedule::steering::Favorite;
 use crate::schedule::{Start, Step};
@@ -106,6 +106,6 @@ pub(super) fn isolate_frozen_leaders(
 }
 
 fn freezes_leader(step: &Step) -> bool {
-    let Aim::Harm { who: Who::Leader, harm } = &step.aim else { return false };
-    step.scope.is_none() && matches!(harm, Harm::Pause | Harm::SlowDisk(Pace::Stuck))
+    let Aim::NodeFault { who: Who::Leader, node_fault } = &step.aim else { return false };
+    step.scope.is_none() && matches!(node_fault, NodeFault::Pause | NodeFault::SlowDisk(Pace::Stuck))
 }

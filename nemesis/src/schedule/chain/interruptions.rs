@@ -14,7 +14,7 @@ use crate::aim::random::magnitude;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
-use crate::fault::{Fault, Grudge, Harm, Sever};
+use crate::fault::{Fault, Grudge, NodeFault, Sever};
 use crate::ids::Nodes;
 use crate::request::Faults;
 use crate::roles::{Role, Roles};
@@ -56,7 +56,7 @@ impl Patterns<'_> {
     fn crash_after(&self, step: &Step, rng: &mut impl Rng) -> Option<Step> {
         let role = self.roles.role_for(step.aim.kind(), step.scope.as_ref());
         if step.aim.kind() == Kind::Maintenance {
-            let aim = Aim::Harm { who: Who::One, harm: self.crashes(&role).choose(rng)?.clone() };
+            let aim = Aim::NodeFault { who: Who::One, node_fault: self.crashes(&role).choose(rng)?.clone() };
             let crash = self.interruption(aim, Trigger::PreviousBegan, rng);
             return Some(Step { hits_previous: true, scope: step.scope.clone(), ..crash });
         }
@@ -64,9 +64,11 @@ impl Patterns<'_> {
             return None;
         }
         let who = match &step.aim {
-            Aim::Harm { harm, .. } if !harm.kind().only_stops_nodes() => return None,
-            Aim::Harm { who: Who::All, .. } => Who::All,
-            Aim::Harm { who, .. } if matches!(who, Who::Leader | Who::One) || role.nodes().len() == 1 => {
+            Aim::NodeFault { node_fault, .. } if !node_fault.kind().only_stops_nodes() => return None,
+            Aim::NodeFault { who: Who::All, .. } => Who::All,
+            Aim::NodeFault { who, .. }
+                if matches!(who, Who::Leader | Who::One) || role.nodes().len() == 1 =>
+            {
                 Who::One
             }
             // With `steers_elections`, `recoveries::test_recoveries` adds the crashes after partitions
@@ -79,8 +81,8 @@ impl Patterns<'_> {
             _ => return None,
         };
         let hits_previous = who == Who::One;
-        let harm = self.crashes(&role).choose(rng)?.clone();
-        let crash = self.interruption(Aim::Harm { who, harm }, Trigger::PreviousHealed, rng);
+        let node_fault = self.crashes(&role).choose(rng)?.clone();
+        let crash = self.interruption(Aim::NodeFault { who, node_fault }, Trigger::PreviousHealed, rng);
         Some(Step { hits_previous, scope: step.scope.clone(), ..crash })
     }
 
@@ -128,7 +130,7 @@ impl Patterns<'_> {
     fn absence(&self, cue: StartCue, rng: &mut impl Rng) -> Option<Vec<Step>> {
         let is_suitable = |role: &&Role| role.nodes().len() > 1 && !self.crashes(role).is_empty();
         let role = self.roles.as_slice().iter().filter(is_suitable).choose(rng)?;
-        let harm = self.crashes(role).choose(rng)?.clone();
+        let node_fault = self.crashes(role).choose(rng)?.clone();
         let node = *role.nodes().iter().choose(rng)?;
         let absent = Nodes::from([node]);
         let lag = if rng.random_ratio(1, 3) { 0 } else { magnitude(1_500, 6_000, rng) };
@@ -138,7 +140,7 @@ impl Patterns<'_> {
         let fault = if is_cut_off {
             Fault::Partition { grudge: Grudge::apart(node, role.nodes()), sever: Sever::Cut }
         } else {
-            harm.on(absent.clone())
+            node_fault.on(absent.clone())
         };
         let end = lasting_for(Duration::from_millis(lag) + head_start);
         let leave = Step {
@@ -146,16 +148,17 @@ impl Patterns<'_> {
             keeps_target: true,
             ..Step::once(Start::After(0), end, Aim::Exactly(fault))
         };
-        let others = Aim::Exactly(harm.on(role.nodes() - &absent));
+        let others = Aim::Exactly(node_fault.on(role.nodes() - &absent));
         let mut steps = vec![leave, brief_step(others, Trigger::PreviousBegan, lag, rng)];
 
         // It takes seconds to make a node fall behind, so crash it repeatedly during the same catch-up. Each
         // crash waits for a kind of rare file operation that hasn't been hit yet, so the node gets further
         // each time.
         let max_wait = Some(head_start + 2 * self.recovery());
-        if lag > 0 && self.crashes(role).contains(&Harm::Power) {
+        if lag > 0 && self.crashes(role).contains(&NodeFault::Power) {
             let moment = Some(Moment { nth: 1, max_wait, ..Moment::random_rare(rng) });
-            let crash = brief_step(Aim::Exactly(Harm::Power.on(absent)), Trigger::PreviousHealed, 0, rng);
+            let crash =
+                brief_step(Aim::Exactly(NodeFault::Power.on(absent)), Trigger::PreviousHealed, 0, rng);
             steps.push(Step { moment, repeats_at_moment: MAX_REPEATED_CRASHES, ..crash });
             return Some(steps);
         }
@@ -163,7 +166,7 @@ impl Patterns<'_> {
         // The absent node is still away when this crash step starts, so add the step only if it waits for an
         // event in that node. An isolated node keeps printing output, so in that case only a rare file
         // operation shows that it has returned.
-        let mut crash = self.interruption(Aim::Exactly(harm.on(absent)), Trigger::PreviousHealed, rng);
+        let mut crash = self.interruption(Aim::Exactly(node_fault.on(absent)), Trigger::PreviousHealed, rng);
         if let Some(moment) = &mut crash.moment
             && (!is_cut_off || moment.activity == Activity::Rare)
         {
@@ -173,9 +176,9 @@ impl Patterns<'_> {
         Some(steps)
     }
 
-    fn crashes(&self, role: &Role) -> Vec<Harm> {
-        let mut crashes = vec![Harm::Power, Harm::Kill];
-        crashes.retain(|harm| self.faults.may_hit_role(harm.kind(), role, self.roles));
+    fn crashes(&self, role: &Role) -> Vec<NodeFault> {
+        let mut crashes = vec![NodeFault::Power, NodeFault::Kill];
+        crashes.retain(|node_fault| self.faults.may_hit_role(node_fault.kind(), role, self.roles));
         crashes
     }
 

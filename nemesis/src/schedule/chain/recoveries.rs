@@ -14,7 +14,7 @@ use crate::aim::random::magnitude;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
-use crate::fault::{Harm, Sever};
+use crate::fault::{NodeFault, Sever};
 use crate::schedule::chain_style::ChainStyle;
 use crate::schedule::cue::{HealCue, Reaction, StartCue, Trigger};
 use crate::schedule::moment::Moment;
@@ -29,7 +29,7 @@ use crate::span::Span;
 /// - If a failover takes more than 2 s, the leader is isolated at most once, at the end.
 pub(super) fn test_recoveries<R: Rng>(
     mut steps: Vec<Step>,
-    crashes: &[Harm],
+    crashes: &[NodeFault],
     style: ChainStyle,
     failover_wait: Duration,
     rng: &mut R,
@@ -58,7 +58,7 @@ pub(super) fn test_recoveries<R: Rng>(
 
 /// After a step that stops or isolates one node, adds a step that crashes the node as it returns. The kind of
 /// crash is chosen from `crashes`.
-fn crash_returning_nodes(steps: Vec<Step>, crashes: &[Harm], rng: &mut impl Rng) -> Vec<Step> {
+fn crash_returning_nodes(steps: Vec<Step>, crashes: &[NodeFault], rng: &mut impl Rng) -> Vec<Step> {
     let mut extended = Vec::new();
     let mut steps = steps.into_iter().peekable();
     while let Some(step) = steps.next() {
@@ -66,22 +66,23 @@ fn crash_returning_nodes(steps: Vec<Step>, crashes: &[Harm], rng: &mut impl Rng)
         let has_room = !steps.peek().is_some_and(builds_on_previous);
         let adds_crash = has_room && disables_one_node(&step);
         extended.push(step);
-        if adds_crash && let Some(harm) = crashes.choose(rng) {
-            extended.push(crash_previous(harm, rng));
+        if adds_crash && let Some(node_fault) = crashes.choose(rng) {
+            extended.push(crash_previous(node_fault, rng));
         }
     }
     extended
 }
 
-fn crash_previous(harm: &Harm, rng: &mut impl Rng) -> Step {
+fn crash_previous(node_fault: &NodeFault, rng: &mut impl Rng) -> Step {
     let end = lasting(magnitude(20, 200, rng));
-    let mut step = Step::once(Start::After(0), end, Aim::Harm { who: Who::One, harm: harm.clone() });
+    let mut step =
+        Step::once(Start::After(0), end, Aim::NodeFault { who: Who::One, node_fault: node_fault.clone() });
     step.hits_previous = true;
 
     // Time a power failure by one of the node's syncs. A kill uses a delay instead, because syncs may not be
     // observable in a run without power failures.
     let mut delay = Span::millis(0);
-    if *harm == Harm::Power {
+    if *node_fault == NodeFault::Power {
         step.moment = Some(Moment::random_sync(rng));
     } else {
         delay = Span::millis(magnitude(10, 300, rng));

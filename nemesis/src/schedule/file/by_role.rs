@@ -132,7 +132,7 @@ impl Roles {
             _ => format!("{field} = \"{name}.{who}\""),
         };
         match &step.aim {
-            Aim::Harm { who, .. } | Aim::Membership { who } => members("nodes", who),
+            Aim::NodeFault { who, .. } | Aim::Membership { who } => members("nodes", who),
             Aim::Partition { shape, .. } => match isolated(step) {
                 Some(who) => members("nodes", who),
                 None if is_whole_role => members("nodes", &Who::All),

@@ -67,7 +67,7 @@ impl Reader<'_> {
         {
             return Ok(false);
         }
-        if !matches!(aim, Aim::Harm { .. }) {
+        if !matches!(aim, Aim::NodeFault { .. }) {
             let problem = format!("`{}` doesn't support `nodes = \"{PREVIOUS}\"`", aim.name());
             return Err(self.error(&nodes.span(), problem));
         }

@@ -7,11 +7,11 @@ use strum::{IntoStaticStr, VariantArray};
 use toml::Spanned;
 
 use super::BadSchedule;
-use super::harm::{ConditionsEntry, SkewEntry};
 use super::moment::MomentEntry;
+use super::node_fault::{ConditionsEntry, SkewEntry};
 use super::reader::{Reader, RoleOrList};
 use crate::fault::kind::Kind;
-use crate::fault::{Harm, Skew};
+use crate::fault::{NodeFault, Skew};
 
 /// A step as it is written in the file.
 #[derive(Deserialize)]
@@ -92,27 +92,29 @@ impl Field {
 
 impl Reader<'_> {
     /// Parses the parameters of a generic node fault.
-    pub(super) fn parameters(&self, entry: &Spanned<Entry>, kind: Kind) -> Result<Harm, BadSchedule> {
+    pub(super) fn parameters(&self, entry: &Spanned<Entry>, kind: Kind) -> Result<NodeFault, BadSchedule> {
         let Entry { skew, pace, .. } = entry.get_ref();
         let missing = |field: Field| self.missing(entry, kind, field.name());
         Ok(match kind {
-            Kind::Clock => Harm::Clock(self.skew(skew.as_ref().ok_or_else(|| missing(Field::Skew))?)?),
-            Kind::SlowDisk => Harm::SlowDisk(self.read(pace.as_ref().ok_or_else(|| missing(Field::Pace))?)?),
-            _ => Harm::default_for(kind),
+            Kind::Clock => NodeFault::Clock(self.skew(skew.as_ref().ok_or_else(|| missing(Field::Skew))?)?),
+            Kind::SlowDisk => {
+                NodeFault::SlowDisk(self.read(pace.as_ref().ok_or_else(|| missing(Field::Pace))?)?)
+            }
+            _ => NodeFault::default_for(kind),
         })
     }
 }
 
 /// Returns the TOML line for a node fault's parameter, such as `pace = "stuck"`, if it has one.
-pub(super) fn parameter_field(harm: &Harm) -> Option<String> {
-    Some(match harm {
-        Harm::Clock(Skew::Jump { by }) => format!("skew = {{ jump = \"{by}\" }}"),
-        Harm::Clock(Skew::Drift { percent }) => format!("skew = {{ drift = {percent} }}"),
-        Harm::Clock(Skew::Strobe { by, every }) => {
+pub(super) fn parameter_field(node_fault: &NodeFault) -> Option<String> {
+    Some(match node_fault {
+        NodeFault::Clock(Skew::Jump { by }) => format!("skew = {{ jump = \"{by}\" }}"),
+        NodeFault::Clock(Skew::Drift { percent }) => format!("skew = {{ drift = {percent} }}"),
+        NodeFault::Clock(Skew::Strobe { by, every }) => {
             format!("skew = {{ strobe = \"{by}\", every = \"{every}\" }}")
         }
-        Harm::SlowDisk(pace) => format!("pace = \"{pace}\""),
-        Harm::Maintenance(Some(command)) => format!("command = \"{command}\""),
+        NodeFault::SlowDisk(pace) => format!("pace = \"{pace}\""),
+        NodeFault::Maintenance(Some(command)) => format!("command = \"{command}\""),
         _ => return None,
     })
 }

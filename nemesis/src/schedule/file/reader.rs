@@ -139,22 +139,22 @@ impl Reader<'_> {
     pub(super) fn packets(&self, spanned: &Spanned<Entry>) -> Result<Aim, BadSchedule> {
         let entry = spanned.get_ref();
         let missing = |field| self.missing(spanned, Kind::Packets, field);
-        let weather = self.conditions(entry.conditions.as_ref().ok_or_else(|| missing("conditions"))?)?;
+        let conditions = self.conditions(entry.conditions.as_ref().ok_or_else(|| missing("conditions"))?)?;
         let links = entry.links.as_ref().ok_or_else(|| missing("links"))?;
         let place = links.span();
         Ok(match links.get_ref() {
             RoleOrList::List(names) => {
-                Aim::Exactly(Fault::Packets { links: self.links(names, &place)?, weather })
+                Aim::Exactly(Fault::Packets { links: self.links(names, &place)?, conditions })
             }
             RoleOrList::Role(_) if self.nodes.len() < 2 => {
                 return Err(self.error(&place, "a single node has no links"));
             }
             // `Route::All` is a placeholder. `Target::apply` later narrows the step to the named role or
             // links.
-            RoleOrList::Role(name) if self.is_target(name) => Aim::Packets { route: Route::All, weather },
+            RoleOrList::Role(name) if self.is_target(name) => Aim::Packets { route: Route::All, conditions },
             RoleOrList::Role(role) => {
                 let route = role.parse::<Route>().map_err(|error| self.error(&place, error.to_string()))?;
-                Aim::Packets { route, weather }
+                Aim::Packets { route, conditions }
             }
         })
     }
@@ -253,7 +253,7 @@ impl Reader<'_> {
         entry: &Spanned<Entry>,
         fault: &Definition,
     ) -> Result<Target, BadSchedule> {
-        self.check_fields(entry, fault.harm.name(), Field::for_kind(fault.harm.kind()))?;
+        self.check_fields(entry, fault.node_fault.name(), Field::for_kind(fault.node_fault.kind()))?;
         let Some(field) = &entry.get_ref().nodes else { return Ok(fault.target()) };
         let name = match field.get_ref() {
             RoleOrList::List(_) => return Ok(Target::Role(fault.role.clone(), Some(self.who_of(field)?))),

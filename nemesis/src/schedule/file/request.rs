@@ -39,7 +39,7 @@ impl Reader<'_> {
         self.roles.check_several().map_err(|error| self.error(&place, error.to_string()))?;
 
         let has_fixed_nodes =
-            matches!(step.aim, Aim::Exactly(_) | Aim::Harm { who: Who::All | Who::These(_), .. });
+            matches!(step.aim, Aim::Exactly(_) | Aim::NodeFault { who: Who::All | Who::These(_), .. });
         if entry.nodes.is_none() || !has_fixed_nodes || moment.node.is_some() {
             return reject(
                 "this fault hits the node that sends the request; set `nodes` to a role or a list, and omit `node`",

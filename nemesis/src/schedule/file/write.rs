@@ -46,7 +46,7 @@ impl Schedule {
             let on = step.moment.as_ref().map(|moment| format!("\non = {}", moment.to_toml(name_of)));
             let on = on.unwrap_or_default();
             let target = match roles {
-                _ if step.hits_previous && matches!(step.aim, Aim::Harm { .. }) => {
+                _ if step.hits_previous && matches!(step.aim, Aim::NodeFault { .. }) => {
                     format!("nodes = \"{PREVIOUS}\"")
                 }
                 Some(roles) => roles.target_field(step),
@@ -63,9 +63,9 @@ impl Schedule {
     }
 }
 
-fn section(RandomFaults { kinds, weights, day, night }: &RandomFaults) -> String {
+fn section(RandomFaults { kinds, weights, calm, faulty }: &RandomFaults) -> String {
     let mut text = format!("\n[random]\nkinds = \"{}\"", Kind::join(kinds));
-    for (name, wait) in [("calm", day), ("faulty", night)] {
+    for (name, wait) in [("calm", calm), ("faulty", faulty)] {
         if let Some(wait) = wait {
             let _ = write!(text, "\n{name} = \"{wait}\"");
         }
@@ -99,8 +99,8 @@ fn timing(step: &Step) -> String {
 /// Returns the TOML line for a step's target, without role names, such as `nodes = ["n2"]`.
 pub(super) fn target_field(step: &Step) -> String {
     match &step.aim {
-        Aim::Harm { who: Who::These(nodes), .. } => format!("nodes = {}", quoted(nodes)),
-        Aim::Harm { who, .. } | Aim::Membership { who } => format!("nodes = \"{who}\""),
+        Aim::NodeFault { who: Who::These(nodes), .. } => format!("nodes = {}", quoted(nodes)),
+        Aim::NodeFault { who, .. } | Aim::Membership { who } => format!("nodes = \"{who}\""),
         Aim::Partition { shape, .. } => format!("shape = \"{shape}\""),
         Aim::Packets { route, .. } => format!("links = \"{route}\""),
         Aim::Exactly(fault) => match fault {
@@ -122,29 +122,30 @@ fn parameters(aim: &Aim) -> String {
         Aim::Partition { sever, .. } | Aim::Exactly(Fault::Partition { sever, .. }) => {
             Some(format!("sever = \"{sever}\""))
         }
-        Aim::Packets { weather, .. } | Aim::Exactly(Fault::Packets { weather, .. }) => {
-            Some(conditions_of(weather))
+        Aim::Packets { conditions, .. } | Aim::Exactly(Fault::Packets { conditions, .. }) => {
+            Some(conditions_of(conditions))
         }
-        Aim::Harm { harm, .. } => parameter_field(harm),
-        Aim::Exactly(fault) => fault.harm().and_then(|(harm, _)| parameter_field(&harm)),
+        Aim::NodeFault { node_fault, .. } => parameter_field(node_fault),
+        Aim::Exactly(fault) => fault.node_fault().and_then(|(node_fault, _)| parameter_field(&node_fault)),
         Aim::Membership { .. } => None,
     };
     field.map_or_default(|field| format!("\n{field}"))
 }
 
-fn conditions_of(weather: &LinkConditions) -> String {
-    let spans = [("delay", weather.delay), ("jitter", weather.jitter)];
+fn conditions_of(conditions: &LinkConditions) -> String {
+    let spans = [("delay", conditions.delay), ("jitter", conditions.jitter)];
     let spans = spans.into_iter().filter(|(_, span)| !span.is_zero());
-    let shares = [("loss", weather.loss), ("duplicate", weather.duplicate), ("reorder", weather.reorder)];
+    let shares =
+        [("loss", conditions.loss), ("duplicate", conditions.duplicate), ("reorder", conditions.reorder)];
     let shares = shares.into_iter().filter(|(_, share)| *share > 0);
     let fields = spans.map(|(name, span)| format!("{name} = \"{span}\""));
     let fields = fields.chain(shares.map(|(name, share)| format!("{name} = {share}")));
     let fields = fields
-        .chain(weather.rate.map(|rate| format!("rate = {rate}")))
-        .chain((weather.slice > 0).then(|| format!("slice = {}", weather.slice)))
-        .chain(weather.reset.map(|after| format!("reset = \"{after}\"")))
-        .chain((!weather.close.is_zero()).then(|| format!("close = \"{}\"", weather.close)))
-        .chain((weather.connections != 100).then(|| format!("connections = {}", weather.connections)));
+        .chain(conditions.rate.map(|rate| format!("rate = {rate}")))
+        .chain((conditions.slice > 0).then(|| format!("slice = {}", conditions.slice)))
+        .chain(conditions.reset.map(|after| format!("reset = \"{after}\"")))
+        .chain((!conditions.close.is_zero()).then(|| format!("close = \"{}\"", conditions.close)))
+        .chain((conditions.connections != 100).then(|| format!("connections = {}", conditions.connections)));
     format!("conditions = {{ {} }}", itertools::join(fields, ", "))
 }
 

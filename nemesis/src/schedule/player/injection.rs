@@ -164,10 +164,10 @@ impl Nemesis {
                 fault = steer(&fault, node, &mut rng).unwrap_or(fault);
             }
             if step.hits_previous
-                && let Aim::Harm { harm, .. } = aim
+                && let Aim::NodeFault { node_fault, .. } = aim
                 && let Some(node) = self.latest_victim.filter(|node| role.nodes().contains(node))
             {
-                fault = harm.on([node].into());
+                fault = node_fault.on([node].into());
             }
             self.roles.choose_command(&mut fault, self.applied.iter().map(|done| &done.fault), &mut rng);
             match fault.claims().iter().find_map(|claim| self.claimed.get(claim)) {

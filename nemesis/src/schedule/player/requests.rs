@@ -10,7 +10,9 @@ use rand_chacha::ChaCha8Rng;
 
 use super::{Applied, Due, DueEnd, Nemesis, Planned, Seen};
 use crate::traps::Origin;
-use crate::{Aim, End, Fault, Harm, Moment, Nodes, RequestFault, RequestHit, Span, Start, Step, Time, Wait};
+use crate::{
+    Aim, End, Fault, Moment, NodeFault, Nodes, RequestFault, RequestHit, Span, Start, Step, Time, Wait,
+};
 
 impl Nemesis {
     /// Starts the fault for an intercepted request, and returns it for the caller to inject.
@@ -102,7 +104,7 @@ impl Nemesis {
     /// recorded like a scheduled fault. Returns the step's index.
     fn add_due_step(&mut self, hit: &RequestHit, pattern: &str, lasting: Span, now: Time) -> Option<usize> {
         let nodes = self.roles.get(&hit.from)?.nodes().clone();
-        let aim = Aim::Exactly(Harm::Request(hit.fault).on(nodes));
+        let aim = Aim::Exactly(NodeFault::Request(hit.fault).on(nodes));
         let mut step = Step::once(Start::At(now), End::Lasting(Wait::Exactly(lasting)), aim);
         step.sever = hit.sever;
         step.moment = Some(Moment {

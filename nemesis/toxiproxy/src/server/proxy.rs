@@ -65,7 +65,7 @@ impl LiveProxy {
         let opened = ProxyListener::open_at(address, &self.upstream, routing).await;
         let listener =
             opened.map_err(|error| Refusal::Listen(format!("{address}: bind: {}", cause(&error))))?;
-        self.listen = listener.entrance().to_string();
+        self.listen = listener.local_addr().to_string();
         self.listener = Some(listener);
         tracing::info!(name = self.name, listen = self.listen, upstream = self.upstream, "proxy opened");
         Ok(())
@@ -74,7 +74,7 @@ impl LiveProxy {
     /// Closes the listener and all connections, and waits for the port to become free.
     pub(super) async fn close(&mut self) {
         if let Some(listener) = self.listener.take() {
-            let address = listener.entrance();
+            let address = listener.local_addr();
             drop(listener);
             await_free(address).await;
             tracing::info!(name = self.name, listen = self.listen, "proxy closed");

@@ -29,7 +29,7 @@ const MIN_SLEEP: Time = 100 * MICROSECOND;
 const GO_MONITOR_MIN_SLEEP: Time = 20 * MICROSECOND;
 const GO_MONITOR_MAX_SLEEP: Time = 10 * MILLISECOND;
 /// In a cluster, a nonzero `nanosleep` below `MIN_SLEEP` is extended to at least this duration.
-const CLUSTER_NAP: Time = 2 * MILLISECOND;
+const MIN_CLUSTER_SLEEP: Time = 2 * MILLISECOND;
 /// The length of the clock tick that `times(2)` counts in.
 pub(super) const TICK: Time = 10 * MILLISECOND;
 
@@ -144,7 +144,7 @@ impl Tracer {
     }
 
     pub(super) fn sched_yield(&mut self, call: &Call) -> Answer {
-        self.scheduler.nap(call.thread, 0);
+        self.scheduler.force_sleep(call.thread, 0);
         Ok(Reply::Wait(Wait::Yield))
     }
 
@@ -153,9 +153,9 @@ impl Tracer {
         // A plain `nanosleep` suggests a Go program, because glibc uses `clock_nanosleep`.
         let may_be_go = self.hosts.is_some() && call.number() == libc::SYS_nanosleep;
         match self.time_left(deadline) {
-            GO_MONITOR_MIN_SLEEP if may_be_go => self.scheduler.nap(thread, GO_MONITOR_MAX_SLEEP),
-            1..MIN_SLEEP if may_be_go => self.scheduler.nap(thread, CLUSTER_NAP),
-            length @ ..MIN_SLEEP => self.scheduler.nap(thread, length),
+            GO_MONITOR_MIN_SLEEP if may_be_go => self.scheduler.force_sleep(thread, GO_MONITOR_MAX_SLEEP),
+            1..MIN_SLEEP if may_be_go => self.scheduler.force_sleep(thread, MIN_CLUSTER_SLEEP),
+            length @ ..MIN_SLEEP => self.scheduler.force_sleep(thread, length),
             _ => self.scheduler.wait(thread, Some(deadline)),
         }
         Ok(Reply::Wait(Wait::Sleep { deadline, remainder }))

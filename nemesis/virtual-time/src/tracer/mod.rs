@@ -390,7 +390,8 @@ impl Tracer {
             ("a system call that waits in real time", End::Blocked(calls::blocking_name(call)))
         };
         self.count_leak(leak);
-        self.scheduler.nap(id, if self.hosts.is_some() { CLUSTER_INTERRUPTION } else { 10 * MAX_LEAD });
+        self.scheduler
+            .force_sleep(id, if self.hosts.is_some() { CLUSTER_INTERRUPTION } else { 10 * MAX_LEAD });
         self.scheduler.charge_interruption();
         if self.scheduler.is_overloaded() {
             self.record.end = Some(end);

@@ -233,7 +233,7 @@ impl Tracer {
             self.scheduler.wait(call.thread, wait.deadline);
         } else if self.scheduler.record_empty_poll(call.thread) {
             // The thread is busy-polling, so make it sleep. Input still wakes it immediately.
-            self.scheduler.nap(call.thread, 0);
+            self.scheduler.force_sleep(call.thread, 0);
         } else {
             return self.report(call, wait, &events);
         }

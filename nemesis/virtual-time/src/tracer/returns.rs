@@ -79,7 +79,7 @@ impl Tracer {
             Return::Lock if [Errno::EAGAIN, Errno::EACCES].contains(&Errno::from_raw(-result)) => {
                 registers.rip -= INSTRUCTION;
                 registers.rax = orig_rax;
-                self.scheduler.nap(id, LOCK_INTERVAL);
+                self.scheduler.force_sleep(id, LOCK_INTERVAL);
                 keeps_running = false;
             }
             Return::Injected => {

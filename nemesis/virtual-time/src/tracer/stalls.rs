@@ -70,7 +70,7 @@ impl Tracer {
             return false;
         }
         let Some(length) = self.hosts().stalls.sample() else { return false };
-        self.scheduler.nap(call.thread, length);
+        self.scheduler.force_sleep(call.thread, length);
         true
     }
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kv::{
-    Alarm, Answer, Command, Compactor, DeleteRange, Keys, Leadership, LeaseCommand, LeaseId, LeaseTimers,
-    Put, Query, Range, Refusal, Retention, Revision, Store, Trouble, codec,
+    Alarm, AlarmCause, Answer, Command, Compactor, DeleteRange, Keys, Leadership, LeaseCommand, LeaseId,
+    LeaseTimers, Put, Query, Range, Refusal, Retention, Revision, Store, codec,
 };
 use proptest::prelude::*;
 use raft::{Entry, EntryId, Mono, NodeId, Payload, StateMachine as _, Term, Wall};
@@ -88,7 +88,7 @@ fn new_leader_restarts_lease_timers() {
 
 #[test]
 fn alarm_stops_growth_until_it_is_removed() {
-    let (mut store, alarm) = (leased().0, Alarm { member: 1, trouble: Trouble::NoSpace });
+    let (mut store, alarm) = (leased().0, Alarm { member: 1, cause: AlarmCause::NoSpace });
     store.execute(&Command::Alarm { alarm, is_on: true });
     assert_eq!(store.execute(&put("c", LEASE)).result, Err(Refusal::NoSpace));
     let delete = Command::DeleteRange(DeleteRange { keys: Keys::One("a".into()), previous: false });

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use kv::{
-    Alarm, Command, Comparison, Condition, DeleteRange, Keys, LeaseCommand, LeaseId, Operand, Order, Put,
-    Query, Range, ReadOnly, Revision, Sort, SortBy, Step, Trouble, Txn, check,
+    Alarm, AlarmCause, Command, Comparison, Condition, DeleteRange, Keys, LeaseCommand, LeaseId, Operand,
+    Order, Put, Query, Range, ReadOnly, Revision, Sort, SortBy, Step, Txn, check,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -140,7 +140,7 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
         1 => id().prop_map(LeaseCommand::Revoke),
         1 => (id(), 0..5_u64).prop_map(|(id, last)| LeaseCommand::Expire(raft::Term(1), vec![(id, kv::Renewal(last))])),
     ];
-    let alarm = Alarm { member: 1, trouble: Trouble::NoSpace };
+    let alarm = Alarm { member: 1, cause: AlarmCause::NoSpace };
     prop_oneof![
         20 => command(),
         5 => of_lease.prop_map(Command::Lease),

@@ -5,7 +5,7 @@ use std::pin::Pin;
 
 use futures_util::{Stream, StreamExt as _};
 use kv::auth::Caller;
-use kv::{Alarm, Answer, Command, Image, Query, Revision, Trouble};
+use kv::{Alarm, AlarmCause, Answer, Command, Image, Query, Revision};
 use node::ReclaimError;
 use raft::StateMachine as _;
 use replica::Reclaim;
@@ -46,10 +46,10 @@ async fn hashed(image: &Image, at: Revision) -> Result<u32, Status> {
 fn alarms(done: &Done) -> Result<Vec<pb::AlarmMember>, Status> {
     let Answer::Alarms(alarms) = &done.answer else { return Err(done.mismatch()) };
     let kind =
-        |trouble| if trouble == Trouble::NoSpace { pb::AlarmType::Nospace } else { pb::AlarmType::Corrupt };
+        |cause| if cause == AlarmCause::NoSpace { pb::AlarmType::Nospace } else { pb::AlarmType::Corrupt };
     Ok(alarms
         .iter()
-        .map(|one| pb::AlarmMember { member_id: one.member, alarm: kind(one.trouble).into() })
+        .map(|one| pb::AlarmMember { member_id: one.member, alarm: kind(one.cause).into() })
         .collect())
 }
 
@@ -85,21 +85,21 @@ impl Maintenance for Api {
         if request.action() != AlarmAction::Get {
             self.authorize(&caller, |access| access.require_admin(&caller)).await?;
         }
-        let trouble = match request.alarm() {
+        let cause = match request.alarm() {
             pb::AlarmType::None => None,
-            pb::AlarmType::Nospace => Some(Trouble::NoSpace),
-            pb::AlarmType::Corrupt => Some(Trouble::Corrupt),
+            pb::AlarmType::Nospace => Some(AlarmCause::NoSpace),
+            pb::AlarmType::Corrupt => Some(AlarmCause::Corrupt),
         };
-        let done = match (request.action(), trouble) {
+        let done = match (request.action(), cause) {
             (AlarmAction::Get, _) | (_, None) => self.read(&caller, Query::Alarms, false).await?,
-            (action, Some(trouble)) => {
-                let alarm = Alarm { member: request.member_id, trouble };
+            (action, Some(cause)) => {
+                let alarm = Alarm { member: request.member_id, cause };
                 let is_on = action == AlarmAction::Activate;
                 self.write(&caller, &metadata, Command::Alarm { alarm, is_on }).await?
             }
         };
         let mut alarms = alarms(&done)?;
-        let wants_all = trouble.is_none() && request.action() == AlarmAction::Get;
+        let wants_all = cause.is_none() && request.action() == AlarmAction::Get;
         alarms.retain(|one| wants_all || one.alarm == request.alarm);
         Ok(Response::new(pb::AlarmResponse { header: Some(done.header), alarms }))
     }

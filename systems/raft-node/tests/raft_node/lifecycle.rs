@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::Output;
 use std::time::Duration;
 
-use hooks::disk::{Control, Troubles};
+use hooks::disk::{Control, DiskFaults};
 use nix::sys::signal::Signal;
 use wire::etcdserverpb as pb;
 
@@ -92,7 +92,7 @@ async fn kill_on_lossy_disk_loses_only_unsynced_writes() {
     put_with_retry(node, "a", "synced").await;
 
     // Stall the next sync, so that the node is killed before the sync completes.
-    disk.set(Troubles { sync_delay: Duration::from_hours(1), ..Troubles::default() }).unwrap();
+    disk.set(DiskFaults { sync_delay: Duration::from_hours(1), ..DiskFaults::default() }).unwrap();
     let mut kv = node.kv();
     let write = tokio::spawn(async move { kv.put(put("a", "unsynced")).await });
     eventually("a sync has begun", || async { (disk.counts().unwrap().slowed > 0).then_some(()) }).await;
@@ -100,7 +100,7 @@ async fn kill_on_lossy_disk_loses_only_unsynced_writes() {
     assert!(write.await.unwrap().is_err(), "a write was acknowledged before its sync");
     assert!(wal::LossyDisk::unsynced_in(&node.data()).unwrap() > 0, "no byte was counted as unsynced");
 
-    disk.set(Troubles::default()).unwrap();
+    disk.set(DiskFaults::default()).unwrap();
     node.start();
     assert_eq!(value_with_retry(node, "a").await, b"synced");
     node.until_logged("unsynced writes are lost when this process ends").await;

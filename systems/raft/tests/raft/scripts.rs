@@ -25,8 +25,8 @@ fn scripts_match_their_recording() {
             assert_eq!(played.text, recorded, "the output of {} has changed", path.display());
         }
         if !recorded.contains(" bugs=") {
-            let harm = played.violation.map(|broken| broken.to_string()).or(played.halted);
-            assert_eq!(harm, None, "{} enables no bug, so it must be safe", path.display());
+            let damage = played.violation.map(|broken| broken.to_string()).or(played.halted);
+            assert_eq!(damage, None, "{} enables no bug, so it must be safe", path.display());
         }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use bytes::Bytes;
-use hooks::disk::{Control, Counts, Troubles};
+use hooks::disk::{Control, Counts, DiskFaults};
 use tempfile::TempDir;
 use wal::{Completion, Disk, FolderDisk, Hardware, LossyDisk, Ticket, Wal};
 
@@ -66,7 +66,7 @@ fn full_disk_keeps_data_and_removes_files() {
         let (mut disk, _reports) = machine.disk();
         write(&mut disk, "old", b"old").unwrap();
         write(&mut disk, "useless", b"useless").unwrap();
-        machine.control().set(Troubles { is_full: true, ..Troubles::default() }).unwrap();
+        machine.control().set(DiskFaults { is_full: true, ..DiskFaults::default() }).unwrap();
         assert_eq!(write(&mut disk, "new.part", b"new").unwrap_err().kind(), ErrorKind::StorageFull);
         let file = disk.open("useless").unwrap();
         let emptied = disk.set_len(file, 0);
@@ -89,7 +89,7 @@ fn failed_sync_loses_data_on_a_lossy_disk() {
         disk.sync(file);
         let named = disk.sync_dir();
         disk.wait(named).unwrap();
-        machine.control().set(Troubles { failing_syncs: 1, ..Troubles::default() }).unwrap();
+        machine.control().set(DiskFaults { failing_syncs: 1, ..DiskFaults::default() }).unwrap();
         write(&mut disk, "log", b"failed").unwrap();
         let failed = disk.sync(file);
         disk.wait(failed).unwrap_err();
@@ -114,13 +114,13 @@ fn stuck_disk_completes_nothing_until_the_heal() {
     for machine in Machine::both() {
         let (disk, reports) = machine.disk();
         let (mut wal, _) = Wal::open(disk, &identity(), options()).unwrap();
-        machine.control().set(Troubles { is_stuck: true, ..Troubles::default() }).unwrap();
+        machine.control().set(DiskFaults { is_stuck: true, ..DiskFaults::default() }).unwrap();
         let number = wal.append(group(wal.last(), 1, &[90, 10])).unwrap();
         while machine.control().counts().unwrap().slowed == 0 {
             std::thread::yield_now();
         }
         assert!(reports.try_iter().all(|(ticket, result)| wal.completed(ticket, result).is_none()));
-        machine.control().set(Troubles::default()).unwrap();
+        machine.control().set(DiskFaults::default()).unwrap();
         let durable = reports.iter().find_map(|(ticket, result)| wal.completed(ticket, result));
         assert_eq!(durable, Some(Completion::Durable(number)));
     }
@@ -130,11 +130,11 @@ fn stuck_disk_completes_nothing_until_the_heal() {
 fn stuck_disk_does_not_block_shutdown() {
     for machine in Machine::both() {
         let (mut disk, _reports) = machine.disk();
-        machine.control().set(Troubles { is_stuck: true, ..Troubles::default() }).unwrap();
+        machine.control().set(DiskFaults { is_stuck: true, ..DiskFaults::default() }).unwrap();
         let file = disk.open("log").unwrap();
         disk.write_at(file, 0, Bytes::from_static(b"never written"));
         drop(disk);
-        machine.control().set(Troubles::default()).unwrap();
+        machine.control().set(DiskFaults::default()).unwrap();
         let (mut disk, _reports) = machine.disk();
         assert_eq!(content(&mut disk, "log"), b"");
     }
@@ -145,7 +145,7 @@ fn slow_disk_delays_each_sync() {
     for machine in Machine::both() {
         let (mut disk, _reports) = machine.disk();
         let sync_delay = Duration::from_millis(1);
-        machine.control().set(Troubles { sync_delay, ..Troubles::default() }).unwrap();
+        machine.control().set(DiskFaults { sync_delay, ..DiskFaults::default() }).unwrap();
         write(&mut disk, "log", b"data").unwrap();
         assert_eq!(machine.control().counts().unwrap().slowed, 0);
         let file = disk.open("log").unwrap();

@@ -216,7 +216,7 @@ impl Mix {
     fn possible_faults(&self) -> Vec<FaultEntry> {
         let fair = self.plan.system.spec().allowed_faults().into_iter().filter(|kind| kind.is_fair());
         let built_in = fair.map(|kind| FaultEntry::new(kind.name(), None));
-        let own = self.plan.layout.roles().own_faults().map(|name| FaultEntry::new(name, None));
+        let own = self.plan.layout.roles().custom_faults().map(|name| FaultEntry::new(name, None));
         // Maintenance affects the other users of an external cluster, so it must be requested by name.
         let own = own.filter(|entry| !(self.has_running_nodes() && entry.is(faults::MAINTENANCE)));
         built_in.chain(own).filter(|entry| self.accepts_fault(entry, None)).collect()

@@ -54,14 +54,14 @@ pub(super) fn decided(dir: &TempDir, flags: &str) -> Run {
 /// Like [`decided`], for any command. It doesn't retry if a node crashed, or if the online and final checks
 /// disagree.
 pub(super) fn decide(command: &mut Command) -> Run {
-    repeat_until(command, |run| !run.is_unknown() || run.has_trouble())
+    repeat_until(command, |run| !run.is_unknown() || run.has_crash_or_mismatch())
 }
 
 /// Asserts that a short run is invalid. Retries if the run misses the violation, since it may have executed
 /// too few ops.
 #[track_caller]
 pub(super) fn detects(dir: &TempDir, flags: &str) -> Run {
-    let has_missed = |run: &Run| matches!(run.code, Some(0 | 2)) && !run.has_trouble();
+    let has_missed = |run: &Run| matches!(run.code, Some(0 | 2)) && !run.has_crash_or_mismatch();
     let run = repeat_until(&mut command(dir.path(), flags), |run| !has_missed(run));
     run.assert_verdict("invalid");
     run

@@ -83,7 +83,7 @@ impl Run {
     }
 
     /// True if a node crashed, or the online and final checks of the history disagree.
-    pub(super) fn has_trouble(&self) -> bool {
+    pub(super) fn has_crash_or_mismatch(&self) -> bool {
         let has_crashed =
             |run: &Value| run["failings"]["ended"].as_array().is_some_and(|nodes| !nodes.is_empty());
         self.runs().any(has_crashed) || self.checks_disagree()

@@ -202,7 +202,7 @@ ready = ["test", "-e", "started-{index}"]
 "#;
 
 #[test]
-fn roles_start_in_order_and_take_their_own_faults() {
+fn roles_start_in_order_and_take_separate_faults() {
     let Some(dir) = system(ROLES) else { return };
     if !has_namespaces() {
         return;

@@ -63,7 +63,7 @@ pub(crate) struct Command {
     program: Arc<Program>,
     primary: NodeId,
     /// True if the system file defines custom ops. The program then supports only those ops.
-    has_own_ops: bool,
+    has_custom_ops: bool,
 }
 
 /// The settings and state that all processes of one client program share.
@@ -103,16 +103,16 @@ impl Command {
         secrets: Arc<Secrets>,
         primary: NodeId,
         start_timeout: Duration,
-        has_own_ops: bool,
+        has_custom_ops: bool,
     ) -> Command {
         let program = Program { programs, secrets, start_timeout, fastest_first_answer: Mutex::default() };
-        Command { launch, program: Arc::new(program), primary, has_own_ops }
+        Command { launch, program: Arc::new(program), primary, has_custom_ops }
     }
 }
 
 impl Protocol for Command {
     fn spec(&self) -> ProtocolSpec {
-        let can_execute: fn(&Entry) -> bool = if self.has_own_ops {
+        let can_execute: fn(&Entry) -> bool = if self.has_custom_ops {
             |workload| workload.name() == application::NAME
         } else {
             |workload| workload.offers(Via::Program)

@@ -27,15 +27,15 @@ use crate::settings::options::Reads;
 
 /// Creates the protocol for a database with user-defined tables and ops.
 pub(super) fn protocol(dialect: Dialect, login: Login, statements: Statements) -> Box<dyn Protocol> {
-    Box::new(OwnOps { sql: Sql::new(dialect, login), statements })
+    Box::new(CustomOps { sql: Sql::new(dialect, login), statements })
 }
 
-struct OwnOps {
+struct CustomOps {
     sql: Sql,
     statements: Statements,
 }
 
-impl Protocol for OwnOps {
+impl Protocol for CustomOps {
     fn spec(&self) -> ProtocolSpec {
         let ProtocolSpec { ports, missing_feature, .. } = self.sql.spec();
         ProtocolSpec {

@@ -140,7 +140,7 @@ mod tests {
         while ahead() > -900 * second || files.used().unwrap().offsets.wall == 0 {
             assert!(begin.elapsed() < Duration::from_mins(1), "the clock is right");
         }
-        let healed = evidence(clocks.set_right(&of).unwrap());
+        let healed = evidence(clocks.reset(&of).unwrap());
         let met = Met { ops: 1, lasted: begin.elapsed(), ..Met::default() };
         let effect = effect_of(&Fault::Clock { nodes: [NodeId(1)].into(), skew }, &injected, &healed, met);
         assert!(effect.is_observed(), "{effect:?}");

@@ -46,8 +46,8 @@ impl Clocks {
     }
 
     /// Heals the nodes' clocks, and returns their offsets before and after.
-    pub(crate) fn set_right(&mut self, of: &Folders) -> io::Result<BTreeMap<NodeId, ClockReading>> {
-        self.change(of, WrongClocks::set_right)
+    pub(crate) fn reset(&mut self, of: &Folders) -> io::Result<BTreeMap<NodeId, ClockReading>> {
+        self.change(of, WrongClocks::reset)
     }
 
     fn change(
@@ -131,7 +131,7 @@ mod tests {
             read(&node);
             uses(&node);
         }
-        let healed = evidence(clocks.set_right(&of).unwrap());
+        let healed = evidence(clocks.reset(&of).unwrap());
         read(&node);
         let used = ClockFiles::open(folder.path()).unwrap().used().unwrap();
         assert_eq!(used.offsets.wall, 0, "{skew}");

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use hooks::disk::{Control, Counts};
-use nemesis::{DiskCounts, NodeId, Nodes, Pace, Trouble};
+use nemesis::{DiskCounts, DiskFault, NodeId, Nodes, Pace};
 
 use super::mounted::NodeDisk;
 use crate::cluster::{Cluster, POLL, RESTART};
@@ -25,7 +25,7 @@ const FAILED: [i32; 2] = [3, 1];
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Disks {
     /// The counters at the start of each active fault.
-    before: Vec<(NodeId, Trouble, Counts)>,
+    before: Vec<(NodeId, DiskFault, Counts)>,
     /// The counters at the start of each node's current process.
     at_start: BTreeMap<NodeId, Counts>,
 }
@@ -57,15 +57,19 @@ impl Cluster {
 
     /// True if no active disk fault would keep the node from starting.
     pub(in crate::cluster) fn has_usable_disk(&self, node: NodeId) -> bool {
-        let troubles = self.disk(node).and_then(|disk| disk.troubles().ok()).unwrap_or_default();
-        !troubles.is_stuck && !troubles.is_full && self.mounted.get(node).is_none_or(NodeDisk::is_usable)
+        let faults = self.disk(node).and_then(|disk| disk.faults().ok()).unwrap_or_default();
+        !faults.is_stuck && !faults.is_full && self.mounted.get(node).is_none_or(NodeDisk::is_usable)
     }
 
-    pub(super) fn begin_cooperative_trouble(&mut self, nodes: &Nodes, trouble: Trouble) -> io::Result<()> {
+    pub(super) fn begin_cooperative_disk_fault(
+        &mut self,
+        nodes: &Nodes,
+        disk_fault: DiskFault,
+    ) -> io::Result<()> {
         for node in nodes {
             let disk = Control::open(&self.member(*node)?.endpoints.faults())?;
-            self.disks.before.push((*node, trouble, disk.counts()?));
-            set(&disk, trouble, true)?;
+            self.disks.before.push((*node, disk_fault, disk.counts()?));
+            set(&disk, disk_fault, true)?;
         }
         if let Some(members) = self.system.protocol().membership() {
             members.use_disks(self);
@@ -75,28 +79,28 @@ impl Cluster {
 
     /// Heals a disk fault, and returns how many disk operations it affected on each node. Also waits for any
     /// node that the fault halted to exit.
-    pub(super) fn end_cooperative_trouble(
+    pub(super) fn end_cooperative_disk_fault(
         &mut self,
         nodes: &Nodes,
-        trouble: Trouble,
+        disk_fault: DiskFault,
     ) -> io::Result<BTreeMap<NodeId, DiskCounts>> {
         for node in nodes {
-            set(&Control::open(&self.member(*node)?.endpoints.faults())?, trouble, false)?;
+            set(&Control::open(&self.member(*node)?.endpoints.faults())?, disk_fault, false)?;
         }
         let mut effects = BTreeMap::new();
         for node in nodes {
-            let is_meant = |(on, begun, _): &mut (NodeId, Trouble, _)| on == node && *begun == trouble;
+            let is_meant = |(on, begun, _): &mut (NodeId, DiskFault, _)| on == node && *begun == disk_fault;
             let before = self.disks.before.extract_if(.., is_meant).last().map(|(.., counts)| counts);
             let now = Control::open(&self.member(*node)?.endpoints.faults())?.counts()?;
             let Counts { slowed, refused_writes, failed_syncs, lost, .. } =
                 now.since(before.unwrap_or_default());
-            let effect = match trouble {
-                Trouble::Slow(_) => DiskCounts { slowed, ..DiskCounts::default() },
-                Trouble::Full => DiskCounts { errors: refused_writes, ..DiskCounts::default() },
-                Trouble::FailedSync => DiskCounts { errors: failed_syncs, lost, ..DiskCounts::default() },
+            let effect = match disk_fault {
+                DiskFault::Slow(_) => DiskCounts { slowed, ..DiskCounts::default() },
+                DiskFault::Full => DiskCounts { errors: refused_writes, ..DiskCounts::default() },
+                DiskFault::FailedSync => DiskCounts { errors: failed_syncs, lost, ..DiskCounts::default() },
             };
             effects.insert(*node, effect);
-            if !matches!(trouble, Trouble::Slow(_)) {
+            if !matches!(disk_fault, DiskFault::Slow(_)) {
                 self.await_halt(*node)?;
             }
         }
@@ -133,19 +137,19 @@ fn explains(counts: Counts, status: ExitStatus) -> bool {
     counts.fatal > 0 && status.code().is_some_and(fits)
 }
 
-fn set(disk: &Control, trouble: Trouble, begins: bool) -> io::Result<()> {
-    let mut troubles = disk.troubles()?;
-    match trouble {
-        Trouble::Slow(Pace::Sync(span)) => {
-            troubles.sync_delay = if begins { span.duration() } else { Duration::ZERO };
+fn set(disk: &Control, disk_fault: DiskFault, begins: bool) -> io::Result<()> {
+    let mut faults = disk.faults()?;
+    match disk_fault {
+        DiskFault::Slow(Pace::Sync(span)) => {
+            faults.sync_delay = if begins { span.duration() } else { Duration::ZERO };
         }
-        Trouble::Slow(Pace::Stuck) => troubles.is_stuck = begins,
-        Trouble::Full => troubles.is_full = begins,
-        Trouble::FailedSync => {
-            troubles.failing_syncs = if begins { disk.counts()?.failed_syncs + 1 } else { 0 };
+        DiskFault::Slow(Pace::Stuck) => faults.is_stuck = begins,
+        DiskFault::Full => faults.is_full = begins,
+        DiskFault::FailedSync => {
+            faults.failing_syncs = if begins { disk.counts()?.failed_syncs + 1 } else { 0 };
         }
     }
-    disk.set(troubles)
+    disk.set(faults)
 }
 
 #[cfg(test)]

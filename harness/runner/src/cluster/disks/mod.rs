@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::OnceLock;
 
-use nemesis::{Activity, Capability, DiskCounts, Kind, NodeId, Nodes, Trouble};
+use nemesis::{Activity, Capability, DiskCounts, DiskFault, Kind, NodeId, Nodes};
 
 pub(crate) use self::power::PowerLoss;
 pub(crate) use self::recovery::{FailedRecovery, Repair};
@@ -54,33 +54,33 @@ fn is_caused_by_mount(system: &dyn System, kind: Kind) -> bool {
     kind.needs(Capability::Disks) && system.spec().faults_by_name.contains(&kind)
 }
 
-fn kind_of(trouble: Trouble) -> Kind {
-    match trouble {
-        Trouble::Slow(_) => Kind::SlowDisk,
-        Trouble::Full => Kind::FullDisk,
-        Trouble::FailedSync => Kind::FailedSync,
+fn kind_of(disk_fault: DiskFault) -> Kind {
+    match disk_fault {
+        DiskFault::Slow(_) => Kind::SlowDisk,
+        DiskFault::Full => Kind::FullDisk,
+        DiskFault::FailedSync => Kind::FailedSync,
     }
 }
 
 impl Cluster {
-    pub(super) fn begin_trouble(&mut self, nodes: &Nodes, trouble: Trouble) -> io::Result<()> {
-        if !is_caused_by_mount(&*self.system, kind_of(trouble)) {
-            return self.begin_cooperative_trouble(nodes, trouble);
+    pub(super) fn begin_disk_fault(&mut self, nodes: &Nodes, disk_fault: DiskFault) -> io::Result<()> {
+        if !is_caused_by_mount(&*self.system, kind_of(disk_fault)) {
+            return self.begin_cooperative_disk_fault(nodes, disk_fault);
         }
         for node in nodes {
-            self.mounted.of(*node)?.begin(trouble);
+            self.mounted.of(*node)?.begin(disk_fault);
         }
         Ok(())
     }
 
-    pub(super) fn end_trouble(
+    pub(super) fn end_disk_fault(
         &mut self,
         nodes: &Nodes,
-        trouble: Trouble,
+        disk_fault: DiskFault,
     ) -> io::Result<BTreeMap<NodeId, DiskCounts>> {
-        if !is_caused_by_mount(&*self.system, kind_of(trouble)) {
-            return self.end_cooperative_trouble(nodes, trouble);
+        if !is_caused_by_mount(&*self.system, kind_of(disk_fault)) {
+            return self.end_cooperative_disk_fault(nodes, disk_fault);
         }
-        nodes.iter().map(|node| Ok((*node, self.mounted.of(*node)?.end(trouble)))).collect()
+        nodes.iter().map(|node| Ok((*node, self.mounted.of(*node)?.end(disk_fault)))).collect()
     }
 }

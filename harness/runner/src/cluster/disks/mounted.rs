@@ -10,7 +10,7 @@ use std::{fs, io};
 
 use faulty_disk::{Counts, Disk, Flip, Guard, HELPER, Settings};
 use itertools::Itertools as _;
-use nemesis::{DiskCounts, NodeId, Nodes, Pace, Rot, Trouble};
+use nemesis::{DiskCounts, DiskFault, FlippedBit, NodeId, Nodes, Pace};
 use nemesis_net::Launch;
 use private_net::address;
 use rand::SeedableRng as _;
@@ -52,7 +52,7 @@ pub(crate) struct NodeDisk {
     /// that directory, which the node can't see.
     taken_over: Listing,
     /// The active disk faults, each with the counters at its start.
-    troubles: Vec<(Trouble, Counts)>,
+    faults: Vec<(DiskFault, Counts)>,
     /// The counters at the start of the node's current process.
     pub(super) at_start: Counts,
     /// The sync count at the end of the latest fault that caused errors.
@@ -103,7 +103,7 @@ impl MountedDisks {
             disk,
             taken_over: list(&data)?,
             data,
-            troubles: Vec::new(),
+            faults: Vec::new(),
             at_start: Counts::default(),
             syncs_at_last_error: 0,
             flip: None,
@@ -155,11 +155,11 @@ impl MountedDisks {
     }
 
     /// Flips a random bit on the disk of each given node that has data, and returns the bits' locations.
-    pub(crate) fn flip_bits(&mut self, nodes: &Nodes) -> BTreeMap<NodeId, Rot> {
+    pub(crate) fn flip_bits(&mut self, nodes: &Nodes) -> BTreeMap<NodeId, FlippedBit> {
         let mut flipped = BTreeMap::new();
         for (node, own) in self.nodes.iter_mut().filter(|(node, _)| nodes.contains(node)) {
             if let Some(flip) = own.disk.mounted().and_then(|disk| disk.flip_bit(&mut self.rng)) {
-                flipped.insert(*node, rot(&flip));
+                flipped.insert(*node, to_flipped_bit(&flip));
                 own.flip = Some(flip);
             }
         }
@@ -231,24 +231,24 @@ impl NodeDisk {
         paths.find(|path| now.get(*path) != self.taken_over.get(*path)).cloned()
     }
 
-    pub(super) fn begin(&mut self, trouble: Trouble) {
-        self.troubles.push((trouble, self.disk.counts()));
-        self.set(trouble, true);
+    pub(super) fn begin(&mut self, disk_fault: DiskFault) {
+        self.faults.push((disk_fault, self.disk.counts()));
+        self.set(disk_fault, true);
     }
 
     /// Heals a disk fault, and returns how many disk operations it affected.
-    pub(super) fn end(&mut self, trouble: Trouble) -> DiskCounts {
-        self.set(trouble, false);
-        let ended = self.troubles.extract_if(.., |(begun, _)| *begun == trouble).last();
+    pub(super) fn end(&mut self, disk_fault: DiskFault) -> DiskCounts {
+        self.set(disk_fault, false);
+        let ended = self.faults.extract_if(.., |(begun, _)| *begun == disk_fault).last();
         let before = ended.map_or_default(|(_, counts)| counts);
         let now = self.disk.counts();
         if now.refused > before.refused || now.failed_syncs > before.failed_syncs {
             self.syncs_at_last_error = now.syncs;
         }
-        match trouble {
-            Trouble::Slow(_) => DiskCounts { slowed: now.slowed - before.slowed, ..DiskCounts::default() },
-            Trouble::Full => DiskCounts { errors: now.refused - before.refused, ..DiskCounts::default() },
-            Trouble::FailedSync => DiskCounts {
+        match disk_fault {
+            DiskFault::Slow(_) => DiskCounts { slowed: now.slowed - before.slowed, ..DiskCounts::default() },
+            DiskFault::Full => DiskCounts { errors: now.refused - before.refused, ..DiskCounts::default() },
+            DiskFault::FailedSync => DiskCounts {
                 errors: now.failed_syncs - before.failed_syncs,
                 lost: now.dropped - before.dropped,
                 ..DiskCounts::default()
@@ -256,24 +256,24 @@ impl NodeDisk {
         }
     }
 
-    fn set(&self, trouble: Trouble, is_on: bool) {
+    fn set(&self, disk_fault: DiskFault, is_on: bool) {
         let Some(disk) = self.disk.mounted() else { return };
-        match trouble {
-            Trouble::Slow(Pace::Sync(span)) => {
+        match disk_fault {
+            DiskFault::Slow(Pace::Sync(span)) => {
                 disk.set_extra_delay(if is_on { span.duration() } else { Duration::ZERO });
             }
-            Trouble::Slow(Pace::Stuck) => disk.set_stuck(is_on),
-            Trouble::Full => disk.set_full(is_on),
-            Trouble::FailedSync => disk.set_failing(is_on),
+            DiskFault::Slow(Pace::Stuck) => disk.set_stuck(is_on),
+            DiskFault::Full => disk.set_full(is_on),
+            DiskFault::FailedSync => disk.set_failing(is_on),
         }
     }
 
     /// True if the disk is neither full nor stuck, so that a process can start on it.
     pub(super) fn is_usable(&self) -> bool {
         !self
-            .troubles
+            .faults
             .iter()
-            .any(|(trouble, _)| matches!(trouble, Trouble::Full | Trouble::Slow(Pace::Stuck)))
+            .any(|(disk_fault, _)| matches!(disk_fault, DiskFault::Full | DiskFault::Slow(Pace::Stuck)))
     }
 
     /// True if the node's process is allowed to exit, because it got a disk error or its data may be corrupt.
@@ -305,9 +305,9 @@ impl NodeDisk {
     }
 
     /// Returns the most recent bit flip, if the node's current process has read corrupted data.
-    pub(super) fn flip_that_was_read(&self) -> Option<Rot> {
+    pub(super) fn flip_that_was_read(&self) -> Option<FlippedBit> {
         let was_read = self.disk.counts().flipped_reads > self.at_start.flipped_reads;
-        self.flip.as_ref().filter(|_| was_read).map(rot)
+        self.flip.as_ref().filter(|_| was_read).map(to_flipped_bit)
     }
 
     /// Deletes all files, so that a replacement member starts with an empty disk.
@@ -341,6 +341,6 @@ fn list(top: &Path) -> io::Result<Listing> {
     Ok(listing)
 }
 
-fn rot(flip: &Flip) -> Rot {
-    Rot { file: flip.path.clone(), byte: flip.offset, bit: flip.bit }
+fn to_flipped_bit(flip: &Flip) -> FlippedBit {
+    FlippedBit { file: flip.path.clone(), byte: flip.offset, bit: flip.bit }
 }

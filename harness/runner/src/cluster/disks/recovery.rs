@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use nemesis::{NodeId, Nodes, Refusal, Rot, Target as _};
+use nemesis::{FlippedBit, NodeId, Nodes, Refusal, Target as _};
 use nemesis_net::process::describe;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -93,7 +93,7 @@ impl Cluster {
     }
 
     /// The flipped bits that the current processes of these nodes have read.
-    pub(crate) fn flips_that_were_read(&self, nodes: &Nodes) -> BTreeMap<NodeId, Rot> {
+    pub(crate) fn flips_that_were_read(&self, nodes: &Nodes) -> BTreeMap<NodeId, FlippedBit> {
         nodes
             .iter()
             .filter_map(|node| Some((*node, self.mounted.get(*node)?.flip_that_was_read()?)))
@@ -102,7 +102,10 @@ impl Cluster {
 
     /// Returns the flipped bits that these nodes have read. If a node failed to start, restores its bits and
     /// restarts it.
-    pub(in crate::cluster) fn end_bit_flips(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
+    pub(in crate::cluster) fn end_bit_flips(
+        &mut self,
+        nodes: &Nodes,
+    ) -> io::Result<BTreeMap<NodeId, FlippedBit>> {
         let refused = self.refused_starts(nodes).into_iter().map(|refusal| refusal.node).collect();
         let read = self.flips_that_were_read(nodes);
         self.repair(&refused)?;

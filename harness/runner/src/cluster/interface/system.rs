@@ -18,9 +18,9 @@ use super::client_entry::IdentityCheck;
 use super::invariant::Invariant;
 use super::system_spec::SystemSpec;
 use crate::cluster::addresses::{ClusterMap, Endpoints};
+use crate::cluster::custom_faults::CustomFault;
 use crate::cluster::foreign_data::ForeignData;
 use crate::cluster::interface::protocol::{Client, Probe, Protocol};
-use crate::cluster::own_faults::OwnFault;
 use crate::cluster::plan::Plan;
 use crate::error::Error;
 use crate::settings::layout::Layout;
@@ -88,7 +88,7 @@ pub struct Commands {
     /// The invariants of the application under test.
     pub(crate) invariants: Vec<Invariant>,
     /// The custom faults that the system file defines, by name.
-    pub(crate) own_faults: BTreeMap<String, OwnFault>,
+    pub(crate) custom_faults: BTreeMap<String, CustomFault>,
     /// The maintenance commands, by node and name.
     pub(crate) maintenance: BTreeMap<(NodeId, String), Launch>,
     /// The tables or keys that clients will create in an external cluster.

@@ -188,10 +188,10 @@ pub(crate) trait Place: Send + Sync {
     fn note_fault(&self) {}
 
     /// Cuts these links.
-    fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()>;
+    fn partition(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()>;
 
     /// Restores these links, and returns how much traffic was blocked on each.
-    fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>>;
+    fn heal_partition(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>>;
 
     /// Applies network conditions, such as delay or packet loss, to these links.
     fn disturb(&mut self, links: &BTreeSet<Link>, conditions: &LinkConditions) -> io::Result<()>;

@@ -131,12 +131,12 @@ impl Place for Private {
         Some(&self.network)
     }
 
-    fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
-        self.network.sever(links, how)
+    fn partition(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
+        self.network.partition(links, how)
     }
 
-    fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
-        self.network.mend(links)
+    fn heal_partition(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+        self.network.heal_partition(links)
     }
 
     fn disturb(&mut self, links: &BTreeSet<Link>, conditions: &LinkConditions) -> io::Result<()> {

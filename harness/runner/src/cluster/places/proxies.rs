@@ -53,7 +53,7 @@ impl Proxies {
             Links::PerPair => nemesis_net::Network::open(links.iter().copied()).await?,
             Links::PerDestination => nemesis_net::Network::open_shared(&each(|node| node.peer)).await?,
         };
-        map.dial = links.iter().map(|(link, peer)| (*link, own.entrance(*link).unwrap_or(*peer))).collect();
+        map.dial = links.iter().map(|(link, peer)| (*link, own.local_addr(*link).unwrap_or(*peer))).collect();
         if system.spec().has_second_port && plan.node_count() > 1 && !plan.network.direct {
             map.second_ports = own.open_more(&each(|node| node.metrics)).await?;
             links.extend(map.dial.keys().map(|link| (*link, map.nodes[&link.to].metrics)));
@@ -85,17 +85,17 @@ impl Place for Proxies {
         self.own.owns(node, pid);
     }
 
-    fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
+    fn partition(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
         match &mut self.toxiproxy {
-            Some(toxiproxy) => toxiproxy.sever(&self.own, links, how),
-            None => self.own.sever(links, how),
+            Some(toxiproxy) => toxiproxy.partition(&self.own, links, how),
+            None => self.own.partition(links, how),
         }
     }
 
-    fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+    fn heal_partition(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
         match &mut self.toxiproxy {
-            Some(toxiproxy) => toxiproxy.mend(&self.own, links),
-            None => self.own.mend(links),
+            Some(toxiproxy) => toxiproxy.heal_partition(&self.own, links),
+            None => self.own.heal_partition(links),
         }
     }
 

@@ -68,13 +68,13 @@ async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, 
     proxies.seed(plan.seed);
     for (node, real) in real_addresses {
         let (host, remote) = &running[&node];
-        let entrance = proxies.entrance(from_clients(node));
-        if let Some(entrance) = entrance {
-            remote.login.transport.add_route(entrance, host, real);
+        let local_addr = proxies.local_addr(from_clients(node));
+        if let Some(local_addr) = local_addr {
+            remote.login.transport.add_route(local_addr, host, real);
             let routed = proxies.route_via(from_clients(node), real, &host.to_string());
             routed.map_err(|source| Error::Machine { what: "a proxy for clients", source })?;
         }
-        let client = entrance.unwrap_or(real);
+        let client = local_addr.unwrap_or(real);
         map.nodes.insert(node, Endpoints { client, peer: real, metrics: real, folder: folder.node(node)? });
     }
 
@@ -139,12 +139,12 @@ impl Place for Hosts {
         self.running.get(&node).map_or_else(|| Port::explain(refusal), |(_, remote)| remote.explain(refusal))
     }
 
-    fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
-        self.proxies()?.sever(&proxied(links), how)
+    fn partition(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
+        self.proxies()?.partition(&proxied(links), how)
     }
 
-    fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
-        self.proxies()?.mend(&proxied(links))
+    fn heal_partition(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+        self.proxies()?.heal_partition(&proxied(links))
     }
 
     fn disturb(&mut self, links: &BTreeSet<Link>, conditions: &LinkConditions) -> io::Result<()> {

@@ -145,7 +145,12 @@ impl Toxiproxy {
     }
 
     /// Cuts these links. Like the other fault methods, this blocks.
-    pub(super) fn sever(&mut self, network: &Network, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
+    pub(super) fn partition(
+        &mut self,
+        network: &Network,
+        links: &BTreeSet<Link>,
+        how: Sever,
+    ) -> io::Result<()> {
         let work = if how == Sever::Hold { Work::Hold } else { Work::Refuse };
         self.begin(work, network, links)?;
         self.on_each(links, &async |client, proxy| match how {
@@ -163,7 +168,7 @@ impl Toxiproxy {
     }
 
     /// Restores these links, and returns how much traffic was blocked on each.
-    pub(super) fn mend(
+    pub(super) fn heal_partition(
         &mut self,
         network: &Network,
         links: &BTreeSet<Link>,

@@ -186,7 +186,7 @@ impl Place for Traced {
         Ok(between_nodes.collect())
     }
 
-    fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
+    fn partition(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
         let cut = |link: &Link| Request::Cut {
             from: address(link.from),
             to: address(link.to),
@@ -195,7 +195,7 @@ impl Place for Traced {
         links.iter().try_for_each(|link| cut(link).send())
     }
 
-    fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+    fn heal_partition(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
         let restore = |link: &Link| {
             let [refused, held, bytes] =
                 Request::Restore { from: address(link.from), to: address(link.to) }.send()?;

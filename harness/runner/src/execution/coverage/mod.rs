@@ -97,7 +97,7 @@ pub(super) fn tried(
             coverage.add_faults(kind.name(), 0);
         }
     }
-    for name in layout.roles.own_faults() {
+    for name in layout.roles.custom_faults() {
         coverage.add_faults(name, 0);
     }
     for effective in &faults {

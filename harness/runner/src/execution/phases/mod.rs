@@ -201,7 +201,7 @@ impl Run {
         self.invariants = Evaluation::new(invariants, layout, self.folder.file("history.jsonl"));
         info.nodes = table(cluster);
         info.write(&self.plan, &self.folder)?;
-        cluster.record_own_faults_in(&self.cleanup);
+        cluster.record_custom_faults_in(&self.cleanup);
 
         let cancel = self.cancel.clone();
         if let Some(Err(error)) = cancel.run_until_cancelled(self.prepare(cluster)).await {
@@ -222,8 +222,8 @@ impl Run {
 
     /// Tells the user about the run's changes to external systems, and records them for cleanup.
     async fn record_changes(&mut self, cluster: &Cluster) -> Result<(), Error> {
-        let has_own_faults = self.plan.faults.kinds().contains(&Kind::Custom);
-        let changes = cluster.record_changes(&self.cleanup, has_own_faults).await?;
+        let has_custom_faults = self.plan.faults.kinds().contains(&Kind::Custom);
+        let changes = cluster.record_changes(&self.cleanup, has_custom_faults).await?;
         for warning in changes.warnings {
             self.warn(warning);
         }
@@ -263,7 +263,7 @@ impl Run {
         if let Err(why) = prepared.unwrap_or_else(|_| Err(format!("timed out after {limit:?}"))) {
             let error = Error::Machine { what: "creating the tables", source: io::Error::other(why) };
             return Err(if self.plan.system.spec().is_user_defined() {
-                Error::OwnSystem(Box::new(error))
+                Error::UserSystem(Box::new(error))
             } else {
                 error
             });

@@ -15,7 +15,7 @@ impl Player {
     /// True if this is a custom fault, and its `effect` command succeeds.
     pub(super) fn seems_active(&self, fault: &Fault) -> bool {
         let Fault::Custom { name, nodes } = fault else { return false };
-        matches!(self.cluster.effect_of_own_fault(name, nodes), Some(Ok(_)))
+        matches!(self.cluster.effect_of_custom_fault(name, nodes), Some(Ok(_)))
     }
 
     /// Heals a custom fault. `is_urgent` skips the check of its effect, which doesn't matter after an
@@ -39,7 +39,7 @@ impl Player {
         // can't be written.
         let requested = self.record_heal(active, None);
         self.recorder.fault_ended();
-        self.cluster.heal_own_fault(fault.name(), &nodes).map_err(heal_error(fault))?;
+        self.cluster.heal_custom_fault(fault.name(), &nodes).map_err(heal_error(fault))?;
         let effective = self.record_heal(active, Some(json!(effect.reason())))?;
         self.report(&format!("healed: {}", self.roles().describe(fault)));
         played.faults.push(active.healed(requested?, effective, ops, effect));
@@ -52,7 +52,7 @@ impl Player {
                 "`effect` already succeeded before `begin`, so it proves nothing".to_owned(),
             );
         }
-        match self.cluster.effect_of_own_fault(active.fault.name(), nodes) {
+        match self.cluster.effect_of_custom_fault(active.fault.name(), nodes) {
             Some(Ok(said)) if said.is_empty() => return Effect::Observed("`effect` succeeded".to_owned()),
             Some(Ok(said)) => return Effect::Observed(format!("`effect` says: {said:.200}")),
             Some(Err(why)) => return Effect::NotObserved(why),

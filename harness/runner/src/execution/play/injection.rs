@@ -159,7 +159,7 @@ impl Player {
             }
             Fault::Request { .. } => Ok(json!("the switch holds the connection")),
             Fault::Custom { name, nodes } => {
-                self.cluster.begin_own_fault(name, nodes)?;
+                self.cluster.begin_custom_fault(name, nodes)?;
                 Ok(json!("`begin` succeeded"))
             }
             fault => {

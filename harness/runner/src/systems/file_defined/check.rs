@@ -113,7 +113,7 @@ fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Conf
         system.file.application.invariants.iter().filter_map(|invariant| invariant.rule.command());
     // Include all commands of the requested custom faults, so that no fault is injected whose heal program is
     // missing.
-    let faults = plan.faults.names().into_iter().filter_map(|name| system.file.own_faults.get(name));
+    let faults = plan.faults.names().into_iter().filter_map(|name| system.file.custom_faults.get(name));
     let of_faults = faults.flat_map(|fault| fault.commands.with_keys());
     for (key, command) in of_roles.chain(of_file).chain(of_invariants).chain(of_faults) {
         path.find_program(command).map_err(|why| why.at(format!("`{key}`")))?;

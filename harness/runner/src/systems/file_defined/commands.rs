@@ -11,8 +11,8 @@ use system_file::{CommandLine, FaultSpec, Files, Placeholders};
 use super::launcher::{Launcher, config_directory, own_values};
 use super::roster::{Role, Roster, Settings};
 use crate::cluster::addresses::ClusterMap;
+use crate::cluster::custom_faults::CustomFault;
 use crate::cluster::interface::system::{Readiness, Stage};
-use crate::cluster::own_faults::OwnFault;
 use crate::error::Error;
 use crate::systems::catalogue;
 
@@ -74,11 +74,11 @@ pub(super) fn stage(role: &Role, launchers: &BTreeMap<NodeId, Launcher>) -> Stag
 }
 
 /// Builds the commands of a custom fault for each node.
-pub(super) fn own_fault(
+pub(super) fn custom_fault(
     (name, spec): (&String, &FaultSpec),
     map: &ClusterMap,
     launchers: &BTreeMap<NodeId, Launcher>,
-) -> (String, OwnFault) {
+) -> (String, CustomFault) {
     let of_node = |(node, launcher): (&NodeId, &Launcher)| {
         let launch = |key: &str, command: &CommandLine| {
             let output = map.nodes[node].folder.join(format!("{name}.{key}"));
@@ -87,7 +87,7 @@ pub(super) fn own_fault(
         (*node, spec.commands.map(launch))
     };
     let commands = launchers.iter().map(of_node).collect();
-    (name.clone(), OwnFault { causes_failover: spec.causes_failover, commands })
+    (name.clone(), CustomFault { causes_failover: spec.causes_failover, commands })
 }
 
 /// Returns the maintenance commands by node and name.

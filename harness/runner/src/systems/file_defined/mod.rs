@@ -182,8 +182,8 @@ impl Described {
 
     /// Adds the system file's custom faults and each role's maintenance commands to `roles`.
     fn with_added_faults(&self, mut roles: Roles, roster: &Roster) -> Result<Roles, Error> {
-        for (name, fault) in &self.file.own_faults {
-            let added = roles.add_own_fault(name, fault.nodes.as_deref());
+        for (name, fault) in &self.file.custom_faults {
+            let added = roles.add_custom_fault(name, fault.nodes.as_deref());
             added.map_err(|why| Error::Plan(format!("{}: line {}: {why}", self.file.name, fault.line)))?;
         }
         for Role { spec, .. } in &roster.roles {
@@ -388,8 +388,12 @@ impl System for Described {
         let version = self.file.version.as_ref().map(|version| about(roster.default_role(), version));
         let of_clients = &launchers[&roster.roles[roster.client_role].first()];
         let invariants = invariants::of_cluster(self, &roster, map, of_clients);
-        let own_faults =
-            self.file.own_faults.iter().map(|fault| commands::own_fault(fault, map, &launchers)).collect();
+        let custom_faults = self
+            .file
+            .custom_faults
+            .iter()
+            .map(|fault| commands::custom_fault(fault, map, &launchers))
+            .collect();
         let maintenance = commands::maintenance(&roster, map, &launchers);
         let identity_check = if agree.is_none() { self.identity_check(&roster) } else { None };
 
@@ -400,7 +404,7 @@ impl System for Described {
             agree,
             version,
             invariants,
-            own_faults,
+            custom_faults,
             maintenance,
             foreign_data: self.running.foreign_data(&self.file),
             identity_check,
@@ -442,7 +446,7 @@ fn protocol_of(
     secrets: &Arc<Secrets>,
     latest_pages: &LatestPages,
 ) -> Box<dyn Protocol> {
-    let has_own_ops = !file.application.ops.is_empty();
+    let has_custom_ops = !file.application.ops.is_empty();
     let name = match &file.protocol {
         Speaks::Known(name) => *name,
         Speaks::Command(words) => {
@@ -458,7 +462,7 @@ fn protocol_of(
                 Arc::clone(secrets),
                 file.primary,
                 start_timeout,
-                has_own_ops,
+                has_custom_ops,
             );
         }
     };
@@ -477,7 +481,7 @@ fn protocol_of(
         let launchers = launchers.clone();
         let options = move |node, endpoints: &Endpoints| launchers.of(node, endpoints).values;
         registry::http_client(service, file.primary, Box::new(options))
-    } else if has_own_ops {
+    } else if has_custom_ops {
         let sql = client(name).for_sql.expect("the file was checked");
         (sql.create)(login, Arc::clone(&file.application.statements))
     } else if let Some(data) = running.foreign_data(file) {

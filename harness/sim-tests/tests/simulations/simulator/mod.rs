@@ -1,5 +1,6 @@
 //! Simulated runs of all systems.
 
+mod bit_flips;
 mod cache;
 mod determinism;
 mod disk;
@@ -11,7 +12,6 @@ mod limits;
 mod members;
 mod power;
 mod revocation;
-mod rot;
 mod scripts;
 mod searching;
 mod sessions;

@@ -25,9 +25,9 @@ fn slow_catch_up_is_not_a_failure() {
 fn slow_catch_up_before_any_commit_is_not_a_failure() {
     let nodes: Nodes = [1, 2, 3].map(NodeId).into_iter().collect();
     let cut = "[[step]]\nat = \"0s\"\nuntil = \"60s\"\nfault = \"partition\"\nblocks = [[\"n1\", \"n2\"], [\"n3\"]]\n";
-    let rots = "[[step]]\nat = \"59s\"\nuntil = \"60s\"\nfault = \"bit-flip\"\nnodes = [\"n2\"]\n";
+    let bit_flips = "[[step]]\nat = \"59s\"\nuntil = \"60s\"\nfault = \"bit-flip\"\nnodes = [\"n2\"]\n";
     let power = "[[step]]\nat = \"59s\"\nuntil = \"60s\"\nfault = \"power\"\nnodes = [\"n1\"]\n";
-    let schedule = Some(Schedule::parse_simulated(&format!("{cut}{rots}{power}"), &nodes).unwrap());
+    let schedule = Some(Schedule::parse_simulated(&format!("{cut}{bit_flips}{power}"), &nodes).unwrap());
     let plan = Plan { nodes: 3, rate: 30.0, time_limit: Duration::from_mins(1), schedule, ..Plan::default() };
     let runs = (0..6).map(|seed| {
         let mut config = plan.config(seed);

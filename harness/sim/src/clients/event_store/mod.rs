@@ -314,7 +314,7 @@ impl Simulated for Events {
             }
             (_, _, other) => return Err(InvalidResponse(format!("{other:?}"))),
         };
-        Ok(Next::Over(match ret.map_err(|trouble| trouble.outcome(archive.files())) {
+        Ok(Next::Over(match ret.map_err(|error| error.outcome(archive.files())) {
             Ok(ret) => Outcome::Ok(ret),
             // The read that checks whether a rejected append had already been applied failed, so the append's
             // outcome is unknown.

@@ -96,7 +96,7 @@ impl ReadError {
     pub(super) fn outcome<Ret>(self, files: &OnDisk) -> Result<Outcome<Ret>, InvalidResponse> {
         let is_lost = |number| {
             files.unreadable.borrow().contains(&number)
-                && files.disk.as_ref().is_some_and(|disk| disk.has_rotted(&file_name(number)))
+                && files.disk.as_ref().is_some_and(|disk| disk.has_flipped_bit(&file_name(number)))
         };
         match self {
             ReadError::Damaged(why) if is_lost(why.number) => Ok(Outcome::Fail(why.to_string())),

@@ -296,7 +296,7 @@ impl Simulated for Transfers {
         if key.as_str() == ALL {
             return match transfers(&view, &archive) {
                 Ok(all) => Ok(Next::Over(Outcome::Ok(all))),
-                Err(trouble) => trouble.outcome(archive.files()).map(Next::Over),
+                Err(error) => error.outcome(archive.files()).map(Next::Over),
             };
         }
         match registry_of(&view, &archive) {
@@ -305,7 +305,7 @@ impl Simulated for Transfers {
                 balance(key, after.max(view.position()), &view, responder)
             }
             Ok(registry) => Ok(Next::Again(change(&registry, &defined(0, None)), Open::Creating)),
-            Err(trouble) => trouble.outcome(archive.files()).map(Next::Over),
+            Err(error) => error.outcome(archive.files()).map(Next::Over),
         }
     }
 }

@@ -193,7 +193,7 @@ fn consume<W: Simulated<Machine = Store, Open = Open>>(
         Ok(Some(received)) => received,
         Ok(None) if parked.is_empty() => return ok(op, Value::Null),
         Ok(None) => return change(Change::Replay { id: group_id(), until: parked.end }),
-        Err(why) if disk.has_rotted(&wal::attachment::file_name(why.number)) => {
+        Err(why) if disk.has_flipped_bit(&wal::attachment::file_name(why.number)) => {
             return Ok(fail(&why.to_string()));
         }
         Err(why) => return Err(InvalidResponse(format!("{why}, although no fault damaged the file"))),

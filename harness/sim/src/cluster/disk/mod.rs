@@ -188,15 +188,15 @@ impl SimDisk {
 
     /// Returns the file name and bit offset of the last [flipped](SimDisk::flip_bit) bit, if a process has
     /// read the corrupted byte.
-    pub fn rot_read(&self) -> Option<(String, u64)> {
-        self.state().rot.as_ref().filter(|rot| rot.read).map(|rot| (rot.name.clone(), rot.bit))
+    pub fn flipped_bits_read(&self) -> Option<(String, u64)> {
+        self.state().flip.as_ref().filter(|flip| flip.read).map(|flip| (flip.name.clone(), flip.bit))
     }
 
     /// Whether this file has a flipped bit that was not [repaired](SimDisk::repair).
-    pub(crate) fn has_rotted(&self, name: &str) -> bool {
+    pub(crate) fn has_flipped_bit(&self, name: &str) -> bool {
         let state = self.state();
         let file = state.names.find(name);
-        file.is_some_and(|file| state.rotten.iter().any(|rot| state.is_rotten(rot, file)))
+        file.is_some_and(|file| state.flipped_bits.iter().any(|flip| state.is_flipped(flip, file)))
     }
 
     /// Undoes the bit flips in all files whose names end with `suffix`.

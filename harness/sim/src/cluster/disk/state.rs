@@ -41,10 +41,10 @@ pub(super) struct State {
     /// The number of changes that a slow or stuck disk has delayed.
     pub(super) slowed: u64,
     /// The last flipped bit, unless newer data has overwritten or hidden it.
-    pub(super) rot: Option<Rot>,
+    pub(super) flip: Option<Flip>,
     /// The flipped bits that haven't been repaired, each as its file, its bit offset and the corrupted byte's
     /// value.
-    pub(super) rotten: Vec<(FileId, usize, u8)>,
+    pub(super) flipped_bits: Vec<(FileId, usize, u8)>,
     pub(super) digest: Digest,
     /// The machine's second disk, if it has one. See [`SimDisk::add_second`].
     pub(super) second: Option<SimDisk>,
@@ -52,7 +52,7 @@ pub(super) struct State {
 
 /// A bit that a corruption fault has flipped, identified by its file and bit offset.
 #[derive(Debug)]
-pub(super) struct Rot {
+pub(super) struct Flip {
     pub(super) name: String,
     pub(super) bit: u64,
     file: FileId,
@@ -110,8 +110,8 @@ impl State {
             is_cut: false,
             refused: 0,
             slowed: 0,
-            rot: None,
-            rotten: Vec::new(),
+            flip: None,
+            flipped_bits: Vec::new(),
             digest: Digest::default(),
             second: None,
         }
@@ -161,8 +161,8 @@ impl State {
 
     pub(super) fn read(&mut self, file: FileId, offset: usize, length: usize) -> Vec<u8> {
         let range = offset..offset.saturating_add(length);
-        if let Some(rot) = &mut self.rot {
-            rot.read |= rot.file == file && range.contains(&addressable(rot.bit / 8));
+        if let Some(flip) = &mut self.flip {
+            flip.read |= flip.file == file && range.contains(&addressable(flip.bit / 8));
         }
         self.file(file).now().read(offset, length)
     }
@@ -225,11 +225,11 @@ impl State {
             Change::Edit(file, edit) => {
                 self.make_room(file, &edit)?;
                 if self
-                    .rot
+                    .flip
                     .as_ref()
-                    .is_some_and(|rot| rot.file == file && covers(&edit, addressable(rot.bit / 8)))
+                    .is_some_and(|flip| flip.file == file && covers(&edit, addressable(flip.bit / 8)))
                 {
-                    self.rot = None;
+                    self.flip = None;
                 }
                 self.file_mut(file).edit(edit);
             }
@@ -314,8 +314,8 @@ impl State {
 
     pub(super) fn wipe(&mut self) {
         self.queue.clear();
-        self.rot = None;
-        self.rotten.clear();
+        self.flip = None;
+        self.flipped_bits.clear();
         self.names = Names::default();
         self.end_process();
     }
@@ -360,28 +360,28 @@ impl State {
         let bit = place * 8 + self.rng.random_range(0..8);
         let visible = self.file_mut(file).flip(bit);
         let byte = self.file(file).durable().written()[place];
-        self.rotten.push((file, bit, byte));
+        self.flipped_bits.push((file, bit, byte));
         let bit = bit as u64;
         (&name, bit).hash(&mut self.digest);
-        self.rot = visible.then(|| Rot { name: name.clone(), bit, file, read: false });
+        self.flip = visible.then(|| Flip { name: name.clone(), bit, file, read: false });
         Some((name, bit))
     }
 
     /// True if the flipped bit is in this file, and its byte still has the corrupted value.
-    pub(super) fn is_rotten(&self, (rotten, bit, byte): &(FileId, usize, u8), file: FileId) -> bool {
-        *rotten == file && self.file(file).durable().written().get(bit / 8) == Some(byte)
+    pub(super) fn is_flipped(&self, (flipped_file, bit, byte): &(FileId, usize, u8), file: FileId) -> bool {
+        *flipped_file == file && self.file(file).durable().written().get(bit / 8) == Some(byte)
     }
 
     pub(super) fn repair(&mut self, suffix: &str) {
         let files: Vec<FileId> =
             self.names.durable().filter(|(name, _)| name.ends_with(suffix)).map(|(_, file)| file).collect();
         let (found, others): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.rotten).into_iter().partition(|rot| files.contains(&rot.0));
-        self.rotten = others;
+            std::mem::take(&mut self.flipped_bits).into_iter().partition(|flip| files.contains(&flip.0));
+        self.flipped_bits = others;
         // Undo the flips in reverse order, because a byte can be corrupted twice.
-        for rot in found.into_iter().rev() {
-            if self.is_rotten(&rot, rot.0) {
-                self.file_mut(rot.0).flip(rot.1);
+        for flip in found.into_iter().rev() {
+            if self.is_flipped(&flip, flip.0) {
+                self.file_mut(flip.0).flip(flip.1);
             }
         }
     }

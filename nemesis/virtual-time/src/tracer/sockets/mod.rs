@@ -269,7 +269,7 @@ impl Tracer {
 
     #[expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
     fn try_again_soon(&mut self, call: &Call) -> Answer {
-        self.scheduler.nap(call.thread, RETRY_INTERVAL);
+        self.scheduler.force_sleep(call.thread, RETRY_INTERVAL);
         Ok(Reply::Wait(Wait::Turn))
     }
 

@@ -270,13 +270,13 @@ impl Place for ComposePlace {
         self.has_had_fault.store(true, Ordering::Relaxed);
     }
 
-    fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
+    fn partition(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
         self.note_fault();
-        self.network.sever(links, how)
+        self.network.partition(links, how)
     }
 
-    fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
-        self.network.mend(links)
+    fn heal_partition(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+        self.network.heal_partition(links)
     }
 
     fn disturb(&mut self, links: &BTreeSet<Link>, conditions: &LinkConditions) -> io::Result<()> {

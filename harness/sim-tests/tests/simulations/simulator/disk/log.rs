@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use raft::{Entry, EntryId, HardState, NodeId, Payload, Persist, PersistId, Suffix, Term, Wall};
+use sim::bit_flips;
 use sim::disk::SimDisk;
-use sim::rot;
 use wal::{Completion, Group, Identity, OpenError, Options, Recovered, Wal};
 
 use super::clock::{Clock, put};
@@ -211,13 +211,13 @@ struct CorruptionCounts {
 ///
 /// `spares` takes the disk and the number of bits flipped so far, and returns a predicate for the bytes that
 /// must not be flipped.
-fn rot_everywhere<F: Fn(&str, usize) -> bool>(
+fn flip_bits_everywhere<F: Fn(&str, usize) -> bool>(
     groups: &Plan,
     calls: impl Fn(u64) -> u64,
     bits: u64,
     spares: impl Fn(&SimDisk, u64) -> F,
 ) -> CorruptionCounts {
-    let mut rotten = CorruptionCounts::default();
+    let mut corrupted = CorruptionCounts::default();
     for seed in 0..4000_u64 {
         let mut disk = SimDisk::new(seed);
         let is_idle_after = |turn| turn + 1 == groups.len() || (seed / 8).is_multiple_of(turn as u64 % 3 + 2);
@@ -234,21 +234,21 @@ fn rot_everywhere<F: Fn(&str, usize) -> bool>(
             disk.flip_bit(spares(&disk, before));
         }
         match open(&disk) {
-            Ok((_, found)) if expected.allows(&found) => rotten.harmless += 1,
-            Ok(_) => rotten.broken += 1,
-            Err(_) => rotten.noticed += 1,
+            Ok((_, found)) if expected.allows(&found) => corrupted.harmless += 1,
+            Ok(_) => corrupted.broken += 1,
+            Err(_) => corrupted.noticed += 1,
         }
     }
-    rotten
+    corrupted
 }
 
 #[test]
 fn flipped_bit_loses_nothing_unless_undetectable() {
     let any_call = |seed| 5 + seed / 4 % 100;
-    let one = rot_everywhere(&GROUPS, any_call, 1, |disk, _| rot::is_protected(disk, false));
+    let one = flip_bits_everywhere(&GROUPS, any_call, 1, |disk, _| bit_flips::is_protected(disk, false));
     assert_eq!(one.broken, 0);
     assert!(one.noticed > 2 * one.harmless, "most of the flipped bits matter: {one:?}");
-    let any = rot_everywhere(&GROUPS, any_call, 1, |_, _| |_: &str, _| false);
+    let any = flip_bits_everywhere(&GROUPS, any_call, 1, |_, _| |_: &str, _| false);
     assert!(any.broken > 50, "without protected bits, data is lost: {any:?}");
 }
 
@@ -256,8 +256,12 @@ fn flipped_bit_loses_nothing_unless_undetectable() {
 /// after a crash in between, recovery would mistake a flipped bit in the preceding group for a torn write.
 #[test]
 fn corruption_before_erased_stale_bytes_is_detected() {
-    let swept =
-        rot_everywhere(&SWEPT, |seed| 20 + seed / 4 % 40, 1, |disk, _| rot::is_protected(disk, false));
+    let swept = flip_bits_everywhere(
+        &SWEPT,
+        |seed| 20 + seed / 4 % 40,
+        1,
+        |disk, _| bit_flips::is_protected(disk, false),
+    );
     assert_eq!(swept.broken, 0);
 }
 
@@ -265,9 +269,14 @@ fn corruption_before_erased_stale_bytes_is_detected() {
 /// which has no second copy. Two flipped bits must not lose data unless the second bit hits the mark.
 #[test]
 fn second_flipped_bit_loses_nothing_except_the_mark() {
-    let two = rot_everywhere(&GROUPS, |_| u64::MAX, 2, |disk, before| rot::is_protected(disk, before > 0));
+    let two = flip_bits_everywhere(
+        &GROUPS,
+        |_| u64::MAX,
+        2,
+        |disk, before| bit_flips::is_protected(disk, before > 0),
+    );
     assert_eq!(two.broken, 0);
-    let any = rot_everywhere(&GROUPS, |_| u64::MAX, 2, |disk, _| rot::is_protected(disk, false));
+    let any = flip_bits_everywhere(&GROUPS, |_| u64::MAX, 2, |disk, _| bit_flips::is_protected(disk, false));
     assert!(any.broken > 0, "if the mark may rot, data is lost: {any:?}");
 }
 

@@ -3,6 +3,6 @@
 
 mod clock;
 mod crashes;
+mod faults;
 mod log;
 mod reference;
-mod troubles;

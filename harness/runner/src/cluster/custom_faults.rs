@@ -18,7 +18,7 @@ use crate::cluster::cleanup::{Cleanup, Item};
 
 /// A custom fault that a system file defines.
 #[derive(Debug)]
-pub(crate) struct OwnFault {
+pub(crate) struct CustomFault {
     /// True if the fault takes down a leader that it targets, so that the run waits for a failover.
     pub(crate) causes_failover: bool,
     pub(crate) commands: BTreeMap<NodeId, FaultCommands<Launch>>,
@@ -27,20 +27,20 @@ pub(crate) struct OwnFault {
 /// These calls block, so they must not come from a thread of the async runtime.
 impl Cluster {
     /// Starts recording active custom faults in `cleanup`, if they can outlive the nodes.
-    pub(crate) fn record_own_faults_in(&mut self, cleanup: &Cleanup) {
+    pub(crate) fn record_custom_faults_in(&mut self, cleanup: &Cleanup) {
         self.cleanup = self.place.addresses_outlive_run().then(|| cleanup.clone());
     }
 
-    pub(crate) fn records_own_faults(&self) -> bool {
+    pub(crate) fn records_custom_faults(&self) -> bool {
         self.cleanup.is_some()
     }
 
     pub(crate) fn causes_failover(&self, name: &str) -> bool {
-        self.own_faults.get(name).is_some_and(|fault| fault.causes_failover)
+        self.custom_faults.get(name).is_some_and(|fault| fault.causes_failover)
     }
 
     /// Injects a custom fault. The caller must heal it even after an error, because it may be partly active.
-    pub(crate) fn begin_own_fault(&self, name: &str, nodes: &Nodes) -> io::Result<()> {
+    pub(crate) fn begin_custom_fault(&self, name: &str, nodes: &Nodes) -> io::Result<()> {
         if let Some(cleanup) = &self.cleanup {
             nodes
                 .iter()
@@ -52,7 +52,7 @@ impl Cluster {
     }
 
     /// Heals a custom fault on as many nodes as possible, and returns the first error.
-    pub(crate) fn heal_own_fault(&self, name: &str, nodes: &Nodes) -> io::Result<()> {
+    pub(crate) fn heal_custom_fault(&self, name: &str, nodes: &Nodes) -> io::Result<()> {
         let mut outcome = Ok(());
         for (node, result) in self.run_on_each(name, nodes, |commands| Some(&commands.heal)) {
             let healed = match (result, &self.cleanup) {
@@ -66,7 +66,7 @@ impl Cluster {
 
     /// Runs the fault's `effect` command for these nodes, and returns its output or error. Returns `None` if
     /// there is no such command.
-    pub(crate) fn effect_of_own_fault(&self, name: &str, nodes: &Nodes) -> Option<Result<String, String>> {
+    pub(crate) fn effect_of_custom_fault(&self, name: &str, nodes: &Nodes) -> Option<Result<String, String>> {
         let results = self.run_on_each(name, nodes, |commands| commands.effect.as_ref());
         let lines: Result<Vec<Option<String>>, String> = results.values().cloned().try_collect();
         (!results.is_empty()).then(|| Ok(lines?.into_iter().flatten().unique().join("; ")))
@@ -100,7 +100,12 @@ impl Cluster {
     }
 
     fn item(&self, name: &str, node: NodeId) -> Item {
-        Item::fault(name, node, &self.own_faults[name].commands[&node].heal, self.layout.timeouts.for_setup())
+        Item::fault(
+            name,
+            node,
+            &self.custom_faults[name].commands[&node].heal,
+            self.layout.timeouts.for_setup(),
+        )
     }
 
     /// Runs one of a fault's commands concurrently for all of these nodes.
@@ -113,7 +118,7 @@ impl Cluster {
         let limit = self.layout.timeouts.for_setup();
         let secrets = &self.layout.secrets;
         let launches =
-            nodes.iter().filter_map(|node| Some((*node, command(&self.own_faults[name].commands[node])?)));
+            nodes.iter().filter_map(|node| Some((*node, command(&self.custom_faults[name].commands[node])?)));
         let runs = launches
             .map(async |(node, launch)| (node, self.programs.run_for_user(launch, limit, secrets).await));
         self.wait_for(join_all(runs)).into_iter().collect()

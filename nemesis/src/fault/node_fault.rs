@@ -92,7 +92,7 @@ as_text!(Pace);
 
 /// A node fault without its targets.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Harm {
+pub enum NodeFault {
     /// See [`Fault::Kill`].
     Kill,
     /// See [`Fault::Pause`].
@@ -125,96 +125,96 @@ pub enum Harm {
 
 impl Fault {
     /// Splits a node fault into its action and its targets. Returns `None` for network and membership faults.
-    pub fn harm(&self) -> Option<(Harm, &Nodes)> {
+    pub fn node_fault(&self) -> Option<(NodeFault, &Nodes)> {
         Some(match self {
             Fault::Partition { .. } | Fault::Packets { .. } | Fault::Membership { .. } => return None,
-            Fault::Kill { nodes } => (Harm::Kill, nodes),
-            Fault::Pause { nodes } => (Harm::Pause, nodes),
-            Fault::Power { nodes } => (Harm::Power, nodes),
-            Fault::Clock { nodes, skew } => (Harm::Clock(*skew), nodes),
-            Fault::SlowDisk { nodes, pace } => (Harm::SlowDisk(*pace), nodes),
-            Fault::FullDisk { nodes } => (Harm::FullDisk, nodes),
-            Fault::FailedSync { nodes } => (Harm::FailedSync, nodes),
-            Fault::BitFlip { nodes } => (Harm::BitFlip, nodes),
-            Fault::Wipe { nodes } => (Harm::Wipe, nodes),
-            Fault::Restart { nodes } => (Harm::Restart, nodes),
-            Fault::Transfer { nodes } => (Harm::Transfer, nodes),
-            Fault::Maintenance { nodes, command } => (Harm::Maintenance(command.clone()), nodes),
-            Fault::Request { kind, nodes, .. } => (Harm::Request(*kind), nodes),
-            Fault::Custom { name, nodes } => (Harm::Custom(name.clone()), nodes),
+            Fault::Kill { nodes } => (NodeFault::Kill, nodes),
+            Fault::Pause { nodes } => (NodeFault::Pause, nodes),
+            Fault::Power { nodes } => (NodeFault::Power, nodes),
+            Fault::Clock { nodes, skew } => (NodeFault::Clock(*skew), nodes),
+            Fault::SlowDisk { nodes, pace } => (NodeFault::SlowDisk(*pace), nodes),
+            Fault::FullDisk { nodes } => (NodeFault::FullDisk, nodes),
+            Fault::FailedSync { nodes } => (NodeFault::FailedSync, nodes),
+            Fault::BitFlip { nodes } => (NodeFault::BitFlip, nodes),
+            Fault::Wipe { nodes } => (NodeFault::Wipe, nodes),
+            Fault::Restart { nodes } => (NodeFault::Restart, nodes),
+            Fault::Transfer { nodes } => (NodeFault::Transfer, nodes),
+            Fault::Maintenance { nodes, command } => (NodeFault::Maintenance(command.clone()), nodes),
+            Fault::Request { kind, nodes, .. } => (NodeFault::Request(*kind), nodes),
+            Fault::Custom { name, nodes } => (NodeFault::Custom(name.clone()), nodes),
         })
     }
 }
 
-impl Harm {
+impl NodeFault {
     /// Returns the built-in node fault of this kind, with its default parameters.
-    pub(crate) fn default_for(kind: Kind) -> Harm {
-        kind.properties().harm.expect("the kind is a built-in node fault")
+    pub(crate) fn default_for(kind: Kind) -> NodeFault {
+        kind.properties().node_fault.expect("the kind is a built-in node fault")
     }
 
     /// Returns the built-in node fault of this kind, with random parameters.
-    pub(crate) fn random(kind: Kind, rng: &mut impl Rng) -> Harm {
+    pub(crate) fn random(kind: Kind, rng: &mut impl Rng) -> NodeFault {
         match kind {
-            Kind::Clock => Harm::Clock(random::skew(rng)),
-            Kind::SlowDisk => Harm::SlowDisk(random::pace(rng)),
-            _ => Harm::default_for(kind),
+            Kind::Clock => NodeFault::Clock(random::skew(rng)),
+            Kind::SlowDisk => NodeFault::SlowDisk(random::pace(rng)),
+            _ => NodeFault::default_for(kind),
         }
     }
 
     /// The kind of fault.
     pub fn kind(&self) -> Kind {
         match self {
-            Harm::Kill => Kind::Kill,
-            Harm::Pause => Kind::Pause,
-            Harm::Power => Kind::Power,
-            Harm::Clock(_) => Kind::Clock,
-            Harm::SlowDisk(_) => Kind::SlowDisk,
-            Harm::FullDisk => Kind::FullDisk,
-            Harm::FailedSync => Kind::FailedSync,
-            Harm::BitFlip => Kind::BitFlip,
-            Harm::Wipe => Kind::Wipe,
-            Harm::Restart => Kind::Restart,
-            Harm::Transfer => Kind::Transfer,
-            Harm::Maintenance(_) => Kind::Maintenance,
-            Harm::Request(fault) => fault.kind(),
-            Harm::Custom(_) => Kind::Custom,
+            NodeFault::Kill => Kind::Kill,
+            NodeFault::Pause => Kind::Pause,
+            NodeFault::Power => Kind::Power,
+            NodeFault::Clock(_) => Kind::Clock,
+            NodeFault::SlowDisk(_) => Kind::SlowDisk,
+            NodeFault::FullDisk => Kind::FullDisk,
+            NodeFault::FailedSync => Kind::FailedSync,
+            NodeFault::BitFlip => Kind::BitFlip,
+            NodeFault::Wipe => Kind::Wipe,
+            NodeFault::Restart => Kind::Restart,
+            NodeFault::Transfer => Kind::Transfer,
+            NodeFault::Maintenance(_) => Kind::Maintenance,
+            NodeFault::Request(fault) => fault.kind(),
+            NodeFault::Custom(_) => Kind::Custom,
         }
     }
 
     /// The fault's name in `--nemesis` and schedules.
     pub(crate) fn name(&self) -> &str {
-        if let Harm::Custom(name) = self { name } else { self.kind().name() }
+        if let NodeFault::Custom(name) = self { name } else { self.kind().name() }
     }
 
     /// Returns the concrete fault that targets `nodes`.
     pub fn on(&self, nodes: Nodes) -> Fault {
         match self.clone() {
-            Harm::Kill | Harm::Request(RequestFault::Kill) => Fault::Kill { nodes },
-            Harm::Pause => Fault::Pause { nodes },
-            Harm::Power => Fault::Power { nodes },
-            Harm::Clock(skew) => Fault::Clock { nodes, skew },
-            Harm::SlowDisk(pace) => Fault::SlowDisk { nodes, pace },
-            Harm::FullDisk => Fault::FullDisk { nodes },
-            Harm::FailedSync => Fault::FailedSync { nodes },
-            Harm::BitFlip => Fault::BitFlip { nodes },
-            Harm::Wipe => Fault::Wipe { nodes },
-            Harm::Restart => Fault::Restart { nodes },
-            Harm::Transfer => Fault::Transfer { nodes },
-            Harm::Maintenance(command) => Fault::Maintenance { nodes, command },
-            Harm::Request(kind) => Fault::Request { kind, nodes, hit: None },
-            Harm::Custom(name) => Fault::Custom { name, nodes },
+            NodeFault::Kill | NodeFault::Request(RequestFault::Kill) => Fault::Kill { nodes },
+            NodeFault::Pause => Fault::Pause { nodes },
+            NodeFault::Power => Fault::Power { nodes },
+            NodeFault::Clock(skew) => Fault::Clock { nodes, skew },
+            NodeFault::SlowDisk(pace) => Fault::SlowDisk { nodes, pace },
+            NodeFault::FullDisk => Fault::FullDisk { nodes },
+            NodeFault::FailedSync => Fault::FailedSync { nodes },
+            NodeFault::BitFlip => Fault::BitFlip { nodes },
+            NodeFault::Wipe => Fault::Wipe { nodes },
+            NodeFault::Restart => Fault::Restart { nodes },
+            NodeFault::Transfer => Fault::Transfer { nodes },
+            NodeFault::Maintenance(command) => Fault::Maintenance { nodes, command },
+            NodeFault::Request(kind) => Fault::Request { kind, nodes, hit: None },
+            NodeFault::Custom(name) => Fault::Custom { name, nodes },
         }
     }
 }
 
-impl fmt::Display for Harm {
+impl fmt::Display for NodeFault {
     /// Formats the parameters that follow the nodes in a fault's description, such as ` (jump +2.5s)`, if
     /// there are any.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Harm::Clock(skew) => write!(f, " ({skew})"),
-            Harm::SlowDisk(Pace::Sync(span)) => write!(f, " (+{span} a sync)"),
-            Harm::SlowDisk(Pace::Stuck) => f.write_str(" (stuck)"),
+            NodeFault::Clock(skew) => write!(f, " ({skew})"),
+            NodeFault::SlowDisk(Pace::Sync(span)) => write!(f, " (+{span} a sync)"),
+            NodeFault::SlowDisk(Pace::Stuck) => f.write_str(" (stuck)"),
             _ => Ok(()),
         }
     }

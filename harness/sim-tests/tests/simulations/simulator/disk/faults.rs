@@ -267,17 +267,17 @@ fn disk_reports_whether_flipped_bit_was_read() {
     put(&mut disk, "other", &[7; 1]);
     let (name, bit) = disk.flip_bit(|_, _| false).expect("there is something to rot");
     assert_eq!(name, "log");
-    assert_eq!(disk.rot_read(), None);
+    assert_eq!(disk.flipped_bits_read(), None);
     let before = usize::try_from(bit / 8).unwrap();
     disk.read_at(file, 0, before).unwrap();
     disk.read_at(file, bit / 8 + 1, 100).unwrap();
-    assert_eq!(disk.rot_read(), None, "only other bytes were read");
+    assert_eq!(disk.flipped_bits_read(), None, "only other bytes were read");
     disk.read_at(file, 0, before + 1).unwrap();
-    assert_eq!(disk.rot_read(), Some((name, bit)));
+    assert_eq!(disk.flipped_bits_read(), Some((name, bit)));
 
     let (_, bit) = disk.flip_bit(|_, _| false).unwrap();
     disk.write_at(file, bit / 8, Bytes::from_static(b"8"));
     settle(&disk);
     disk.read_at(file, 0, 100).unwrap();
-    assert_eq!(disk.rot_read(), None, "the byte was overwritten before");
+    assert_eq!(disk.flipped_bits_read(), None, "the byte was overwritten before");
 }

@@ -37,12 +37,12 @@ pub(super) struct SkewEntry {
 }
 
 impl Reader<'_> {
-    pub(super) fn harm(&self, entry: &Spanned<Entry>, kind: Kind) -> Result<Aim, BadSchedule> {
+    pub(super) fn node_fault(&self, entry: &Spanned<Entry>, kind: Kind) -> Result<Aim, BadSchedule> {
         let who = self.who(entry, kind)?;
-        let harm = self.parameters(entry, kind)?;
+        let node_fault = self.parameters(entry, kind)?;
         Ok(match who {
-            Who::These(nodes) => Aim::Exactly(harm.on(nodes)),
-            who => Aim::Harm { who, harm },
+            Who::These(nodes) => Aim::Exactly(node_fault.on(nodes)),
+            who => Aim::NodeFault { who, node_fault },
         })
     }
 

@@ -19,12 +19,13 @@ use wal::hard::{self, Hard, Position};
 use crate::cluster::disk::SimDisk;
 
 /// Returns a predicate for [`SimDisk::flip_bit`] that protects the log bytes after the persisted sync
-/// position. If the disk is already corrupt (`rotted`), it also protects the file that stores that position.
-pub fn is_protected(disk: &SimDisk, rotted: bool) -> impl Fn(&str, usize) -> bool + use<> {
+/// position. If the disk is already corrupt (`has_flipped_bit`), it also protects the file that stores that
+/// position.
+pub fn is_protected(disk: &SimDisk, has_flipped_bit: bool) -> impl Fn(&str, usize) -> bool + use<> {
     let hard = disk.durable(hard::FILE).and_then(|bytes| Hard::newest(&bytes).ok().flatten());
     let marked = hard.unwrap_or_default().mark.synced;
     move |file, at| match SegmentNumber::from_file_name(file) {
         Some(segment) => Position { segment, offset: at as u64 } >= marked,
-        None => rotted && file == hard::FILE,
+        None => has_flipped_bit && file == hard::FILE,
     }
 }
